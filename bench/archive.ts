@@ -18,14 +18,14 @@ const SECONDS = 10
  */
 export async function measureArchive(
   { nodes, keys, valueBytes }: BackupOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<Record<string, string>> {
   const directory = await mkdtemp(join(tmpdir(), 'balsa-bench-archive-'))
-  const place = join(directory, 'archive')
+  const archiveDir = join(directory, 'archive')
   const results: Record<string, string> = {}
-  const keep = (name: string, value: string): void => {
+  const record = (name: string, value: string): void => {
     results[name] = value
-    say(`${name}: ${value}`)
+    log(`${name}: ${value}`)
   }
   try {
     {
@@ -37,31 +37,31 @@ export async function measureArchive(
         )
       }
       await inBatches(keys, put)
-      say(`loaded ${keys} keys`)
-      await underSteadyLoad(client, cluster.nodes) // warm-up
-      keep('steady load without the archive', await underSteadyLoad(client, cluster.nodes))
-      const began = performance.now()
-      await balsa(['archive', 'start', place, '--endpoints', cluster.endpoints.join(',')])
-      await archived(client)
-      keep('first base', `${((performance.now() - began) / 1000).toFixed(1)} s`)
-      keep('steady load with the archive', await underSteadyLoad(client, cluster.nodes))
+      log(`loaded ${keys} keys`)
+      await measureSteadyLoad(client, cluster.nodes) // warm-up
+      record('steady load without the archive', await measureSteadyLoad(client, cluster.nodes))
+      const startedAt = performance.now()
+      await balsa(['archive', 'start', archiveDir, '--endpoints', cluster.endpoints.join(',')])
+      await waitForArchive(client)
+      record('first base', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
+      record('steady load with the archive', await measureSteadyLoad(client, cluster.nodes))
       await inBatches(Math.ceil(keys / 10), put)
-      await archived(client)
+      await waitForArchive(client)
     }
     let bytes = 0
-    for (const name of await readdir(place, { recursive: true }))
-      bytes += (await stat(join(place, name))).size
-    keep('size', `${Math.round(bytes / 1e6)} MB`)
+    for (const name of await readdir(archiveDir, { recursive: true }))
+      bytes += (await stat(join(archiveDir, name))).size
+    record('size', `${Math.round(bytes / 1e6)} MB`)
     for (const [name, args] of Object.entries({
-      restore: ['restore', place, '--dir', join(directory, 'restored'), '--nodes', `${nodes}`],
-      log: ['archive', 'log', 'key/1', '--from', place],
-      get: ['archive', 'get', 'key/1', '--from', place],
-      verify: ['archive', 'verify', place],
+      restore: ['restore', archiveDir, '--dir', join(directory, 'restored'), '--nodes', `${nodes}`],
+      log: ['archive', 'log', 'key/1', '--from', archiveDir],
+      get: ['archive', 'get', 'key/1', '--from', archiveDir],
+      verify: ['archive', 'verify', archiveDir],
     })) {
       const { seconds, peakMb } = await balsa(args)
-      keep(name, `${seconds.toFixed(1)} s, peak memory ${peakMb} MB`)
+      record(name, `${seconds.toFixed(1)} s, peak memory ${peakMb} MB`)
     }
-    keep('load average', loadavg()[1]!.toFixed(1))
+    record('load average', loadavg()[1]!.toFixed(1))
     return results
   } finally {
     await rm(directory, { recursive: true, force: true })
@@ -69,24 +69,24 @@ export async function measureArchive(
 }
 
 /** Measures the leader's CPU time and the archive's maximum lag. */
-async function underSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[]): Promise<string> {
+async function measureSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[]): Promise<string> {
   const { leader } = await client.status()
   const { pid } = nodes.find(({ id }) => id === leader)!
   const cpuMs = (): number => usageOf(pid)?.cpuMs ?? NaN
-  const [before, began] = [cpuMs(), performance.now()]
+  const [before, startedAt] = [cpuMs(), performance.now()]
   let lagMs = 0
   for (let burst = 1; burst <= 10 * SECONDS; burst++) {
     await Promise.all(Array.from({ length: BURST }, (_, i) => client.put(`steady/${i}`, randomBytes(100))))
     if (burst % 5 === 0)
       lagMs = Math.max(lagMs, ...(await client.status()).nodes.map(({ archive }) => archive?.behindMs ?? 0))
-    await sleep(Math.max(0, began + 100 * burst - performance.now()))
+    await sleep(Math.max(0, startedAt + 100 * burst - performance.now()))
   }
-  const percent = (100 * (cpuMs() - before)) / (performance.now() - began)
+  const percent = (100 * (cpuMs() - before)) / (performance.now() - startedAt)
   return `${percent.toFixed(1)}% of a core, maximum lag ${lagMs} ms`
 }
 
 /** Waits until the archive has a base and has reached the latest revision. */
-async function archived(client: BalsaClient): Promise<void> {
+async function waitForArchive(client: BalsaClient): Promise<void> {
   for (; ; await sleep(100)) {
     const leader = (await client.status()).nodes.find(({ role }) => role === 'leader')
     if (leader?.archive?.error) throw new Error(leader.archive.error)

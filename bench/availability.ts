@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { BalsaClient } from '../src/index.ts'
 import { startBalsa } from './etcd/balsa-cluster.ts'
 import { fill } from './etcd/system.ts'
-import { silence, type Acknowledgement } from './silence.ts'
+import { longestGap, type Acknowledgment } from './silence.ts'
 import { workloadOf } from './workload.ts'
 import type { KeyDistribution } from './keys.ts'
 
@@ -18,7 +18,7 @@ export interface AvailabilityOptions {
 }
 
 /** One second of the closed loop. */
-export interface Second {
+export interface TimelineRow {
   /** Starts at 1. */
   readonly second: number
   readonly acknowledged: number
@@ -30,7 +30,7 @@ export interface Second {
 /** Throughput over time, and the longest gap between acknowledgments. */
 export interface Availability {
   readonly inFlight: number
-  readonly seconds: readonly Second[]
+  readonly seconds: readonly TimelineRow[]
   /** The downtime in milliseconds, measured with a put every 10 ms through the same client. */
   readonly withoutServiceMs: number
 }
@@ -54,12 +54,12 @@ export class Timeline {
   }
 
   /** @param ms the time since the start */
-  note(ms: number, event: string): void {
+  addEvent(ms: number, event: string): void {
     this.#events.set(Math.floor(ms / 1000), event)
   }
 
   /** Returns one row per second. */
-  rows(): Second[] {
+  rows(): TimelineRow[] {
     return this.#acknowledged.map((acknowledged, i) => {
       const event = this.#events.get(i)
       return {
@@ -78,7 +78,7 @@ export class Timeline {
  */
 export async function measureAvailability(
   options: AvailabilityOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<Availability> {
   const dir = await mkdtemp(join(tmpdir(), 'balsa-availability-'))
   try {
@@ -90,39 +90,39 @@ export async function measureAvailability(
     const workload = { keys: options.keys, valueBytes, distribution: options.keysDistribution, percent: 100 }
     const { run } = workloadOf('put', client, workload)
     const timeline = new Timeline(3 * options.seconds)
-    const began = performance.now()
-    const since = (): number => performance.now() - began
-    const until = 3 * options.seconds * 1000
-    const caller = async (): Promise<void> => {
-      while (since() < until) {
+    const startedAt = performance.now()
+    const elapsed = (): number => performance.now() - startedAt
+    const durationMs = 3 * options.seconds * 1000
+    const worker = async (): Promise<void> => {
+      while (elapsed() < durationMs) {
         const acknowledged = await run().then(
           () => true,
           () => false,
         )
-        timeline.count(since(), acknowledged)
+        timeline.count(elapsed(), acknowledged)
       }
     }
-    const acknowledgements: Acknowledgement[] = []
+    const acknowledgments: Acknowledgment[] = []
     const probe = async (): Promise<void> => {
       const from = performance.now()
       await client.put('probe', 'probe')
-      acknowledgements.push({ began: from, ended: performance.now() })
+      acknowledgments.push({ began: from, ended: performance.now() })
     }
     const timer = setInterval(() => void probe().catch(() => undefined), 10)
     try {
-      const load = Promise.all(Array.from({ length: inFlight }, caller))
+      const load = Promise.all(Array.from({ length: inFlight }, worker))
       await pause(options.seconds * 1000)
       const leader = await cluster.leader()
       const killedAt = performance.now()
-      timeline.note(since(), 'leader killed')
-      say(`killing the leader, ${leader.id}`)
+      timeline.addEvent(elapsed(), 'leader killed')
+      log(`killing the leader, ${leader.id}`)
       await cluster.kill(leader)
-      await pause(options.seconds * 2000 - since())
-      timeline.note(since(), 'node started again')
-      say(`restarting ${leader.id}`)
+      await pause(options.seconds * 2000 - elapsed())
+      timeline.addEvent(elapsed(), 'node started again')
+      log(`restarting ${leader.id}`)
       cluster.start(leader)
       await load
-      const withoutServiceMs = Math.round(silence(acknowledgements, killedAt))
+      const withoutServiceMs = Math.round(longestGap(acknowledgments, killedAt))
       return { inFlight, seconds: timeline.rows(), withoutServiceMs }
     } finally {
       clearInterval(timer)

@@ -31,15 +31,15 @@ export interface BackupOptions {
  */
 export async function measureBackup(
   options: BackupOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<Record<string, string>> {
   const directory = await mkdtemp(join(tmpdir(), 'balsa-bench-backup-'))
   const file = join(directory, 'backup')
   const restored = join(directory, 'restored')
   const results: Record<string, string> = {}
-  const keep = (name: string, value: string): void => {
+  const record = (name: string, value: string): void => {
     results[name] = value
-    say(`${name}: ${value}`)
+    log(`${name}: ${value}`)
   }
   try {
     {
@@ -48,22 +48,22 @@ export async function measureBackup(
       await inBatches(options.keys, async (keys) => {
         await client.putMany(keys.map((key) => [key, valueOf(key, options.valueBytes)]))
       })
-      say(`loaded ${options.keys} keys`)
-      keep('puts alone', latency(await load(client, options.valueBytes)))
-      const [during, took] = await Promise.all([
+      log(`loaded ${options.keys} keys`)
+      record('puts alone', formatLatency(await load(client, options.valueBytes)))
+      const [during, backupStats] = await Promise.all([
         load(client, options.valueBytes),
         balsa(['backup', file, '--endpoints', cluster.endpoints.join(',')]),
       ])
-      keep('puts in the same time', latency(during))
-      keep('backup', words(took, options.keys))
+      record('puts in the same time', formatLatency(during))
+      record('backup', formatStats(backupStats, options.keys))
     }
-    keep('file', `${Math.round((await stat(file)).size / 1e6)} MB`)
-    keep('verify', words(await balsa(['backup', 'verify', file]), options.keys))
+    record('file', `${Math.round((await stat(file)).size / 1e6)} MB`)
+    record('verify', formatStats(await balsa(['backup', 'verify', file]), options.keys))
     const flags = ['--dir', restored, '--nodes', `${RESTORED_NODES}`]
-    keep(`restore, ${RESTORED_NODES} nodes`, words(await balsa(['restore', file, ...flags]), options.keys))
-    const began = performance.now()
+    record(`restore, ${RESTORED_NODES} nodes`, formatStats(await balsa(['restore', file, ...flags]), options.keys))
+    const startedAt = performance.now()
     await using cluster = await startLocalCluster(RESTORED_NODES, { dir: restored })
-    keep('start of the restored cluster', `${((performance.now() - began) / 1000).toFixed(1)} s`)
+    record('start of the restored cluster', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
     await using client = new BalsaClient({ endpoints: [...cluster.endpoints], timeoutMs: 60_000 })
     await inBatches(options.keys, async (keys) => {
       const entries = await client.getMany(keys)
@@ -72,7 +72,7 @@ export async function measureBackup(
           throw new Error(`${key} has a different value after the restore`)
       })
     })
-    keep('keys compared', `${options.keys}, all equal`)
+    record('keys compared', `${options.keys}, all equal`)
     return results
   } finally {
     await rm(directory, { recursive: true, force: true })
@@ -82,14 +82,14 @@ export async function measureBackup(
 /** Processes the keys `key/0`, `key/1`, and so on, several batches at a time. */
 export async function inBatches(count: number, work: (keys: string[]) => Promise<void>): Promise<void> {
   let next = 0
-  const caller = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < count) {
       const from = next
       next += BATCH
       await work(Array.from({ length: Math.min(BATCH, count - from) }, (_, i) => `key/${from + i}`))
     }
   }
-  await Promise.all(Array.from({ length: IN_FLIGHT }, caller))
+  await Promise.all(Array.from({ length: IN_FLIGHT }, worker))
 }
 
 /** Derives a unique value from the key, so that it can be verified without being stored. */
@@ -110,42 +110,42 @@ function load(client: BalsaClient, valueBytes: number): Promise<LoadResult> {
   })
 }
 
-interface Took {
+interface CommandStats {
   readonly seconds: number
   /** The process's peak resident set size in MB, as of the last poll; 0 if unavailable. */
   readonly peakMb: number
 }
 
 /** Runs a `balsa` command in a child process and measures it. */
-export async function balsa(args: readonly string[]): Promise<Took> {
-  const began = performance.now()
+export async function balsa(args: readonly string[]): Promise<CommandStats> {
+  const startedAt = performance.now()
   const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   let peakMb = 0
-  const watching = setInterval(() => {
-    void residentMb(child.pid!).then((mb) => (peakMb = Math.max(peakMb, mb)))
+  const pollTimer = setInterval(() => {
+    void peakResidentMb(child.pid!).then((mb) => (peakMb = Math.max(peakMb, mb)))
   }, 100)
   const code = await new Promise<number | null>((resolve) => child.once('exit', resolve))
-  clearInterval(watching)
+  clearInterval(pollTimer)
   if (code !== 0) throw new Error(`balsa ${args.join(' ')} exited with code ${code}`)
-  return { seconds: (performance.now() - began) / 1000, peakMb }
+  return { seconds: (performance.now() - startedAt) / 1000, peakMb }
 }
 
-async function residentMb(pid: number): Promise<number> {
+async function peakResidentMb(pid: number): Promise<number> {
   try {
-    const found = /VmHWM:\s+(\d+) kB/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))
-    return found === null ? 0 : Math.round(Number(found[1]) / 1000)
+    const match = /VmHWM:\s+(\d+) kB/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))
+    return match === null ? 0 : Math.round(Number(match[1]) / 1000)
   } catch {
     return 0
   }
 }
 
-function words({ seconds, peakMb }: Took, keys: number): string {
+function formatStats({ seconds, peakMb }: CommandStats, keys: number): string {
   const rate = Math.round(keys / seconds).toLocaleString('en')
   return `${seconds.toFixed(1)} s, ${rate} keys/s${peakMb === 0 ? '' : `, peak memory ${peakMb} MB`}`
 }
 
-function latency({ opsPerSecond, p50, p99, errors }: LoadResult): string {
+function formatLatency({ opsPerSecond, p50, p99, errors }: LoadResult): string {
   return `${opsPerSecond}/s, p50 ${p50} ms, p99 ${p99} ms, ${errors} errors`
 }

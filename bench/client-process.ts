@@ -1,7 +1,7 @@
 // Runs one client in a child process. clients.ts starts it and sends it tasks over IPC. It exits when the IPC channel
 // closes.
 import { BalsaClient } from '../src/index.ts'
-import { count, type Counted } from './load.ts'
+import { count, type SerializedCounts } from './load.ts'
 import type { ClientCertificates } from './local-cluster.ts'
 import { workloadOf, type Op, type WorkloadOptions } from './workload.ts'
 
@@ -22,23 +22,23 @@ export type Report =
   | { readonly type: 'begun' }
   | {
       readonly type: 'counted'
-      readonly counted: Counted
+      readonly counted: SerializedCounts
       readonly writes: { begun: number; acknowledged: number }
     }
   | { readonly type: 'failed'; readonly text: string }
 
-async function perform(task: Task): Promise<void> {
+async function runTask(task: Task): Promise<void> {
   await using client = new BalsaClient({ endpoints: [...task.endpoints], tls: task.tls })
   const { run, writes } = workloadOf(task.op, client, task)
-  tell({ type: 'begun' })
+  sendReport({ type: 'begun' })
   const counted = await count({ ...task, run })
-  tell({ type: 'counted', counted, writes })
+  sendReport({ type: 'counted', counted, writes })
 }
 
-function tell(report: Report): void {
+function sendReport(report: Report): void {
   process.send!(report)
 }
 
 process.on('message', (task: Task) => {
-  perform(task).catch((error: unknown) => tell({ type: 'failed', text: String(error) }))
+  runTask(task).catch((error: unknown) => sendReport({ type: 'failed', text: String(error) }))
 })

@@ -2,7 +2,7 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import type { Report, Task } from './client-process.ts'
-import { endProcess } from './local-cluster.ts'
+import { stopProcess } from './local-cluster.ts'
 import { resultOf, type LoadResult } from './load.ts'
 
 const PROGRAM = fileURLToPath(new URL('client-process.ts', import.meta.url))
@@ -33,50 +33,50 @@ export class Clients implements AsyncDisposable {
    *
    * @param onStarted called when the last client has started its warm-up
    */
-  async measure(task: Task, onBegun: () => void): Promise<ClientsResult> {
-    let begun = 0
+  async measure(task: Task, onStarted: () => void): Promise<ClientsResult> {
+    let started = 0
     const used = this.#children.slice(0, task.inFlight)
-    const parts = await Promise.all(
+    const reports = await Promise.all(
       used.map((child, i) => {
         const inFlight = Math.floor(task.inFlight / used.length) + (i < task.inFlight % used.length ? 1 : 0)
-        return perform(child, { ...task, inFlight }, () => {
-          if (++begun === used.length) onBegun()
+        return runTask(child, { ...task, inFlight }, () => {
+          if (++started === used.length) onStarted()
         })
       }),
     )
     return {
       row: resultOf(
         task,
-        parts.map(({ counted }) => counted),
+        reports.map(({ counted }) => counted),
       ),
       writes: {
-        begun: parts.reduce((sum, { writes }) => sum + writes.begun, 0),
-        acknowledged: parts.reduce((sum, { writes }) => sum + writes.acknowledged, 0),
+        begun: reports.reduce((sum, { writes }) => sum + writes.begun, 0),
+        acknowledged: reports.reduce((sum, { writes }) => sum + writes.acknowledged, 0),
       },
-      firstError: parts.find(({ counted }) => counted.firstError !== undefined)?.counted.firstError,
+      firstError: reports.find(({ counted }) => counted.firstError !== undefined)?.counted.firstError,
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.#children.map((child) => endProcess(child, 'SIGTERM')))
+    await Promise.all(this.#children.map((child) => stopProcess(child, 'SIGTERM')))
   }
 }
 
-function perform(
+function runTask(
   child: ChildProcess,
   task: Task,
-  onBegun: () => void,
+  onStarted: () => void,
 ): Promise<Extract<Report, { type: 'counted' }>> {
   return new Promise((resolve, reject) => {
-    const listen = (report: Report): void => {
-      if (report.type === 'begun') return onBegun()
-      child.off('message', listen)
+    const onMessage = (report: Report): void => {
+      if (report.type === 'begun') return onStarted()
+      child.off('message', onMessage)
       child.off('exit', onExit)
       if (report.type === 'counted') resolve(report)
       else reject(new Error(report.text))
     }
     const onExit = (code: number | null): void => reject(new Error(`a client process exited with code ${code}`))
-    child.on('message', listen)
+    child.on('message', onMessage)
     child.once('exit', onExit)
     child.send(task)
   })

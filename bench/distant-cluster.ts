@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Relay } from '../src/tools/chaos/index.ts'
 import { BalsaClient } from '../src/index.ts'
 import { eventually } from './etcd/system.ts'
-import { CLI, endProcess, PEER_PORT_OFFSET, type LocalCluster } from './local-cluster.ts'
+import { CLI, stopProcess, PEER_PORT_OFFSET, type LocalCluster } from './local-cluster.ts'
 import { freeBasePort } from './ports.ts'
 
 export interface DistantClusterOptions {
@@ -38,23 +38,23 @@ export async function startDistantCluster(
     nodes: new Map([['client', 0], ...members.map(({ id, clientPort }) => [id, clientPort] as const)]),
   })
   // Both ends of a link add to its delay.
-  const half = { delayMs: delayMs / 2, lossRate: 0 }
-  peers.setFaults({ cuts: [], slow: Object.fromEntries(members.map(({ id }) => [id, half])) })
+  const halfDelay = { delayMs: delayMs / 2, lossRate: 0 }
+  peers.setFaults({ cuts: [], slow: Object.fromEntries(members.map(({ id }) => [id, halfDelay])) })
   clients.setFaults({ cuts: [], slow: { client: { delayMs, lossRate: 0 } } })
 
   const children: ChildProcess[] = []
-  const end = async (): Promise<void> => {
-    await Promise.all(children.map((child) => endProcess(child, 'SIGTERM')))
+  const stop = async (): Promise<void> => {
+    await Promise.all(children.map((child) => stopProcess(child, 'SIGTERM')))
     await Promise.all([peers.close(), clients.close(), rm(dir, { recursive: true, force: true })])
   }
   const started = members.map(({ id, clientPort, peerPort }) => {
     // Clients also connect to the addresses that the nodes advertise.
     const clientAddress = clients.address('client', id)
-    const own = `127.0.0.1:${peerPort}`
-    const others = members.map((peer) => `${peer.id}=${peer.id === id ? own : peers.address(id, peer.id)}`)
+    const ownAddress = `127.0.0.1:${peerPort}`
+    const others = members.map((peer) => `${peer.id}=${peer.id === id ? ownAddress : peers.address(id, peer.id)}`)
     const dataDir = join(dir, id)
     const args = [
-      ...[CLI, 'serve', '--id', id, '--data', dataDir, '--peers', others.join(','), '--peer-listen', own],
+      ...[CLI, 'serve', '--id', id, '--data', dataDir, '--peers', others.join(','), '--peer-listen', ownAddress],
       ...['--listen', `127.0.0.1:${clientPort}`, '--advertise', clientAddress, ...flags],
     ]
     const program = process.env.BALSA_NODE ?? process.execPath
@@ -72,8 +72,8 @@ export async function startDistantCluster(
       return leader !== null && nodes.every(({ reachable }) => reachable) ? true : undefined
     })
   } catch (error) {
-    await end()
+    await stop()
     throw error
   }
-  return { endpoints, nodes: started, [Symbol.asyncDispose]: end }
+  return { endpoints, nodes: started, [Symbol.asyncDispose]: stop }
 }

@@ -6,7 +6,7 @@ import { launchBrowser, openConsole } from '../test/support/browser.ts'
 import { startLocalCluster } from './local-cluster.ts'
 
 const FOLDERS = 100
-const KEYS_IN_FOLDER = 10_000
+const KEYS_PER_FOLDER = 10_000
 const RUNS = 5
 
 /** Resolves to the milliseconds from the start of navigation until a frame with rows of keys has been painted. */
@@ -22,13 +22,13 @@ await using cluster = await startLocalCluster(3)
 await using client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 60_000 })
 for (let folder = 0; folder < FOLDERS; folder++)
   await client.putMany(
-    Array.from({ length: KEYS_IN_FOLDER }, (_, i) => [`tenant-${folder}/user-${i}`, `{"id":${i}}`] as const),
+    Array.from({ length: KEYS_PER_FOLDER }, (_, i) => [`tenant-${folder}/user-${i}`, `{"id":${i}}`] as const),
   )
 
 await using browser = await launchBrowser()
 for (const [name, route] of [
   ['first page of folders, with counts', 'keys'],
-  ['search for the last key', `keys?part=${FOLDERS - 1}/user-${KEYS_IN_FOLDER - 1}`],
+  ['search for the last key', `keys?part=${FOLDERS - 1}/user-${KEYS_PER_FOLDER - 1}`],
 ]) {
   const times: number[] = []
   for (let run = 0; run < RUNS; run++) {

@@ -21,12 +21,12 @@ export function zipfian(count: number, random: () => number, exponent = ZIPF_EXP
     sums[i] = sum
   }
   return () => {
-    const wanted = random() * sum
+    const target = random() * sum
     let low = 0
     let high = count - 1
     while (low < high) {
       const middle = (low + high) >> 1
-      if (sums[middle]! > wanted) high = middle
+      if (sums[middle]! > target) high = middle
       else low = middle + 1
     }
     return low

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaClient, type Lease } from '../src/index.ts'
 import { startBalsa } from './etcd/balsa-cluster.ts'
-import { untilQuiet, usageOf } from './processes.ts'
+import { waitUntilIdle, usageOf } from './processes.ts'
 
 /** A client renews a lease after a third of its TTL, so each one is renewed every ten seconds. */
 const TTL_MS = 30_000
@@ -22,36 +22,36 @@ export interface LeaseBenchResult {
 /** Grants leases to one client, which keeps them alive, and measures the cost to the leader. */
 export async function measureLeases(
   { leases }: { readonly leases: number },
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<LeaseBenchResult> {
   await using cluster = await startBalsa()
   const { pid } = await cluster.leader()
   const client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 60_000 })
-  const each = async (work: () => Promise<unknown>): Promise<number> => {
-    const began = performance.now()
-    let left = leases
-    const callers = Array.from({ length: IN_FLIGHT }, async () => {
-      while (left-- > 0) await work()
+  const timeForEachLease = async (work: () => Promise<unknown>): Promise<number> => {
+    const startedAt = performance.now()
+    let remaining = leases
+    const workers = Array.from({ length: IN_FLIGHT }, async () => {
+      while (remaining-- > 0) await work()
     })
-    await Promise.all(callers)
-    return performance.now() - began
+    await Promise.all(workers)
+    return performance.now() - startedAt
   }
-  const coresFor = async (ms: number): Promise<number> => {
+  const measureCores = async (ms: number): Promise<number> => {
     const before = usageOf(pid)!.cpuMs
     await sleep(ms)
     return Math.round(((usageOf(pid)!.cpuMs - before) / ms) * 1000) / 1000
   }
 
   // First write the same number of log entries, so that their memory is part of the baseline.
-  await each(() => client.put('key', 'value'))
-  await untilQuiet([pid], 30_000)
-  const idleCores = await coresFor(RENEWAL_MS)
+  await timeForEachLease(() => client.put('key', 'value'))
+  await waitUntilIdle([pid], 30_000)
+  const idleCores = await measureCores(RENEWAL_MS)
   const before = usageOf(pid)!.rssBytes
   const held: Lease[] = []
-  const grantingMs = await each(async () => held.push(await client.lease({ ttlMs: TTL_MS })))
-  say(`granted ${leases} leases`)
+  const grantingMs = await timeForEachLease(async () => held.push(await client.lease({ ttlMs: TTL_MS })))
+  log(`granted ${leases} leases`)
   await sleep(RENEWAL_MS)
-  const leaderCores = await coresFor(3 * RENEWAL_MS)
+  const leaderCores = await measureCores(3 * RENEWAL_MS)
   const bytesPerLease = Math.round((usageOf(pid)!.rssBytes - before) / leases)
   if (held.some(({ signal }) => signal.aborted)) throw new Error('a lease expired during the measurement')
   // The cluster is about to stop, so there is no need to wait for the leases to be revoked.

@@ -27,7 +27,7 @@ export interface LoadResult extends Latencies {
 }
 
 /** Makes one of an operation's calls and records its latency under `name`. */
-export type Timed = <T>(name: string, call: () => Promise<T>) => Promise<T>
+export type CallTimer = <T>(name: string, call: () => Promise<T>) => Promise<T>
 
 export interface LoadOptions {
   readonly op: string
@@ -35,13 +35,13 @@ export interface LoadOptions {
   readonly warmUpMs: number
   readonly measureMs: number
   /** Runs one operation. */
-  readonly run: (timed: Timed) => Promise<unknown>
+  readonly run: (timed: CallTimer) => Promise<unknown>
   /** The clock, in milliseconds. Defaults to `performance.now`; tests override it. */
   readonly now?: () => number
 }
 
 /** The counts from a closed loop, in a form that can be sent between processes. */
-export interface Counted {
+export interface SerializedCounts {
   readonly acknowledged: number
   readonly errors: number
   /** The first error's message, if any. */
@@ -64,7 +64,7 @@ interface Counts {
  * Runs a closed loop: each of `inFlight` workers starts its next operation when the previous one completes.
  * Operations that start during the warm-up or end after the measurement period are not counted.
  */
-export async function count(options: LoadOptions): Promise<Counted> {
+export async function count(options: LoadOptions): Promise<SerializedCounts> {
   const counts: Counts = {
     ...{ acknowledged: 0, errors: 0, firstError: undefined },
     ...{ latencies: newHistogram(), calls: new Map() },
@@ -73,7 +73,7 @@ export async function count(options: LoadOptions): Promise<Counted> {
   const from = now() + options.warmUpMs
   const until = from + options.measureMs
   await Promise.all(
-    Array.from({ length: options.inFlight }, () => caller({ run: options.run, now, from, until }, counts)),
+    Array.from({ length: options.inFlight }, () => runWorker({ run: options.run, now, from, until }, counts)),
   )
   const calls = [...counts.calls].map(([name, histogram]) => [name, encodeIntoCompressedBase64(histogram)])
   return {
@@ -90,16 +90,16 @@ export async function closedLoop(options: LoadOptions): Promise<LoadResult> {
 
 /** Merges concurrent closed loops into one result row. */
 export function resultOf(
-  what: Pick<LoadOptions, 'op' | 'inFlight' | 'measureMs'>,
-  parts: readonly Counted[],
+  params: Pick<LoadOptions, 'op' | 'inFlight' | 'measureMs'>,
+  parts: readonly SerializedCounts[],
 ): LoadResult {
   const acknowledged = parts.reduce((sum, part) => sum + part.acknowledged, 0)
   const names = new Set(parts.flatMap(({ calls }) => Object.keys(calls)))
   const calls = [...names].map((name) => [name, latenciesOf(parts.map(({ calls }) => calls[name]))] as const)
   return {
-    op: what.op,
-    inFlight: what.inFlight,
-    opsPerSecond: Math.round(acknowledged / (what.measureMs / 1000)),
+    op: params.op,
+    inFlight: params.inFlight,
+    opsPerSecond: Math.round(acknowledged / (params.measureMs / 1000)),
     ...latenciesOf(parts.map(({ latencies }) => latencies)),
     ...(names.size > 0 ? { calls: Object.fromEntries(calls) } : {}),
     errors: parts.reduce((sum, part) => sum + part.errors, 0),
@@ -128,31 +128,31 @@ interface Plan {
   readonly until: number
 }
 
-async function caller({ run, now, from, until }: Plan, counts: Counts): Promise<void> {
-  const timed: Timed = async (name, call) => {
-    const begun = now()
+async function runWorker({ run, now, from, until }: Plan, counts: Counts): Promise<void> {
+  const timed: CallTimer = async (name, call) => {
+    const startedAt = now()
     const result = await call()
-    const ended = now()
-    if (begun < from || ended > until) return result
+    const endedAt = now()
+    if (startedAt < from || endedAt > until) return result
     let latencies = counts.calls.get(name)
     if (latencies === undefined) counts.calls.set(name, (latencies = newHistogram()))
-    record(latencies, ended - begun)
+    record(latencies, endedAt - startedAt)
     return result
   }
   for (;;) {
-    const begun = now()
-    if (begun >= until) return
+    const startedAt = now()
+    if (startedAt >= until) return
     try {
       await run(timed)
     } catch (error) {
-      if (begun >= from) counts.errors++
+      if (startedAt >= from) counts.errors++
       counts.firstError ??= String(error)
       continue
     }
-    const ended = now()
-    if (begun < from || ended > until) continue
+    const endedAt = now()
+    if (startedAt < from || endedAt > until) continue
     counts.acknowledged++
-    record(counts.latencies, ended - begun)
+    record(counts.latencies, endedAt - startedAt)
   }
 }
 

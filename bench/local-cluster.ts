@@ -77,7 +77,7 @@ export async function startLocalCluster(
     env,
   })
   try {
-    await ready(child)
+    await waitUntilReady(child)
   } catch (error) {
     await rm(parent, { recursive: true, force: true })
     throw error
@@ -86,38 +86,38 @@ export async function startLocalCluster(
   return {
     endpoints: file.nodes.map(({ clientAddress }) => clientAddress),
     nodes: file.nodes,
-    tls: options.tls ? certificatesIn(dir) : undefined,
+    tls: options.tls ? readCertificates(dir) : undefined,
     async [Symbol.asyncDispose]() {
-      await endProcess(child, 'SIGTERM')
+      await stopProcess(child, 'SIGTERM')
       await rm(parent, { recursive: true, force: true })
     },
   }
 }
 
-function certificatesIn(dir: string): ClientCertificates {
+function readCertificates(dir: string): ClientCertificates {
   const { ca, cert, key } = ClusterCertificates.of(dir)!.client
   return { ca: String(ca), cert: String(cert), key: String(key) }
 }
 
 /** Sends a signal to a process unless it has already exited, and waits for it to exit. */
-export async function endProcess(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
+export async function stopProcess(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return
-  const ended = new Promise((resolve) => child.once('exit', resolve))
+  const exited = new Promise((resolve) => child.once('exit', resolve))
   child.kill(signal)
-  await ended
+  await exited
 }
 
 /** Resolves when the process prints "ready". Rejects with its output if it exits first. */
-function ready(child: ChildProcess): Promise<void> {
-  let printed = ''
+function waitUntilReady(child: ChildProcess): Promise<void> {
+  let output = ''
   return new Promise((resolve, reject) => {
     const read = (chunk: Buffer): void => {
-      printed += chunk.toString()
-      if (/\bready\b/.test(printed)) resolve()
+      output += chunk.toString()
+      if (/\bready\b/.test(output)) resolve()
     }
     child.stdout!.on('data', read)
     child.stderr!.on('data', read)
     child.once('error', reject)
-    child.once('exit', (code) => reject(new Error(`the cluster exited with code ${code}:\n${printed}`)))
+    child.once('exit', (code) => reject(new Error(`the cluster exited with code ${code}:\n${output}`)))
   })
 }

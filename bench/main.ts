@@ -9,12 +9,12 @@ import type { KeyDistribution } from './keys.ts'
 import { measureLeases } from './leases.ts'
 import { startDistantCluster } from './distant-cluster.ts'
 import { startLocalCluster, type LocalCluster } from './local-cluster.ts'
-import { measure, type Measured, type MeasureOptions, type Row } from './measure.ts'
+import { measure, type MeasuredCluster, type MeasureOptions, type Row } from './measure.ts'
 import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
 import { htmlReport } from './report.ts'
 import { measureSnapshot } from './snapshot.ts'
-import { measureStartUp } from './start-up.ts'
+import { measureStartup } from './start-up.ts'
 import { tableOf } from './table.ts'
 import { measureWatch } from './watch.ts'
 import { listOf, oneOf, wholeNumber } from './values.ts'
@@ -118,19 +118,19 @@ const program = new Command('npm run bench --')
 await program.parseAsync()
 
 async function bench(options: Options): Promise<void> {
-  const figures = { ...options, valueBytes: options.valueBytes[0]! }
+  const settings = { ...options, valueBytes: options.valueBytes[0]! }
   if (options.availability) return availability(options)
-  if (options.startUp) return startUp(options, await measureStartUp(figures, say))
+  if (options.startUp) return printStartup(options, await measureStartup(settings, log))
   if (options.watchers !== undefined)
-    return printFigures(options, await measureWatch({ ...figures, watchers: options.watchers }, say))
+    return printResults(options, await measureWatch({ ...settings, watchers: options.watchers }, log))
   if (options.leases !== undefined)
-    return printFigures(options, await measureLeases({ leases: options.leases }, say))
-  if (options.archive) return printFigures(options, await measureArchive(figures, say))
-  if (options.backup) return printFigures(options, await measureBackup(figures, say))
-  if (options.snapshot) return printFigures(options, await measureSnapshot(figures, say))
-  if (options.keyMemory) return printFigures(options, await measureKeyMemory(options.keys))
+    return printResults(options, await measureLeases({ leases: options.leases }, log))
+  if (options.archive) return printResults(options, await measureArchive(settings, log))
+  if (options.backup) return printResults(options, await measureBackup(settings, log))
+  if (options.snapshot) return printResults(options, await measureSnapshot(settings, log))
+  if (options.keyMemory) return printResults(options, await measureKeyMemory(options.keys))
   if (options.console)
-    return printFigures(options, await (await import('./console.ts')).measureConsole(options))
+    return printResults(options, await (await import('./console.ts')).measureConsole(options))
   if (options.tls) return tls(options)
   if (options.endpoints !== undefined) return load(options, { endpoints: options.endpoints, nodes: [] })
   await using cluster = await startCluster(options)
@@ -148,17 +148,17 @@ function startCluster({ nodes, basePort, delay, ops }: Options): Promise<LocalCl
 async function tls(options: Options): Promise<void> {
   if (options.endpoints !== undefined || options.delay > 0)
     throw new Error('--tls starts its own clusters and cannot be combined with --endpoints or --delay')
-  const results = await compareTls(options, say)
+  const results = await compareTls(options, log)
   if (options.json) for (const result of results) console.log(JSON.stringify(result))
   else console.log(tlsTable(results))
 }
 
-async function load(options: Options, cluster: Measured): Promise<void> {
+async function load(options: Options, cluster: MeasuredCluster): Promise<void> {
   const rows: Row[] = []
   await measure(options, cluster, (row) => {
     rows.push(row)
     if (options.json) console.log(JSON.stringify({ ...row, acknowledged: undefined }))
-    else say(`${row.op} of ${row.valueBytes} B at ${row.inFlight}: ${row.opsPerSecond}/s, p50 ${row.p50} ms`)
+    else log(`${row.op} of ${row.valueBytes} B at ${row.inFlight}: ${row.opsPerSecond}/s, p50 ${row.p50} ms`)
   })
   const medians = mediansOf(rows)
   if (!options.json) console.log(tableOf(medians))
@@ -167,11 +167,11 @@ async function load(options: Options, cluster: Measured): Promise<void> {
 }
 
 async function availability(options: Options): Promise<void> {
-  const result = await measureAvailability(options, say)
+  const result = await measureAvailability(options, log)
   if (options.json) {
     console.log(JSON.stringify(result))
   } else {
-    const table = tableWith(['second', 'puts', 'errors', 'event'], ['right', 'right', 'right', 'left'])
+    const table = newTable(['second', 'puts', 'errors', 'event'], ['right', 'right', 'right', 'left'])
     for (const { second, acknowledged, errors, event } of result.seconds) {
       table.push([second, acknowledged, errors, event ?? ''])
     }
@@ -183,34 +183,34 @@ async function availability(options: Options): Promise<void> {
 
 async function report(options: Options, rows: readonly Row[], result?: Availability): Promise<void> {
   if (options.report === undefined) return
-  const about =
+  const description =
     `${options.nodes} nodes, Node ${process.version}, ${options.clients} client processes, ` +
     `${options.keysDistribution} keys, ${options.seconds} s each.`
-  await writeFile(options.report, htmlReport(about, rows, result))
-  say(`wrote the report to ${options.report}`)
+  await writeFile(options.report, htmlReport(description, rows, result))
+  log(`wrote the report to ${options.report}`)
 }
 
-function startUp(options: Options, results: Awaited<ReturnType<typeof measureStartUp>>): void {
+function printStartup(options: Options, results: Awaited<ReturnType<typeof measureStartup>>): void {
   if (options.json) {
     for (const result of results) console.log(JSON.stringify(result))
     return
   }
-  const table = tableWith(['start after', 'up (s)', 'serving (s)'], ['left', 'right', 'right'])
+  const table = newTable(['start after', 'up (s)', 'serving (s)'], ['left', 'right', 'right'])
   for (const { after, up, serves } of results) table.push([after, up, serves])
   console.log(table.toString())
 }
 
-function printFigures(options: Options, results: object): void {
+function printResults(options: Options, results: object): void {
   if (options.json) return console.log(JSON.stringify(results))
-  const table = tableWith(['metric', 'value'], ['left', 'right'])
+  const table = newTable(['metric', 'value'], ['left', 'right'])
   table.push(...Object.entries(results))
   console.log(table.toString())
 }
 
-function tableWith(head: string[], colAligns: ('left' | 'right')[]): Table.Table {
+function newTable(head: string[], colAligns: ('left' | 'right')[]): Table.Table {
   return new Table({ head, colAligns, style: { head: [], border: [] } })
 }
 
-function say(text: string): void {
+function log(text: string): void {
   process.stderr.write(`${text}\n`)
 }

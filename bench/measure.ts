@@ -57,7 +57,7 @@ export interface Row extends LoadResult {
 const MAX_FILL_BYTES = 256 * 2 ** 20
 
 /** The cluster being measured. */
-export interface Measured {
+export interface MeasuredCluster {
   readonly endpoints: readonly string[]
   /** The nodes that run on this machine, whose resource usage is measured. */
   readonly nodes: readonly LocalNode[]
@@ -71,7 +71,7 @@ export interface Measured {
  */
 export async function measure(
   options: MeasureOptions,
-  { endpoints, nodes, tls }: Measured,
+  { endpoints, nodes, tls }: MeasuredCluster,
   onRow: (row: Row) => void,
 ): Promise<void> {
   await using client = new BalsaClient({ endpoints: [...endpoints], tls })
@@ -80,11 +80,11 @@ export async function measure(
   for (const valueBytes of options.valueBytes) {
     const keys = Math.max(1, Math.min(options.keys, Math.floor(MAX_FILL_BYTES / Math.max(1, valueBytes))))
     await fill(client, keys, Buffer.alloc(valueBytes, 'x'))
-    const once = options.inFlight.flatMap((inFlight) => options.ops.map((op) => ({ op, inFlight })))
-    for (const { op, inFlight } of Array.from({ length: options.rounds }, () => once).flat()) {
-      const asked = { ...options, keys, valueBytes, op, inFlight, endpoints, tls }
+    const combinations = options.inFlight.flatMap((inFlight) => options.ops.map((op) => ({ op, inFlight })))
+    for (const { op, inFlight } of Array.from({ length: options.rounds }, () => combinations).flat()) {
+      const rowOptions = { ...options, keys, valueBytes, op, inFlight, endpoints, tls }
       let row
-      do row = await measureRow(asked, { client, clients, scanners }, nodes)
+      do row = await measureRow(rowOptions, { client, clients, scanners }, nodes)
       while (row.othersPercent > options.othersAtMost)
       onRow(row)
     }
@@ -95,7 +95,7 @@ type RowOptions = Omit<MeasureOptions, 'valueBytes' | 'inFlight'> & {
   readonly valueBytes: number
   readonly op: Op
   readonly inFlight: number
-} & Pick<Measured, 'endpoints' | 'tls'>
+} & Pick<MeasuredCluster, 'endpoints' | 'tls'>
 
 async function measureRow(
   options: RowOptions,
@@ -104,26 +104,26 @@ async function measureRow(
 ): Promise<Row> {
   const { op, inFlight, endpoints, tls, keys, valueBytes, percent, keysDistribution } = options
   const before = await revisionOf(client)
-  const costs = new Costs(nodes, clients.pids.slice(0, inFlight))
-  let atWarmUpsEnd: NodeJS.Timeout | undefined
+  const costs = new UsageMeter(nodes, clients.pids.slice(0, inFlight))
+  let warmUpTimer: NodeJS.Timeout | undefined
   const warmUpMs = options.warmUp * 1000
   const task = { endpoints, tls, op, inFlight, keys, valueBytes, percent, distribution: keysDistribution }
   const times = { warmUpMs, measureMs: options.seconds * 1000 }
   const [{ row, writes, firstError }, scanned] = await Promise.all([
     clients.measure({ ...task, ...times }, () => {
-      atWarmUpsEnd = setTimeout(() => costs.begin(), warmUpMs)
+      warmUpTimer = setTimeout(() => costs.begin(), warmUpMs)
     }),
     scanners.measure({ ...task, ...times, op: 'scan', inFlight: options.scans }, () => {}),
   ])
   if (scanned.firstError !== undefined) throw new Error(`a scan failed: ${scanned.firstError}`)
-  clearTimeout(atWarmUpsEnd)
+  clearTimeout(warmUpTimer)
   const othersPercent = costs.othersPercent()
   const processes = costs.end(row.acknowledged, (await client.status()).leader)
   // Subtract the put that `revisionOf` itself makes.
-  const grown = (await revisionOf(client)) - before - 1
-  if (grown < writes.acknowledged || grown > writes.begun) {
+  const growth = (await revisionOf(client)) - before - 1
+  if (growth < writes.acknowledged || growth > writes.begun) {
     throw new Error(
-      `${writes.acknowledged} of ${writes.begun} writes were acknowledged, but the revision grew by ${grown}`,
+      `${writes.acknowledged} of ${writes.begun} writes were acknowledged, but the revision grew by ${growth}`,
     )
   }
   if (row.acknowledged === 0) throw new Error(`${op} at ${inFlight}: nothing was acknowledged: ${firstError}`)
@@ -138,7 +138,7 @@ async function measureRow(
 }
 
 /** Measures the processes' resource usage over an interval. */
-class Costs {
+class UsageMeter {
   readonly #nodes: readonly LocalNode[]
   readonly #clients: readonly number[]
   #before = new Map<number, Usage>()

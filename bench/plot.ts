@@ -25,7 +25,7 @@ const RIGHT = 190
 const TOP = 40
 const BOTTOM = 50
 /** The Okabe-Ito palette, which is colorblind-safe. */
-const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000']
+const COLORS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000']
 
 /**
  * Renders a plot as one SVG element, with the y axis starting at 0.
@@ -69,20 +69,20 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
       text(x(mark.x) + 4, TOP + 10, mark.text, 'fill="#666"'),
     ]),
     ...lines.flatMap(({ name, points }, i) => {
-      const colour = COLOURS[i % COLOURS.length]!
+      const color = COLORS[i % COLORS.length]!
       // Once the colors run out, reuse them with dashed lines.
       const dashes =
-        i < COLOURS.length ? '' : ` stroke-dasharray="${2 + 4 * Math.floor(i / COLOURS.length)} 4"`
+        i < COLORS.length ? '' : ` stroke-dasharray="${2 + 4 * Math.floor(i / COLORS.length)} 4"`
       return [
-        `<path d="${path(points) ?? ''}" fill="none" stroke="${colour}" stroke-width="2"${dashes}/>`,
+        `<path d="${path(points) ?? ''}" fill="none" stroke="${color}" stroke-width="2"${dashes}/>`,
         ...points.map(
-          (at) => `<circle cx="${round(x(at[0]))}" cy="${round(y(at[1]))}" r="3" fill="${colour}"/>`,
+          (at) => `<circle cx="${round(x(at[0]))}" cy="${round(y(at[1]))}" r="3" fill="${color}"/>`,
         ),
         text(
           WIDTH - RIGHT + 12,
           TOP + 10 + 18 * i,
-          i < COLOURS.length ? name : `${name} (dashed)`,
-          `fill="${colour}"`,
+          i < COLORS.length ? name : `${name} (dashed)`,
+          `fill="${color}"`,
         ),
       ]
     }),
@@ -94,7 +94,7 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
 }
 
 /** Stacks plots vertically in one SVG file. */
-export function stacked(plots: readonly string[]): string {
+export function stackPlots(plots: readonly string[]): string {
   const size = `viewBox="0 0 ${WIDTH} ${plots.length * HEIGHT}" width="${WIDTH}" height="${plots.length * HEIGHT}"`
   const placed = plots.map((plot, i) => `<g transform="translate(0 ${i * HEIGHT})">${plot}</g>`)
   return `<svg xmlns="http://www.w3.org/2000/svg" ${size}><rect width="100%" height="100%" fill="white"/>${placed.join('')}</svg>\n`
@@ -109,8 +109,8 @@ function text(x: number, y: number, content: string, attributes = ''): string {
   return `<text x="${round(x)}" y="${round(y)}" ${attributes}>${escapeHtml(content)}</text>`
 }
 
-function rule(x1: number, y1: number, x2: number, y2: number, colour: string): string {
-  return `<line x1="${round(x1)}" y1="${round(y1)}" x2="${round(x2)}" y2="${round(y2)}" stroke="${colour}"/>`
+function rule(x1: number, y1: number, x2: number, y2: number, color: string): string {
+  return `<line x1="${round(x1)}" y1="${round(y1)}" x2="${round(x2)}" y2="${round(y2)}" stroke="${color}"/>`
 }
 
 function round(value: number): number {

@@ -67,9 +67,9 @@ function ticksPerSecond(): number {
 }
 
 /** Waits until the processes average less than 5% of a core each, or until `timeoutMs` has passed. */
-export async function untilQuiet(pids: readonly number[], limitMs: number): Promise<void> {
+export async function waitUntilIdle(pids: readonly number[], timeoutMs: number): Promise<void> {
   const total = (): number => pids.reduce((sum, pid) => sum + (usageOf(pid)?.cpuMs ?? 0), 0)
-  const deadline = performance.now() + limitMs
+  const deadline = performance.now() + timeoutMs
   for (;;) {
     const before = total()
     await new Promise((resolve) => setTimeout(resolve, 500))

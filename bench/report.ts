@@ -1,7 +1,7 @@
 import type { Availability } from './availability.ts'
 import { escapeHtml, linePlot, type Line, type PlotOptions } from './plot.ts'
 import type { Row } from './measure.ts'
-import { readable } from './statistics.ts'
+import { formatNumber } from './statistics.ts'
 import { nameOf } from './table.ts'
 
 const STYLE =
@@ -10,8 +10,8 @@ const STYLE =
   'td,th{padding:.2em .7em;text-align:right;border-bottom:1px solid #ddd}td:first-child{text-align:left}'
 
 /** Renders a self-contained HTML file with SVG plots and a table of the results. */
-export function htmlReport(about: string, rows: readonly Row[], availability?: Availability): string {
-  const parts = [`<h1>Balsa: load on one machine</h1><p>${escapeHtml(about)}</p>`]
+export function htmlReport(description: string, rows: readonly Row[], availability?: Availability): string {
+  const parts = [`<h1>Balsa: load on one machine</h1><p>${escapeHtml(description)}</p>`]
   if (rows.length > 0) {
     const plot = (title: string, y: string, pick: (row: Row) => number | undefined): void => {
       const options: PlotOptions = { title, x: 'operations in flight', y, logarithmicX: true }
@@ -21,17 +21,17 @@ export function htmlReport(about: string, rows: readonly Row[], availability?: A
     plot('Throughput', 'operations per second', ({ opsPerSecond }) => opsPerSecond)
     plot('Median latency', 'p50, ms', ({ p50 }) => p50)
     plot('Tail latency', 'p99, ms', ({ p99 }) => p99)
-    plot('Leader CPU time', 'µs per operation', leaderOf('cpuUsPerOp'))
-    parts.push(tableOfRows(rows))
+    plot('Leader CPU time', 'µs per operation', leaderMetric('cpuUsPerOp'))
+    parts.push(htmlTable(rows))
   }
-  if (availability) parts.push(availabilityOf(availability))
+  if (availability) parts.push(availabilitySection(availability))
   return (
     `<!doctype html><html lang="en"><meta charset="utf-8"><title>Balsa: load</title><style>${STYLE}</style>` +
     `<body>${parts.join('\n')}</body></html>\n`
   )
 }
 
-function leaderOf(field: 'cpuUsPerOp'): (row: Row) => number | undefined {
+function leaderMetric(field: 'cpuUsPerOp'): (row: Row) => number | undefined {
   return ({ processes }) => processes.find(({ role }) => role === 'leader')?.[field]
 }
 
@@ -49,11 +49,11 @@ function linesOf(rows: readonly Row[], pick: (row: Row) => number | undefined): 
   return [...lines.values()]
 }
 
-function tableOfRows(rows: readonly Row[]): string {
+function htmlTable(rows: readonly Row[]): string {
   const head = ['operation', 'bytes', 'in flight', 'ops/s', 'p50', 'p95', 'p99', 'p99.9 ms', 'errors']
   const cells = (row: Row): (string | number)[] => [
     ...[nameOf(row), row.valueBytes, row.inFlight, row.opsPerSecond.toLocaleString('en-US')],
-    ...[row.p50, row.p95, row.p99, row.p999].map(readable),
+    ...[row.p50, row.p95, row.p99, row.p999].map(formatNumber),
     row.errors,
   ]
   const lines = rows.map(
@@ -65,7 +65,7 @@ function tableOfRows(rows: readonly Row[]): string {
   return `<table><tr>${head.map((name) => `<th>${name}</th>`).join('')}</tr>${lines.join('')}</table>`
 }
 
-function availabilityOf({ seconds, inFlight, withoutServiceMs }: Availability): string {
+function availabilitySection({ seconds, inFlight, withoutServiceMs }: Availability): string {
   const line = (name: string, pick: 'acknowledged' | 'errors'): Line => ({
     name,
     points: seconds.map((second) => [second.second, second[pick]]),

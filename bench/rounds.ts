@@ -1,6 +1,6 @@
 import type { Latencies } from './load.ts'
 import type { Row } from './measure.ts'
-import { linePlot, stacked, type Line } from './plot.ts'
+import { linePlot, stackPlots, type Line } from './plot.ts'
 import { spreadOf } from './statistics.ts'
 import { nameOf } from './table.ts'
 import { isFast } from './workload.ts'
@@ -10,7 +10,7 @@ import { isFast } from './workload.ts'
  * summed.
  */
 export function mediansOf(rows: readonly Row[]): Row[] {
-  return groupsOf(rows, ({ op, inFlight, valueBytes }) => `${op} ${inFlight} ${valueBytes}`).map((group) => {
+  return groupBy(rows, ({ op, inFlight, valueBytes }) => `${op} ${inFlight} ${valueBytes}`).map((group) => {
     const first = group[0]!
     const names = Object.keys(first.calls ?? {})
     const calls = names.map((name) => [
@@ -40,10 +40,10 @@ function medianLatencies(all: readonly Latencies[]): Latencies {
  * shares its plot with its fast-write variant.
  */
 export function latencyPlot(rows: readonly Row[]): string {
-  const plots = groupsOf(rows, normalName).map((group) => {
+  const plots = groupBy(rows, baseName).map((group) => {
     const lines = new Map<string, [number, number][]>()
     for (const row of group) {
-      for (const [call, { p50 }] of Object.entries(row.calls ?? { [normalName(row)]: row })) {
+      for (const [call, { p50 }] of Object.entries(row.calls ?? { [baseName(row)]: row })) {
         const name = isFast(row.op) ? `${call} (fast)` : call
         lines.set(name, [...(lines.get(name) ?? []), [row.inFlight, p50]])
       }
@@ -51,18 +51,18 @@ export function latencyPlot(rows: readonly Row[]): string {
     const axes = { x: 'operations in flight', y: 'p50, ms', logarithmicX: true }
     return linePlot(
       [...lines].map(([name, points]): Line => ({ name, points })),
-      { title: `Median latency: ${normalName(group[0]!)}`, ...axes },
+      { title: `Median latency: ${baseName(group[0]!)}`, ...axes },
     )
   })
-  return stacked(plots)
+  return stackPlots(plots)
 }
 
 /** Returns the operation's name without the `fast-` prefix. */
-function normalName(row: Row): string {
+function baseName(row: Row): string {
   return nameOf(row).replace('fast-', '')
 }
 
-function groupsOf(rows: readonly Row[], keyOf: (row: Row) => string): Row[][] {
+function groupBy(rows: readonly Row[], keyOf: (row: Row) => string): Row[][] {
   const groups = new Map<string, Row[]>()
   for (const row of rows) groups.set(keyOf(row), [...(groups.get(keyOf(row)) ?? []), row])
   return [...groups.values()]

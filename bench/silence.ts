@@ -1,5 +1,5 @@
 /** An acknowledged put from the open loop. Both times are in milliseconds on the same clock. */
-export interface Acknowledgement {
+export interface Acknowledgment {
   readonly began: number
   readonly ended: number
 }
@@ -10,14 +10,14 @@ export interface Acknowledgement {
  *
  * @throws RangeError if there is no acknowledgment before the kill, or none after it
  */
-export function silence(acknowledgements: readonly Acknowledgement[], killedAt: number): number {
-  const ends = acknowledgements.map(({ ended }) => ended).toSorted((a, b) => a - b)
-  if (ends.length === 0 || ends[0]! > killedAt || ends.at(-1)! <= killedAt) {
+export function longestGap(acknowledgments: readonly Acknowledgment[], killedAt: number): number {
+  const ackTimes = acknowledgments.map(({ ended }) => ended).toSorted((a, b) => a - b)
+  if (ackTimes.length === 0 || ackTimes[0]! > killedAt || ackTimes.at(-1)! <= killedAt) {
     throw new RangeError('expected acknowledged puts both before and after the kill')
   }
   let longest = 0
-  for (let i = 1; i < ends.length; i++) {
-    if (ends[i]! > killedAt) longest = Math.max(longest, ends[i]! - ends[i - 1]!)
+  for (let i = 1; i < ackTimes.length; i++) {
+    if (ackTimes[i]! > killedAt) longest = Math.max(longest, ackTimes[i]! - ackTimes[i - 1]!)
   }
   return longest
 }

@@ -40,15 +40,15 @@ export interface SnapshotResult {
   readonly putsWhileSending: number
 }
 
-const CUTS = ['--log-keep-bytes', '1MiB', '--checkpoint-interval-ms', '1000']
-const NO_CUTS = ['--log-keep-bytes', '1024GiB', '--checkpoint-interval-ms', '1000']
+const TRIM_FLAGS = ['--log-keep-bytes', '1MiB', '--checkpoint-interval-ms', '1000']
+const NO_TRIM_FLAGS = ['--log-keep-bytes', '1024GiB', '--checkpoint-interval-ms', '1000']
 
 /**
  * Starts three nodes and measures load with and without log trimming, then catches up a stopped node from a snapshot.
  */
 export async function measureSnapshot(
   options: SnapshotOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<SnapshotResult> {
   const directory = await mkdtemp(join(tmpdir(), 'balsa-snapshot-'))
   const base = 31_000 + (process.pid % 1000) * 10
@@ -61,41 +61,41 @@ export async function measureSnapshot(
   }
   const all = nodes.map(({ endpoint }) => endpoint)
   try {
-    for (const node of nodes) node.start(NO_CUTS)
+    for (const node of nodes) node.start(NO_TRIM_FLAGS)
     await fill(all, options, 0, 1)
-    const without = await load(all, options.seconds * 1000)
-    say(`without log trimming: ${without.opsPerSecond} puts/s, p99 ${without.p99} ms`)
-    for (const node of nodes) await node.end('SIGTERM')
-    for (const node of nodes) node.start(CUTS)
-    const withCuts = await load(all, options.seconds * 1000)
-    say(`with log trimming: ${withCuts.opsPerSecond} puts/s, p99 ${withCuts.p99} ms`)
-    const away = nodes.find((node) => !node.leads)!
-    const others = nodes.filter((node) => node !== away)
+    const withoutTrim = await load(all, options.seconds * 1000)
+    log(`without log trimming: ${withoutTrim.opsPerSecond} puts/s, p99 ${withoutTrim.p99} ms`)
+    for (const node of nodes) await node.stop('SIGTERM')
+    for (const node of nodes) node.start(TRIM_FLAGS)
+    const withTrim = await load(all, options.seconds * 1000)
+    log(`with log trimming: ${withTrim.opsPerSecond} puts/s, p99 ${withTrim.p99} ms`)
+    const follower = nodes.find((node) => !node.isLeader)!
+    const others = nodes.filter((node) => node !== follower)
     const endpoints = others.map(({ endpoint }) => endpoint)
     /**
      * Stops the follower, writes more than the log retains, restarts it, and returns the snapshot's duration in
      * seconds.
      */
-    const bringBack = async (returns: () => void): Promise<number> => {
-      await away.end('SIGTERM')
+    const catchUp = async (onReceiving: () => void): Promise<number> => {
+      await follower.stop('SIGTERM')
       await fill(endpoints, options, 0, options.keys)
       await new Promise((resolve) => setTimeout(resolve, 3000))
-      away.start(CUTS)
-      await away.said('receiving a snapshot')
-      const began = performance.now()
-      returns()
-      await away.said('replaced the state with a snapshot')
-      return (performance.now() - began) / 1000
+      follower.start(TRIM_FLAGS)
+      await follower.waitForLog('receiving a snapshot')
+      const startedAt = performance.now()
+      onReceiving()
+      await follower.waitForLog('replaced the state with a snapshot')
+      return (performance.now() - startedAt) / 1000
     }
-    const idleSeconds = await bringBack(() => {})
-    say(`${options.keys} keys, idle cluster: ${idleSeconds.toFixed(1)} s`)
-    const leader = others.find((node) => node.leads)!
+    const idleSeconds = await catchUp(() => {})
+    log(`${options.keys} keys, idle cluster: ${idleSeconds.toFixed(1)} s`)
+    const leader = others.find((node) => node.isLeader)!
     const leaderBeforeMb = await leader.peakMb()
     let sending: ReturnType<typeof load> | undefined
-    const seconds = await bringBack(() => {
+    const seconds = await catchUp(() => {
       sending = load(endpoints, 3000)
     })
-    const meanwhile = await sending!
+    const whileSending = await sending!
     const bytes = Number(/"bytes":(\d+)[^\n]*has the snapshot/.exec(leader.log)?.[1] ?? 0)
     return {
       keys: options.keys,
@@ -106,16 +106,16 @@ export async function measureSnapshot(
       keysPerSecond: Math.round(options.keys / seconds),
       leaderBeforeMb,
       leaderAfterMb: await leader.peakMb(),
-      receiverMb: await away.peakMb(),
-      p99WithoutCuts: without.p99,
-      p99WithCuts: withCuts.p99,
-      p99WhileSending: meanwhile.p99,
-      putsWithoutCuts: without.opsPerSecond,
-      putsWithCuts: withCuts.opsPerSecond,
-      putsWhileSending: meanwhile.opsPerSecond,
+      receiverMb: await follower.peakMb(),
+      p99WithoutCuts: withoutTrim.p99,
+      p99WithCuts: withTrim.p99,
+      p99WhileSending: whileSending.p99,
+      putsWithoutCuts: withoutTrim.opsPerSecond,
+      putsWithCuts: withTrim.opsPerSecond,
+      putsWhileSending: whileSending.opsPerSecond,
     }
   } finally {
-    for (const node of nodes) await node.end('SIGKILL')
+    for (const node of nodes) await node.stop('SIGKILL')
     await rm(directory, { recursive: true, force: true })
   }
 }
@@ -135,21 +135,21 @@ class SnapshotNode {
   }
 
   /** Whether the last role that it logged is leader. */
-  get leads(): boolean {
+  get isLeader(): boolean {
     return this.log.lastIndexOf('"this node is the leader"') > this.log.lastIndexOf('"following ')
   }
 
-  start(more: readonly string[]): void {
+  start(extraArgs: readonly string[]): void {
     this.log = ''
-    const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...this.#args, ...more], {
+    const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...this.#args, ...extraArgs], {
       stdio: ['ignore', 'pipe', 'inherit'],
     })
     child.stdout.on('data', (chunk: Buffer) => (this.log += chunk.toString()))
     this.#child = child
   }
 
-  async said(words: string): Promise<void> {
-    while (!this.log.includes(words)) await new Promise((resolve) => setTimeout(resolve, 5))
+  async waitForLog(text: string): Promise<void> {
+    while (!this.log.includes(text)) await new Promise((resolve) => setTimeout(resolve, 5))
   }
 
   /** Returns the process's peak memory in MB, or 0 if unavailable. */
@@ -158,12 +158,12 @@ class SnapshotNode {
     return Math.round(Number(/VmHWM:\s+(\d+)/.exec(status)?.[1] ?? 0) / 1000)
   }
 
-  async end(signal: NodeJS.Signals): Promise<void> {
+  async stop(signal: NodeJS.Signals): Promise<void> {
     const child = this.#child
     if (child === undefined || child.exitCode !== null || child.signalCode !== null) return
-    const ended = new Promise((resolve) => child.once('exit', resolve))
+    const exited = new Promise((resolve) => child.once('exit', resolve))
     child.kill(signal)
-    await ended
+    await exited
   }
 }
 
@@ -176,7 +176,7 @@ async function fill(
 ): Promise<void> {
   await using client = new BalsaClient({ endpoints, timeoutMs: 60_000 })
   let next = from
-  const caller = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < from + count) {
       const first = next
       next = Math.min(next + 200, from + count)
@@ -187,5 +187,5 @@ async function fill(
       await client.putMany(pairs)
     }
   }
-  await Promise.all(Array.from({ length: 8 }, caller))
+  await Promise.all(Array.from({ length: 8 }, worker))
 }

@@ -10,9 +10,9 @@ export interface Spread {
  * Returns the median, minimum, and maximum.
  * @throws RangeError if there are no values
  */
-export function spreadOf(figures: readonly number[]): Spread {
-  if (figures.length === 0) throw new RangeError('no values')
-  const sorted = figures.toSorted((a, b) => a - b)
+export function spreadOf(values: readonly number[]): Spread {
+  if (values.length === 0) throw new RangeError('no values')
+  const sorted = values.toSorted((a, b) => a - b)
   const middle = sorted.length >> 1
   const median = sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2
   return { median, min: sorted[0]!, max: sorted.at(-1)!, count: sorted.length }
@@ -30,7 +30,7 @@ export function percentileOf(sorted: ArrayLike<number>, percent: number): number
 }
 
 /** Formats a number with a readable number of decimal places: `12,345`, `123`, `12.3`, `1.23`. */
-export function readable(value: number): string {
+export function formatNumber(value: number): string {
   const digits = Math.abs(value) >= 100 ? 0 : Math.abs(value) >= 10 ? 1 : 2
   return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
 }

@@ -1,7 +1,7 @@
 import Table from 'cli-table3'
 import type { Latencies } from './load.ts'
 import type { ProcessCost, Row } from './measure.ts'
-import { readable } from './statistics.ts'
+import { formatNumber } from './statistics.ts'
 
 /** Formats the rows as a table for a terminal. */
 export function tableOf(rows: readonly Row[]): string {
@@ -29,7 +29,7 @@ export function tableOf(rows: readonly Row[]): string {
 }
 
 function latencyCells({ p50, p95, p99, p999 }: Latencies): string[] {
-  return [p50, p95, p99, p999].map(readable)
+  return [p50, p95, p99, p999].map(formatNumber)
 }
 
 /** Returns the operation's name, with its percentage if it has one. */
@@ -41,10 +41,10 @@ export function nameOf(row: Pick<Row, 'op' | 'percent'>): string {
 function cpuOf(processes: readonly ProcessCost[], role: ProcessCost['role']): string {
   const costs = processes.filter((process) => process.role === role)
   if (costs.length === 0) return ''
-  return readable(costs.reduce((sum, { cpuUsPerOp }) => sum + cpuUsPerOp, 0) / costs.length)
+  return formatNumber(costs.reduce((sum, { cpuUsPerOp }) => sum + cpuUsPerOp, 0) / costs.length)
 }
 
 function memoryOf(processes: readonly ProcessCost[]): string {
   const leader = processes.find(({ role }) => role === 'leader')
-  return leader === undefined ? '' : readable(leader.rssBytes / 1e6)
+  return leader === undefined ? '' : formatNumber(leader.rssBytes / 1e6)
 }

@@ -23,7 +23,7 @@ export interface TlsResult {
  */
 export async function compareTls(
   options: MeasureOptions & { readonly nodes: number; readonly basePort: number },
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<TlsResult[]> {
   const { nodes, basePort, ops } = options
   const settings = { basePort, env: { BALSA_WRITE_MODE: ops.some(isFast) ? 'nilext' : 'raft' } }
@@ -37,7 +37,7 @@ export async function compareTls(
     ] as const) {
       await measure({ ...options, rounds: 1 }, cluster, (row) => {
         rows[name].push(row)
-        say(`${name}: ${row.op} of ${row.valueBytes} B at ${row.inFlight}: ${row.opsPerSecond}/s`)
+        log(`${name}: ${row.op} of ${row.valueBytes} B at ${row.inFlight}: ${row.opsPerSecond}/s`)
       })
     }
   }
@@ -49,9 +49,9 @@ export function resultsOf(plain: readonly Row[], tls: readonly Row[]): TlsResult
   const encrypted = mediansOf(tls)
   return mediansOf(plain).map((row, i) => {
     const { valueBytes, inFlight, opsPerSecond } = row
-    const other = encrypted[i]!.opsPerSecond
-    const ratio = Math.round((other / opsPerSecond) * 100) / 100
-    return { op: nameOf(row), valueBytes, inFlight, plain: opsPerSecond, tls: other, ratio }
+    const tlsOpsPerSecond = encrypted[i]!.opsPerSecond
+    const ratio = Math.round((tlsOpsPerSecond / opsPerSecond) * 100) / 100
+    return { op: nameOf(row), valueBytes, inFlight, plain: opsPerSecond, tls: tlsOpsPerSecond, ratio }
   })
 }
 

@@ -13,10 +13,10 @@ export function wholeNumber(text: string): number {
 }
 
 /** Returns a commander parser that accepts one of `choices`. */
-export function oneOf<T extends string>(words: readonly T[]): (text: string) => T {
+export function oneOf<T extends string>(choices: readonly T[]): (text: string) => T {
   return (text) => {
-    const found = words.find((word) => word === text)
-    if (found === undefined) throw new InvalidArgumentError(`Allowed choices are ${words.join(', ')}.`)
+    const found = choices.find((choice) => choice === text)
+    if (found === undefined) throw new InvalidArgumentError(`Allowed choices are ${choices.join(', ')}.`)
     return found
   }
 }

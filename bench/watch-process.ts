@@ -1,6 +1,6 @@
 // Runs many watches of one prefix in a child process, using the same code for Balsa and etcd. watch.ts starts it, and
 // it exits when the IPC channel closes.
-import { CalledStream } from '../src/rpc/called-stream.ts'
+import { ClientStream } from '../src/rpc/called-stream.ts'
 import { DialedConnection } from '../src/rpc/dialed-connection.ts'
 import { Reader, Writer } from '../src/wire/protobuf.ts'
 import { prefixEnd } from '../src/wire/range.ts'
@@ -8,7 +8,7 @@ import { watchMethod } from '../src/wire/services.ts'
 import { watchRequest } from '../src/wire/watch.ts'
 
 /** Sent to the child process: first `watch`, then any number of `take` requests. */
-export type WatchOrder =
+export type WatchCommand =
   | {
       readonly type: 'watch'
       readonly system: string
@@ -31,7 +31,7 @@ export type WatchReport =
     }
 
 /** The fields that are read from a watch response. */
-interface News {
+interface EventBatch {
   /** The first event's revision. Only watched keys are written, so the other events have consecutive revisions. */
   revision: number
   events: number
@@ -41,7 +41,7 @@ interface WatchApi {
   readonly path: string
   /** The initial messages of each stream. */
   readonly streams: (prefix: Buffer, watchers: number) => readonly (readonly Uint8Array[])[]
-  readonly read: (message: Uint8Array) => News
+  readonly read: (message: Uint8Array) => EventBatch
 }
 
 /** Uses one stream per watch. */
@@ -53,12 +53,12 @@ const BALSA: WatchApi = {
   },
   read(message) {
     const reader = new Reader(message)
-    const news = { revision: 0, events: 0 }
+    const batch = { revision: 0, events: 0 }
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-      if (tag === 0x12 && news.events++ === 0) news.revision = revisionOf(reader.nested(), 0x0a, 0x20)
+      if (tag === 0x12 && batch.events++ === 0) batch.revision = revisionOf(reader.nested(), 0x0a, 0x20)
       else reader.skip(tag)
     }
-    return news
+    return batch
   },
 }
 
@@ -67,21 +67,21 @@ const ETCD: WatchApi = {
   path: '/etcdserverpb.Watch/Watch',
   streams(from, watchers) {
     const writer = new Writer()
-    const begun = writer.begin(1)
+    const start = writer.begin(1)
     writer.bytes(1, from)
     writer.bytes(2, prefixEnd(from)!)
-    writer.end(begun)
+    writer.end(start)
     const request = writer.finish()
     return [Array.from({ length: watchers }, () => request)]
   },
   read(message) {
     const reader = new Reader(message)
-    const news = { revision: 0, events: 0 }
+    const batch = { revision: 0, events: 0 }
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-      if (tag === 0x5a && news.events++ === 0) news.revision = revisionOf(reader.nested(), 0x12, 0x18)
+      if (tag === 0x5a && batch.events++ === 0) batch.revision = revisionOf(reader.nested(), 0x12, 0x18)
       else reader.skip(tag)
     }
-    return news
+    return batch
   },
 }
 
@@ -91,9 +91,9 @@ function revisionOf(event: Reader, entryTag: number, revisionTag: number): numbe
 }
 
 /** Advances to the field with the given tag. */
-function fieldOf(reader: Reader, wanted: number): Reader {
-  for (let tag = reader.tag(); tag !== wanted; tag = reader.tag()) {
-    if (tag === 0) throw new Error(`event has no field with tag ${wanted}`)
+function fieldOf(reader: Reader, targetTag: number): Reader {
+  for (let tag = reader.tag(); tag !== targetTag; tag = reader.tag()) {
+    if (tag === 0) throw new Error(`event has no field with tag ${targetTag}`)
     reader.skip(tag)
   }
   return reader
@@ -102,43 +102,43 @@ function fieldOf(reader: Reader, wanted: number): Reader {
 let events = 0
 let last = new Map<number, number>()
 /** The number of watchers that have received each revision, until all of them have. */
-const reached = new Map<number, number>()
+const receivedCounts = new Map<number, number>()
 
-function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type: 'watch' }>): void {
+function watch({ system, address, prefix, watchers }: Extract<WatchCommand, { type: 'watch' }>): void {
   const api = system === 'etcd' ? ETCD : BALSA
-  let begun = 0
+  let started = 0
   const listener = {
     message(bytes: Uint8Array): void {
-      const news = api.read(bytes)
-      events += news.events
+      const batch = api.read(bytes)
+      events += batch.events
       // A lagging watcher receives several revisions in one message. All of them count as arriving now.
-      for (let revision = news.revision; revision < news.revision + news.events; revision++) {
-        const count = (reached.get(revision) ?? 0) + 1
-        if (count < watchers) reached.set(revision, count)
+      for (let revision = batch.revision; revision < batch.revision + batch.events; revision++) {
+        const count = (receivedCounts.get(revision) ?? 0) + 1
+        if (count < watchers) receivedCounts.set(revision, count)
         else {
-          reached.delete(revision)
+          receivedCounts.delete(revision)
           last.set(revision, Number(process.hrtime.bigint()) / 1e6)
         }
       }
       // The first response to each watch has no events.
-      if (news.events === 0 && ++begun === watchers) tell({ type: 'ready' })
+      if (batch.events === 0 && ++started === watchers) sendReport({ type: 'ready' })
     },
-    closed: (why: unknown) => process.exit(why === undefined ? 0 : 1),
+    closed: (error: unknown) => process.exit(error === undefined ? 0 : 1),
   }
   const connection = new DialedConnection(address, { windowBytes: 2 ** 20 })
   for (const messages of api.streams(Buffer.from(prefix), watchers)) {
-    const stream = new CalledStream(connection, api.path, {}, listener)
+    const stream = new ClientStream(connection, api.path, {}, listener)
     for (const message of messages) stream.send(message)
   }
 }
 
-function tell(report: WatchReport): void {
+function sendReport(report: WatchReport): void {
   process.send!(report)
 }
 
-process.on('message', (order: WatchOrder) => {
-  if (order.type === 'watch') return watch(order)
-  tell({ type: 'counted', events, last: [...last] })
+process.on('message', (command: WatchCommand) => {
+  if (command.type === 'watch') return watch(command)
+  sendReport({ type: 'counted', events, last: [...last] })
   events = 0
   last = new Map()
 })

@@ -5,10 +5,10 @@ import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import { startBalsa } from './etcd/balsa-cluster.ts'
 import type { System } from './etcd/system.ts'
 import { UnaryClient } from './etcd/unary.ts'
-import { endProcess } from './local-cluster.ts'
+import { stopProcess } from './local-cluster.ts'
 import { usageOf } from './processes.ts'
 import { percentileOf } from './statistics.ts'
-import type { WatchOrder, WatchReport } from './watch-process.ts'
+import type { WatchCommand, WatchReport } from './watch-process.ts'
 
 export interface WatchBenchOptions {
   /** The number of watchers. All watch the same prefix on one follower. */
@@ -45,23 +45,23 @@ const IN_FLIGHT = 64
  * The final phase sends `MAX_PUTS` puts as fast as possible, or fewer if they would produce more than `MAX_EVENTS`
  * events.
  */
-const MOST_PUTS = 5000
-const MOST_EVENTS = 5_000_000
+const MAX_PUTS = 5000
+const MAX_EVENTS = 5_000_000
 
 /** Starts a cluster and measures watchers on it. */
 export async function measureWatch(
   options: WatchBenchOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<WatchBenchResult> {
   await using cluster = await startBalsa()
-  return await measureWatchOf(cluster, options, say)
+  return await measureWatchOf(cluster, options, log)
 }
 
 /** The watchers run in a child process that only counts events. */
 export async function measureWatchOf(
   system: System,
   { watchers, valueBytes, warmUp, seconds }: WatchBenchOptions,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<WatchBenchResult> {
   const leader = await system.leader()
   const node = system.members().find(({ id }) => id !== leader.id)!
@@ -69,19 +69,19 @@ export async function measureWatchOf(
   const put = { key: KEY, value: Buffer.alloc(valueBytes, 'x') }
 
   /** Puts at a steady rate. Returns the latencies, and the acknowledgment times by revision. */
-  const putFor = async (forSeconds: number) => {
+  const putFor = async (durationSeconds: number) => {
     const latencies: number[] = []
     const acknowledged = new Map<number, number>()
     const puts: Promise<void>[] = []
-    const began = now()
-    for (let i = 0; i < forSeconds * PUTS_PER_SECOND; i++) {
-      await sleep(Math.max(0, began + (i * 1000) / PUTS_PER_SECOND - now()))
-      const asked = now()
+    const startedAt = now()
+    for (let i = 0; i < durationSeconds * PUTS_PER_SECOND; i++) {
+      await sleep(Math.max(0, startedAt + (i * 1000) / PUTS_PER_SECOND - now()))
+      const sentAt = now()
       puts.push(
-        writer.call(system.put, put).then((answer) => {
+        writer.call(system.put, put).then((response) => {
           const at = now()
-          latencies.push(at - asked)
-          acknowledged.set(system.revisionOf(answer), at)
+          latencies.push(at - sentAt)
+          acknowledged.set(system.revisionOf(response), at)
         }),
       )
     }
@@ -90,62 +90,62 @@ export async function measureWatchOf(
   }
 
   await putFor(warmUp)
-  const without = await putFor(seconds)
+  const baseline = await putFor(seconds)
   const before = usageOf(node.pid)?.rssBytes ?? 0
-  await using counting = new Counting()
-  await counting.watch({ system: system.api, address: node.address, prefix: PREFIX, watchers })
+  await using watcherProcess = new WatcherProcess()
+  await watcherProcess.watch({ system: system.api, address: node.address, prefix: PREFIX, watchers })
   const after = usageOf(node.pid)?.rssBytes ?? 0
-  say(`${system.name}: started ${watchers} watchers`)
+  log(`${system.name}: started ${watchers} watchers`)
 
   await putFor(warmUp)
-  await counting.take()
+  await watcherProcess.take()
   const { latencies, acknowledged } = await putFor(seconds)
-  const last = await counting.await(acknowledged.size * watchers)
+  const last = await watcherProcess.waitForEvents(acknowledged.size * watchers)
   const lags = [...last].flatMap(([revision, at]) => {
-    const since = acknowledged.get(revision)
-    return since === undefined ? [] : [at - since]
+    const ackedAt = acknowledged.get(revision)
+    return ackedAt === undefined ? [] : [at - ackedAt]
   })
 
-  let left = Math.min(MOST_PUTS, Math.ceil(MOST_EVENTS / watchers))
-  const events = left * watchers
-  const began = now()
+  let remaining = Math.min(MAX_PUTS, Math.ceil(MAX_EVENTS / watchers))
+  const events = remaining * watchers
+  const startedAt = now()
   const writers = Array.from({ length: IN_FLIGHT }, async () => {
-    while (left-- > 0) await writer.call(system.put, put)
+    while (remaining-- > 0) await writer.call(system.put, put)
   })
   await Promise.all(writers)
-  const ends = (await counting.await(events)).values()
+  const arrivalTimes = (await watcherProcess.waitForEvents(events)).values()
   return {
     system: system.name,
     watchers,
     lagP50: percentile(lags, 50),
     lagP99: percentile(lags, 99),
     putP50: percentile(latencies, 50),
-    putP50WithoutWatchers: percentile(without.latencies, 50),
-    eventsPerSecond: Math.round((events * 1000) / (Math.max(...ends) - began)),
+    putP50WithoutWatchers: percentile(baseline.latencies, 50),
+    eventsPerSecond: Math.round((events * 1000) / (Math.max(...arrivalTimes) - startedAt)),
     kilobytesPerWatcher: Math.round((after - before) / watchers / 102.4) / 10,
   }
 }
 
 /** The child process that runs the watchers. */
-class Counting implements AsyncDisposable {
+class WatcherProcess implements AsyncDisposable {
   readonly #child: ChildProcess = fork(PROGRAM, {
     execPath: process.env.BALSA_NODE ?? process.execPath,
     execArgv: RUN_TYPESCRIPT,
   })
 
-  async watch(what: Omit<Extract<WatchOrder, { type: 'watch' }>, 'type'>): Promise<void> {
-    await this.#ask({ type: 'watch', ...what })
+  async watch(params: Omit<Extract<WatchCommand, { type: 'watch' }>, 'type'>): Promise<void> {
+    await this.#request({ type: 'watch', ...params })
   }
 
   /** Returns what has been received since the last call. */
   async take(): Promise<Extract<WatchReport, { type: 'counted' }>> {
-    const report = await this.#ask({ type: 'take' })
+    const report = await this.#request({ type: 'take' })
     if (report.type !== 'counted') throw new Error('the watchers are not ready yet')
     return report
   }
 
   /** Waits for the given number of events. Resolves to the time at which the last watcher received each revision. */
-  async await(events: number): Promise<Map<number, number>> {
+  async waitForEvents(events: number): Promise<Map<number, number>> {
     const last = new Map<number, number>()
     for (let count = 0, tries = 0; count < events; tries++) {
       if (tries === 60) throw new Error(`received ${count} events, expected ${events}`)
@@ -158,10 +158,10 @@ class Counting implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await endProcess(this.#child, 'SIGTERM')
+    await stopProcess(this.#child, 'SIGTERM')
   }
 
-  #ask(order: WatchOrder): Promise<WatchReport> {
+  #request(command: WatchCommand): Promise<WatchReport> {
     return new Promise((resolve, reject) => {
       const onExit = (code: number | null): void =>
         reject(new Error(`the watcher process exited with code ${code}`))
@@ -170,7 +170,7 @@ class Counting implements AsyncDisposable {
         this.#child.off('exit', onExit)
         resolve(report)
       })
-      this.#child.send(order)
+      this.#child.send(command)
     })
   }
 }
@@ -180,6 +180,6 @@ function now(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
 
-function percentile(of: readonly number[], percent: number): number {
-  return Math.round(percentileOf(Float64Array.from(of).sort(), percent) * 100) / 100
+function percentile(values: readonly number[], percent: number): number {
+  return Math.round(percentileOf(Float64Array.from(values).sort(), percent) * 100) / 100
 }

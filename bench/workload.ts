@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import type { BalsaClient } from '../src/index.ts'
 import { chooserOf, type KeyDistribution } from './keys.ts'
-import type { LoadOptions, Timed } from './load.ts'
+import type { LoadOptions, CallTimer } from './load.ts'
 
 /** The operations that a worker can run in a loop. */
 export const OPS = Object.freeze([
@@ -36,15 +36,15 @@ export interface WorkloadOptions {
 
 /** An operation, and the total number of writes that it has made so far. */
 export interface Workload {
-  readonly run: (timed?: Timed) => Promise<unknown>
+  readonly run: (timed?: CallTimer) => Promise<unknown>
   readonly writes: { begun: number; acknowledged: number }
 }
 
 type Store = Pick<BalsaClient, 'put' | 'get' | 'count'> & {
-  scan(...asked: Parameters<BalsaClient['scan']>): AsyncIterable<{ readonly value: Uint8Array }>
+  scan(...args: Parameters<BalsaClient['scan']>): AsyncIterable<{ readonly value: Uint8Array }>
 }
 
-const untimed: Timed = (_name, call) => call()
+const untimed: CallTimer = (_name, call) => call()
 
 /** The number of keys that `range` reads. */
 export const RANGE_KEYS = 1000
@@ -65,7 +65,7 @@ export function workloadOf(op: Op, client: Store, options: WorkloadOptions, rand
     return revision
   }
   const get = () => client.get(names[choose()]!)
-  const recent = async (timed: Timed): Promise<void> => {
+  const recent = async (timed: CallTimer): Promise<void> => {
     const key = names[choose()]!
     const revision = await timed('put', () => put(key))
     const entry = await timed('get of the new key', () => client.get(key))
@@ -78,13 +78,13 @@ export function workloadOf(op: Op, client: Store, options: WorkloadOptions, rand
     for await (const { value } of client.scan({ from }, { limit })) if (value.length > 0) found++
     if (found < expected) throw new Error(`a scan found ${found} keys instead of ${expected}`)
   }
-  const chance = (): boolean => random() * 100 < options.percent
-  const putAny = () => put(names[choose()]!)
-  const mixed = (timed: Timed) => (chance() ? timed('put', putAny) : timed('get', get))
-  const recentOrOld = (timed: Timed) => (chance() ? recent(timed) : timed('get of any key', get))
+  const shouldWrite = (): boolean => random() * 100 < options.percent
+  const putRandom = () => put(names[choose()]!)
+  const mixed = (timed: CallTimer) => (shouldWrite() ? timed('put', putRandom) : timed('get', get))
+  const recentOrOld = (timed: CallTimer) => (shouldWrite() ? recent(timed) : timed('get of any key', get))
   const runs: Record<Op, LoadOptions['run']> = {
-    put: putAny,
-    'fast-put': putAny,
+    put: putRandom,
+    'fast-put': putRandom,
     get,
     'lease-get': () => client.get(names[choose()]!, { consistency: 'lease' }),
     'stale-get': () => client.get(names[choose()]!, { consistency: 'stale' }),

@@ -3,7 +3,7 @@ import type { FollowerView } from '../src/raft/node.ts'
 import type { LogIndex, NodeId, Role, Term } from '../src/raft/types.ts'
 import type { ModelServer } from '../test/raft/support/server.ts'
 
-export interface PictureEntry {
+export interface EntryView {
   readonly index: LogIndex
   readonly term: Term
   readonly text: string
@@ -12,7 +12,7 @@ export interface PictureEntry {
 }
 
 /** A server's state at one point in time. For a server that is down, the contents of its disk. */
-export interface Picture {
+export interface ServerState {
   readonly id: NodeId
   readonly role: Role | 'down'
   readonly term: Term
@@ -20,18 +20,18 @@ export interface Picture {
   readonly leader: NodeId | undefined
   readonly commitIndex: LogIndex | undefined
   readonly lastApplied: LogIndex | undefined
-  readonly entries: readonly PictureEntry[]
+  readonly entries: readonly EntryView[]
   readonly values: readonly string[]
   /** A leader's view of its followers. */
   readonly followers: readonly FollowerView[]
 }
 
 /** Captures a server's current state. */
-export function pictureOf(server: ModelServer): Picture {
-  return server.up ? pictureOfRunning(server) : pictureOfDisk(server)
+export function captureState(server: ModelServer): ServerState {
+  return server.up ? captureRunning(server) : captureDisk(server)
 }
 
-function pictureOfRunning(server: ModelServer): Picture {
+function captureRunning(server: ModelServer): ServerState {
   const { view } = server
   const entries = server.log.slice(view.firstIndex - 1).map((entry) => {
     const { index, term } = entry
@@ -51,17 +51,17 @@ function pictureOfRunning(server: ModelServer): Picture {
   }
 }
 
-function stateOf(index: LogIndex, view: ModelServer['view']): PictureEntry['state'] {
+function stateOf(index: LogIndex, view: ModelServer['view']): EntryView['state'] {
   if (index <= view.lastApplied) return 'applied'
   if (index <= view.commitIndex) return 'committed'
   return index <= view.persistedIndex ? 'on disk' : 'in memory'
 }
 
-function pictureOfDisk({ id, disk }: ModelServer): Picture {
+function captureDisk({ id, disk }: ModelServer): ServerState {
   const { currentTerm: term, votedFor } = disk.hardState
   const entries = disk.entries.slice(disk.boundary.index).map((entry) => {
     return { index: entry.index, term: entry.term, text: textOf(entry), state: 'on disk' as const }
   })
-  const nothing = { leader: undefined, commitIndex: undefined, lastApplied: undefined, followers: [] }
-  return { id, role: 'down', term, votedFor, entries, values: [], ...nothing }
+  const volatileState = { leader: undefined, commitIndex: undefined, lastApplied: undefined, followers: [] }
+  return { id, role: 'down', term, votedFor, entries, values: [], ...volatileState }
 }

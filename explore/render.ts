@@ -1,5 +1,5 @@
-import { fit, wrap, type Colour, type Paint } from './text.ts'
-import type { Picture, PictureEntry } from './picture.ts'
+import { fit, wrap, type Color, type Paint } from './text.ts'
+import type { ServerState, EntryView } from './picture.ts'
 import type { Frame } from './recorder.ts'
 
 export interface RenderOptions {
@@ -12,20 +12,20 @@ export interface RenderOptions {
 
 const LABEL_WIDTH = 11
 /** Fits the longest value, `preCandidate`, and the change marker before it. */
-const NARROWEST = 13
-const WIDEST = 26
-const MOST_VALUES = 3
+const MIN_COLUMN_WIDTH = 13
+const MAX_COLUMN_WIDTH = 26
+const MAX_VALUES = 3
 /** At this width and above, rules appear next to the event instead of below it. */
-const BESIDE = 100
+const SIDE_BY_SIDE_WIDTH = 100
 
-const MARKS: Readonly<Record<PictureEntry['state'], string>> = {
+const MARKS: Readonly<Record<EntryView['state'], string>> = {
   'in memory': '~',
   'on disk': '.',
   committed: 'c',
   applied: 'a',
 }
 
-const COLOURS: Readonly<Record<PictureEntry['state'], Colour>> = {
+const COLORS: Readonly<Record<EntryView['state'], Color>> = {
   'in memory': 'dim',
   'on disk': 'yellow',
   committed: 'cyan',
@@ -39,10 +39,10 @@ export const LEGEND =
 /** Renders one column per server, wrapping into several tables if they do not fit the width. */
 export function renderServers(frame: Frame, previous: Frame | undefined, options: RenderOptions): string[] {
   const { servers } = frame
-  const room = Math.max(1, Math.floor((options.width - LABEL_WIDTH) / NARROWEST))
-  const tables = Math.ceil(servers.length / room)
+  const maxColumns = Math.max(1, Math.floor((options.width - LABEL_WIDTH) / MIN_COLUMN_WIDTH))
+  const tables = Math.ceil(servers.length / maxColumns)
   const columns = Math.ceil(servers.length / tables)
-  const width = Math.min(WIDEST, Math.floor((options.width - LABEL_WIDTH) / columns))
+  const width = Math.min(MAX_COLUMN_WIDTH, Math.floor((options.width - LABEL_WIDTH) / columns))
   const lines: string[] = []
   for (let from = 0; from < servers.length; from += columns) {
     if (from > 0) lines.push('')
@@ -63,21 +63,21 @@ function renderTable(
     const cells = columnOf(server, frame, logRows)
     const before = previous?.servers[from + at]
     // Rows may have moved, so compare each with its previous text by row id, not by position.
-    const said = before && new Map(columnOf(before, previous, Infinity).map(({ row, text }) => [row, text]))
+    const previousText = before && new Map(columnOf(before, previous, Infinity).map(({ row, text }) => [row, text]))
     return cells.map((cell) => ({
       ...cell,
-      changed: said !== undefined && cell.text !== (said.get(cell.row) ?? ''),
+      changed: previousText !== undefined && cell.text !== (previousText.get(cell.row) ?? ''),
     }))
   })
   const header = servers.map(({ id }) => ` ${fit(id, width - 1)}`)
   const lines = [paint('bold', `${' '.repeat(LABEL_WIDTH)}${header.join('')}`.trimEnd())]
   for (const [at, { label }] of columns[0]!.entries()) {
     const cells = columns.map((column) => {
-      const { text, changed, colour } = column[at]!
+      const { text, changed, color } = column[at]!
       const fitted = fit(text, width - 1)
       return changed
         ? `*${paint('bold', fitted)}`
-        : ` ${colour === undefined ? fitted : paint(colour, fitted)}`
+        : ` ${color === undefined ? fitted : paint(color, fitted)}`
     })
     lines.push(`${fit(label, LABEL_WIDTH)}${cells.join('')}`.trimEnd())
   }
@@ -89,41 +89,41 @@ interface Cell {
   readonly row: string
   readonly label: string
   readonly text: string
-  readonly colour?: Colour
+  readonly color?: Color
 }
 
-function columnOf(server: Picture, frame: Frame, logRows: number): Cell[] {
+function columnOf(server: ServerState, frame: Frame, logRows: number): Cell[] {
   const { role, term, votedFor, leader, commitIndex, lastApplied, entries, values } = server
   const number = (value: number | undefined): string => (value === undefined ? '-' : String(value))
-  const roleColour = role === 'leader' ? { colour: 'green' as const } : {}
+  const roleColor = role === 'leader' ? { colour: 'green' as const } : {}
   return [
-    { ...named('role'), text: role, ...roleColour },
-    { ...named('term'), text: `${term}${votedFor === undefined ? '' : `, vote ${votedFor}`}` },
-    { ...named('leader'), text: leader ?? (role === 'down' ? '-' : 'unknown') },
-    { ...named('commitIndex'), text: number(commitIndex) },
-    { ...named('lastApplied'), text: number(lastApplied) },
-    { ...named('match<next'), text: progressOf(server, frame) },
+    { ...labeledRow('role'), text: role, ...roleColor },
+    { ...labeledRow('term'), text: `${term}${votedFor === undefined ? '' : `, vote ${votedFor}`}` },
+    { ...labeledRow('leader'), text: leader ?? (role === 'down' ? '-' : 'unknown') },
+    { ...labeledRow('commitIndex'), text: number(commitIndex) },
+    { ...labeledRow('lastApplied'), text: number(lastApplied) },
+    { ...labeledRow('match<next'), text: progressOf(server, frame) },
     ...valueCells(values, frame),
-    ...logCells(entries, longestLog(frame), logRows),
+    ...logCells(entries, logRange(frame), logRows),
   ]
 }
 
-function named(label: string): Pick<Cell, 'row' | 'label'> {
+function labeledRow(label: string): Pick<Cell, 'row' | 'label'> {
   return { row: label, label }
 }
 
 /** Returns this server's replication progress, as seen by the leader with the highest term. */
-function progressOf({ id }: Picture, { servers }: Frame): string {
+function progressOf({ id }: ServerState, { servers }: Frame): string {
   const leaders = servers.filter(({ role }) => role === 'leader').sort((a, b) => b.term - a.term)
-  const known = leaders[0]?.followers.find((follower) => follower.id === id)
-  if (known === undefined) return ''
-  return `${known.matchIndex}<${known.nextIndex}${known.state === 'replicate' ? '' : ` ${known.state}`}`
+  const progress = leaders[0]?.followers.find((follower) => follower.id === id)
+  if (progress === undefined) return ''
+  return `${progress.matchIndex}<${progress.nextIndex}${progress.state === 'replicate' ? '' : ` ${progress.state}`}`
 }
 
 /** Renders the state machine with one key per row, showing only the last keys if there are many. */
 function valueCells(values: readonly string[], { servers }: Frame): Cell[] {
-  const most = Math.max(1, ...servers.map((server) => server.values.length))
-  const rows = Math.min(most, MOST_VALUES)
+  const maxCount = Math.max(1, ...servers.map((server) => server.values.length))
+  const rows = Math.min(maxCount, MAX_VALUES)
   const shown = values.slice(-rows)
   return Array.from({ length: rows }, (_, at) => {
     const row = `value ${values.length - shown.length + at}`
@@ -132,7 +132,7 @@ function valueCells(values: readonly string[], { servers }: Frame): Cell[] {
 }
 
 /** Returns the lowest and highest index across all logs. */
-function longestLog({ servers }: Frame): { first: number; last: number } {
+function logRange({ servers }: Frame): { first: number; last: number } {
   const firsts = servers.flatMap(({ entries }) => entries[0]?.index ?? [])
   const lasts = servers.flatMap(({ entries }) => entries.at(-1)?.index ?? [])
   return { first: Math.min(...firsts), last: Math.max(0, ...lasts) }
@@ -140,7 +140,7 @@ function longestLog({ servers }: Frame): { first: number; last: number } {
 
 /** Renders one entry per row, with indexes aligned across columns. */
 function logCells(
-  entries: readonly PictureEntry[],
+  entries: readonly EntryView[],
   { first, last }: { first: number; last: number },
   logRows: number,
 ): Cell[] {
@@ -157,31 +157,31 @@ function logCells(
       cells.push({
         ...cell,
         text: `${MARKS[entry.state]}${entry.term} ${entry.text}`,
-        colour: COLOURS[entry.state],
+        color: COLORS[entry.state],
       })
   }
-  return cells.length > 0 ? cells : [{ ...named('log'), text: '' }]
+  return cells.length > 0 ? cells : [{ ...labeledRow('log'), text: '' }]
 }
 
 /** Renders an event with its rules next to it, or below it if both do not fit. */
-export function renderHappening(frame: Frame, { width, paint }: RenderOptions, most = Infinity): string[] {
+export function renderEvent(frame: Frame, { width, paint }: RenderOptions, maxCount = Infinity): string[] {
   const { command, part, parts, rules } = frame
-  const cut = frame.said.length - most
-  const said = cut <= 0 ? frame.said : [...frame.said.slice(0, most), `… and ${cut} more`]
-  const what = [
+  const omitted = frame.narration.length - maxCount
+  const shown = omitted <= 0 ? frame.narration : [...frame.narration.slice(0, maxCount), `… and ${omitted} more`]
+  const eventLines = [
     ...(command === '' ? [] : [`> ${command}${parts > 1 ? `  (${part} of ${parts})` : ''}`]),
-    ...said.map((line) => `  ${line}`),
+    ...shown.map((line) => `  ${line}`),
   ]
-  const why = rules.map(({ section, text }) => `${section} ${text}`)
-  if (width < BESIDE) {
+  const ruleLines = rules.map(({ section, text }) => `${section} ${text}`)
+  if (width < SIDE_BY_SIDE_WIDTH) {
     return [
-      ...what.flatMap((line) => wrap(line, width, '    ')),
-      ...why.flatMap((line) => wrap(line, width, '   ')).map((line) => paint('cyan', line)),
+      ...eventLines.flatMap((line) => wrap(line, width, '    ')),
+      ...ruleLines.flatMap((line) => wrap(line, width, '   ')).map((line) => paint('cyan', line)),
     ]
   }
   const half = Math.floor((width - 3) / 2)
-  const left = what.flatMap((line) => wrap(line, half, '    '))
-  const right = why.flatMap((line) => wrap(line, half, '   '))
+  const left = eventLines.flatMap((line) => wrap(line, half, '    '))
+  const right = ruleLines.flatMap((line) => wrap(line, half, '   '))
   return Array.from({ length: Math.max(left.length, right.length) }, (_, row) => {
     const rule = right[row] === undefined ? '' : ` │ ${paint('cyan', right[row])}`
     return `${(left[row] ?? '').padEnd(half)}${rule}`.trimEnd()
@@ -189,9 +189,9 @@ export function renderHappening(frame: Frame, { width, paint }: RenderOptions, m
 }
 
 /** Renders the messages in flight. */
-export function renderNetwork({ network }: Frame, { width }: RenderOptions, most = Infinity): string[] {
+export function renderNetwork({ network }: Frame, { width }: RenderOptions, maxCount = Infinity): string[] {
   if (network.length === 0) return ['in flight: none']
-  const shown = network.slice(0, most)
+  const shown = network.slice(0, maxCount)
   const more = network.length > shown.length ? [`  … and ${network.length - shown.length} more`] : []
   return ['in flight:', ...shown.flatMap((message) => wrap(`  ${message}`, width, '      ')), ...more]
 }

@@ -1,6 +1,6 @@
 import type { NodeView } from '../src/raft/node.ts'
 import type { Input, Output } from '../src/raft/boundary.ts'
-import type { Picture } from './picture.ts'
+import type { ServerState } from './picture.ts'
 
 /** A Raft rule that applied, and its section in the dissertation. */
 export interface Rule {
@@ -10,7 +10,7 @@ export interface Rule {
 
 /** One step of a server: its previous state, the input, the output, and its new state. */
 export interface Step {
-  readonly before: Picture | undefined
+  readonly before: ServerState | undefined
   readonly input: Input
   readonly output: Output
   readonly after: NodeView

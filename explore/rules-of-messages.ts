@@ -2,10 +2,10 @@ import { rule, type Rule, type Step } from './rule.ts'
 import type { NodeView } from '../src/raft/node.ts'
 import type { Message } from '../src/raft/messages.ts'
 import type { LogIndex, NodeId } from '../src/raft/types.ts'
-import type { Picture } from './picture.ts'
+import type { ServerState } from './picture.ts'
 
 /** Rules for all servers (Figure 3.1). */
-function rulesOfTerm({ before, after }: Step, message: Message): Rule[] {
+function termRules({ before, after }: Step, message: Message): Rule[] {
   if (before?.role === 'down' || before === undefined) return []
   if (message.term < before.term) {
     return [
@@ -16,41 +16,41 @@ function rulesOfTerm({ before, after }: Step, message: Message): Rule[] {
     ]
   }
   if (after.term <= before.term || after.role === 'candidate') return []
-  const news = `The message has a higher term, ${after.term}: the server moves to that term`
-  return [rule('§3.3', before.role === 'follower' ? `${news}.` : `${news} and becomes a follower.`)]
+  const text = `The message has a higher term, ${after.term}: the server moves to that term`
+  return [rule('§3.3', before.role === 'follower' ? `${text}.` : `${text} and becomes a follower.`)]
 }
 
 /** Returns the rules for receiving a message, starting with those for all servers (Figure 3.1). */
-export function rulesOfMessage(step: Step, message: Message): Rule[] {
-  return [...rulesOfTerm(step, message), ...rulesOfType(step, message)]
+export function messageRules(step: Step, message: Message): Rule[] {
+  return [...termRules(step, message), ...messageTypeRules(step, message)]
 }
 
-function rulesOfType(step: Step, message: Message): Rule[] {
+function messageTypeRules(step: Step, message: Message): Rule[] {
   if (step.before !== undefined && message.term < step.before.term) return []
   switch (message.type) {
     case 'preVote':
     case 'vote':
-      return rulesOfRequestVote(step, message.type)
+      return voteRequestRules(step, message.type)
     case 'preVoteReply':
     case 'voteReply':
-      return rulesOfVote(step, message.type, message.granted)
+      return voteReplyRules(step, message.type, message.granted)
     case 'append':
-      return rulesOfAppend(step, message)
+      return appendRules(step, message)
     case 'appendReply':
-      return rulesOfAppendReply(step, message.from, message.success)
+      return appendReplyRules(step, message.from, message.success)
     case 'heartbeat':
-      return rulesOfHeartbeat(step)
+      return heartbeatRules(step)
     case 'heartbeatReply':
-      return rulesOfHeartbeatReply(step, message.from)
+      return heartbeatReplyRules(step, message.from)
     case 'readIndex':
-      return [ruleOfReadIndex(step)]
+      return [readIndexRule(step)]
     case 'readIndexReply':
       return [
         rule(
           '§6.4',
           `Reads waiting for this reply are served once entry ${message.index} is applied here.`,
         ),
-        ...rulesOfFollowersCommit(step.before, step.after),
+        ...followerCommitRules(step.before, step.after),
       ]
     case 'timeoutNow':
       return [
@@ -62,7 +62,7 @@ function rulesOfType(step: Step, message: Message): Rule[] {
   }
 }
 
-function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'): Rule[] {
+function voteRequestRules({ output, before }: Step, type: 'preVote' | 'vote'): Rule[] {
   const replies = [...output.messages, ...output.messagesAfterWrite]
   const reply = replies.find((message) => message.type === 'preVoteReply' || message.type === 'voteReply')
   if (reply === undefined) {
@@ -94,8 +94,8 @@ function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'):
     ]
   }
   // A vote from an earlier term is not binding.
-  const bound = before !== undefined && before.term === reply.term && before.votedFor !== undefined
-  return bound
+  const hasVoted = before !== undefined && before.term === reply.term && before.votedFor !== undefined
+  return hasVoted
     ? [rule('§3.4', `It has voted for ${before.votedFor} in this term, and has only one vote per term.`)]
     : [
         rule(
@@ -105,7 +105,7 @@ function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'):
       ]
 }
 
-function rulesOfVote({ before, after }: Step, type: 'preVoteReply' | 'voteReply', granted: boolean): Rule[] {
+function voteReplyRules({ before, after }: Step, type: 'preVoteReply' | 'voteReply', granted: boolean): Rule[] {
   if (before?.role === 'preCandidate' && after.role === 'candidate') {
     return [
       rule('§9.6', 'A majority would vote for it.'),
@@ -124,13 +124,13 @@ function rulesOfVote({ before, after }: Step, type: 'preVoteReply' | 'voteReply'
       ),
     ]
   }
-  const asked = type === 'preVoteReply' ? 'preCandidate' : 'candidate'
-  if (before?.role !== asked) return [rule('§3.3', 'The reply is for an election that is over: nothing to do.')]
+  const expectedRole = type === 'preVoteReply' ? 'preCandidate' : 'candidate'
+  if (before?.role !== expectedRole) return [rule('§3.3', 'The reply is for an election that is over: nothing to do.')]
   if (after.role === 'follower') return [rule('§3.4', 'A majority rejected it, so it becomes a follower again.')]
   return [rule('§3.4', `${granted ? 'A vote' : 'A rejection'} is counted; no majority yet.`)]
 }
 
-function rulesOfAppend(
+function appendRules(
   { before, output, after }: Step,
   message: Extract<Message, { type: 'append' }>,
 ): Rule[] {
@@ -139,8 +139,8 @@ function rulesOfAppend(
     rules.push(rule('§3.4', 'This term already has a leader, so the candidate becomes a follower.'))
   }
   const { prevLogIndex, prevLogTerm } = message
-  const refusal = output.messages.some((reply) => reply.type === 'appendReply' && !reply.success)
-  if (refusal) {
+  const rejected = output.messages.some((reply) => reply.type === 'appendReply' && !reply.success)
+  if (rejected) {
     rules.push(
       rule(
         '§3.5',
@@ -172,19 +172,19 @@ function rulesOfAppend(
     rules.push(rule('§3.5', 'The logs match, and there are no new entries.'))
   }
   if (first !== undefined) rules.push(rule('§3.8', 'The reply waits until the entries are on disk.'))
-  rules.push(...rulesOfFollowersCommit(before, after))
+  rules.push(...followerCommitRules(before, after))
   return rules
 }
 
-function rulesOfHeartbeat({ before, after }: Step): Rule[] {
+function heartbeatRules({ before, after }: Step): Rule[] {
   const rules = [rule('§3.4', 'The leader is alive, so the election timer is reset.')]
   if (before?.role === 'candidate' || before?.role === 'preCandidate') {
     rules.push(rule('§3.4', 'This term already has a leader, so the candidate becomes a follower.'))
   }
-  return [...rules, ...rulesOfFollowersCommit(before, after)]
+  return [...rules, ...followerCommitRules(before, after)]
 }
 
-function rulesOfFollowersCommit(before: Picture | undefined, after: NodeView): Rule[] {
+function followerCommitRules(before: ServerState | undefined, after: NodeView): Rule[] {
   return after.commitIndex > (before?.commitIndex ?? 0)
     ? [
         rule(
@@ -195,31 +195,31 @@ function rulesOfFollowersCommit(before: Picture | undefined, after: NodeView): R
     : []
 }
 
-function rulesOfAppendReply(step: Step, from: NodeId, success: boolean): Rule[] {
+function appendReplyRules(step: Step, from: NodeId, success: boolean): Rule[] {
   const { before, after } = step
   if (before?.role !== 'leader' || after.role !== 'leader') return []
-  const known = after.followers.find(({ id }) => id === from)
+  const progress = after.followers.find(({ id }) => id === from)
   if (!success) {
-    return known?.state === 'probe'
+    return progress?.state === 'probe'
       ? [
           rule(
             '§3.5',
-            `The logs differ there: the leader moves nextIndex for ${from} back to ${known.nextIndex}, skipping a whole term at a time, and retries.`,
+            `The logs differ there: the leader moves nextIndex for ${from} back to ${progress.nextIndex}, skipping a whole term at a time, and retries.`,
           ),
         ]
       : [rule('§3.5', 'A stale rejection: the follower has already moved past that point.')]
   }
-  const held = rule(
+  const matchRule = rule(
     '§3.5',
-    `${from} has everything up to ${known?.matchIndex ?? 0} on disk: that is its matchIndex.`,
+    `${from} has everything up to ${progress?.matchIndex ?? 0} on disk: that is its matchIndex.`,
   )
-  return [held, ...rulesOfLeadersCommit(step)]
+  return [matchRule, ...leaderCommitRules(step)]
 }
 
 /** Returns the rules by which a leader advances its commit index, or cannot advance it yet (§3.6.2). */
-export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
-  const was = before?.commitIndex ?? 0
-  if (after.commitIndex > was) {
+export function leaderCommitRules({ before, after }: Step): Rule[] {
+  const previousCommit = before?.commitIndex ?? 0
+  if (after.commitIndex > previousCommit) {
     return [
       rule(
         '§3.6.2',
@@ -228,7 +228,7 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
     ]
   }
   const reached = majorityIndex(after)
-  return reached > was
+  return reached > previousCommit
     ? [
         rule(
           '§3.6.2',
@@ -240,11 +240,11 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
 
 /** Returns the highest index that a majority has on disk, counting the leader. */
 function majorityIndex({ persistedIndex, followers }: NodeView): LogIndex {
-  const held = [persistedIndex, ...followers.map(({ matchIndex }) => matchIndex)].sort((a, b) => b - a)
-  return held[Math.floor(held.length / 2)] ?? 0
+  const indexes = [persistedIndex, ...followers.map(({ matchIndex }) => matchIndex)].sort((a, b) => b - a)
+  return indexes[Math.floor(indexes.length / 2)] ?? 0
 }
 
-function ruleOfReadIndex({ after, output }: Step): Rule {
+function readIndexRule({ after, output }: Step): Rule {
   if (after.role !== 'leader') return rule('§6.4', 'Only a leader has a read index: the request is ignored.')
   return output.messages.some(({ type }) => type === 'readIndexReply')
     ? rule(
@@ -257,7 +257,7 @@ function ruleOfReadIndex({ after, output }: Step): Rule {
       )
 }
 
-function rulesOfHeartbeatReply({ output }: Step, from: NodeId): Rule[] {
+function heartbeatReplyRules({ output }: Step, from: NodeId): Rule[] {
   return output.messages.some(({ type }) => type === 'append')
     ? [
         rule(

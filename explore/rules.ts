@@ -1,14 +1,14 @@
 import { rule, type Rule, type Step } from './rule.ts'
-import { rulesOfLeadersCommit, rulesOfMessage } from './rules-of-messages.ts'
+import { leaderCommitRules, messageRules } from './rules-of-messages.ts'
 
-const APPLY =
+const APPLY_TEXT =
   'While commitIndex > lastApplied, the next entries are applied to the state machine in log order.'
-const ANSWER = 'Only then does the leader respond to the clients.'
+const RESPOND_TEXT = 'Only then does the leader respond to the clients.'
 
 /** Returns the rules that a step followed, the most general first. */
 export function rulesOf(step: Step): Rule[] {
   const { input, output } = step
-  const rules = rulesOfInput(step)
+  const rules = inputRules(step)
   if (output.reads.length > 0) {
     rules.push(
       rule(
@@ -20,11 +20,11 @@ export function rulesOf(step: Step): Rule[] {
     )
   }
   if (output.refusedReads.length > 0) {
-    const who =
+    const reason =
       input.type === 'readIndex'
         ? 'Without a leader, or far behind it, a server cannot get a read index in time'
         : 'The leader has changed or is not responding, or this server is lagging'
-    rules.push(rule('§6.4', `${who}: the read is refused, and the client is told to try another server.`))
+    rules.push(rule('§6.4', `${reason}: the read is refused, and the client is told to try another server.`))
   }
   if (output.fetches.length > 0)
     rules.push(rule('§5', 'Old entries are no longer in memory, so they are read from disk.'))
@@ -33,13 +33,13 @@ export function rulesOf(step: Step): Rule[] {
   return rules
 }
 
-function rulesOfInput(step: Step): Rule[] {
+function inputRules(step: Step): Rule[] {
   const { input } = step
   switch (input.type) {
     case 'tick':
-      return rulesOfTick(step)
+      return tickRules(step)
     case 'message':
-      return rulesOfMessage(step, input.message)
+      return messageRules(step, input.message)
     case 'linkLost':
       return [
         rule(
@@ -92,11 +92,11 @@ function rulesOfInput(step: Step): Rule[] {
         ),
       ]
     case 'readIndex':
-      return rulesOfRead(step)
+      return readRules(step)
     case 'persisted':
-      return rulesOfPersisted(step)
+      return persistedRules(step)
     case 'applied':
-      return [rule('§3.5', `${APPLY} ${step.after.role === 'leader' ? ANSWER : ''}`.trimEnd())]
+      return [rule('§3.5', `${APPLY_TEXT} ${step.after.role === 'leader' ? RESPOND_TEXT : ''}`.trimEnd())]
     case 'snapshotReceived':
     case 'compact':
     case 'snapshotSent':
@@ -108,7 +108,7 @@ function rulesOfInput(step: Step): Rule[] {
   }
 }
 
-function rulesOfTick({ before, output, after }: Step): Rule[] {
+function tickRules({ before, output, after }: Step): Rule[] {
   if (output.status !== undefined && before?.role === 'leader' && after.role === 'follower') {
     return [
       rule(
@@ -137,7 +137,7 @@ function rulesOfTick({ before, output, after }: Step): Rule[] {
     : []
 }
 
-function rulesOfRead({ after, output }: Step): Rule[] {
+function readRules({ after, output }: Step): Rule[] {
   if (output.refusedReads.length > 0) return []
   if (after.role !== 'leader') {
     return output.messages.some(({ type }) => type === 'readIndex')
@@ -154,8 +154,8 @@ function rulesOfRead({ after, output }: Step): Rule[] {
           ),
         ]
   }
-  const asks = output.messages.some(({ type }) => type === 'heartbeat')
-  if (asks) {
+  const sendsHeartbeats = output.messages.some(({ type }) => type === 'heartbeat')
+  if (sendsHeartbeats) {
     return [
       rule(
         '§6.4',
@@ -172,7 +172,7 @@ function rulesOfRead({ after, output }: Step): Rule[] {
   ]
 }
 
-function rulesOfPersisted(step: Step): Rule[] {
+function persistedRules(step: Step): Rule[] {
   const { before, after } = step
   if (before?.role === 'candidate' && after.role === 'leader') {
     return [
@@ -185,10 +185,10 @@ function rulesOfPersisted(step: Step): Rule[] {
   if (before?.role === 'candidate')
     return [rule('§3.8', 'Its term and its own vote are on disk, so it can now request votes.')]
   if (after.role !== 'leader') return [rule('§3.8', 'The write is on disk, so the replies that were waiting for it are sent.')]
-  return [rule('§10.2.1', "The leader's own disk counts like any other."), ...rulesOfLeadersCommit(step)]
+  return [rule('§10.2.1', "The leader's own disk counts like any other."), ...leaderCommitRules(step)]
 }
 
-const OF_COMMANDS: Readonly<Record<string, Rule>> = {
+const COMMAND_RULES: Readonly<Record<string, Rule>> = {
   crash: rule('§3.8', 'currentTerm, votedFor, and the log survive a crash; everything else is lost.'),
   restart: rule('§3.8', 'It starts as a follower with the state on its disk, and must learn commitIndex again.'),
   hold: rule('§3.8', 'Its disk is stalled, so any message that depends on a write has to wait.'),
@@ -204,7 +204,7 @@ const OF_COMMANDS: Readonly<Record<string, Rule>> = {
 }
 
 /** Returns the rule for something that the script does, rather than a server. */
-export function rulesOfCommand(verb: string): Rule[] {
-  const known = OF_COMMANDS[verb]
+export function commandRules(verb: string): Rule[] {
+  const known = COMMAND_RULES[verb]
   return known === undefined ? [] : [known]
 }

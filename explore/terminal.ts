@@ -67,7 +67,7 @@ export interface Display extends NodeJS.WritableStream {
  *
  * @param draw renders a step's lines for the given terminal size
  */
-export async function walk(
+export async function runPager(
   count: number,
   draw: (at: number, width: number, height: number) => readonly string[],
   input: Keyboard,
@@ -78,25 +78,25 @@ export async function walk(
     const lines = draw(position.at, output.columns, output.rows)
     output.write(`\x1b[H\x1b[J${lines.join('\r\n')}`)
   }
-  let end = (): void => undefined
-  const ended = new Promise<void>((resolve) => (end = resolve))
+  let quit = (): void => undefined
+  const done = new Promise<void>((resolve) => (quit = resolve))
   const onKey = (_text: string | undefined, key: Key): void => {
     if (position.press(key)) show()
-    else end()
+    else quit()
   }
   emitKeypressEvents(input)
   input.setRawMode(true)
   output.write(ENTER_SCREEN)
-  input.on('keypress', onKey).once('end', end)
+  input.on('keypress', onKey).once('end', quit)
   output.on('resize', show)
-  process.once('SIGTERM', end).once('SIGHUP', end)
+  process.once('SIGTERM', quit).once('SIGHUP', quit)
   try {
     show()
-    await ended
+    await done
   } finally {
-    input.off('keypress', onKey).off('end', end)
+    input.off('keypress', onKey).off('end', quit)
     output.off('resize', show)
-    process.off('SIGTERM', end).off('SIGHUP', end)
+    process.off('SIGTERM', quit).off('SIGHUP', quit)
     output.write(LEAVE_SCREEN)
     input.setRawMode(false)
     input.pause()

@@ -1,15 +1,15 @@
 import { styleText } from 'node:util'
 
-export type Colour = 'bold' | 'dim' | 'green' | 'yellow' | 'cyan' | 'inverse'
+export type Color = 'bold' | 'dim' | 'green' | 'yellow' | 'cyan' | 'inverse'
 
 /** Applies a color to text, or returns it unchanged. */
-export type Paint = (colour: Colour, text: string) => string
+export type Paint = (color: Color, text: string) => string
 
 /** Colors text for a terminal. */
-export const paint: Paint = (colour, text) => styleText(colour, text, { validateStream: false })
+export const paint: Paint = (color, text) => styleText(color, text, { validateStream: false })
 
 /** Leaves text unchanged, for any other output. */
-export const plain: Paint = (_colour, text) => text
+export const plain: Paint = (_color, text) => text
 
 /** Wraps text at word boundaries to at most `width` characters. Continuation lines start with `indent`. */
 export function wrap(text: string, width: number, indent = ''): string[] {

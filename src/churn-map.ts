@@ -1,5 +1,5 @@
 /** The underlying Map is replaced after at least this many insertions. */
-const LEAST_INSERTIONS = 64
+const MIN_INSERTIONS = 64
 
 /**
  * A Map for short-lived, high-volume entries, such as in-flight requests.
@@ -23,7 +23,7 @@ export class ChurnMap<Key, Value> {
 
   set(key: Key, value: Value): void {
     // Proportional to the size, so that copying takes amortized constant time per insertion.
-    if (++this.#insertions >= LEAST_INSERTIONS + 2 * this.#map.size) {
+    if (++this.#insertions >= MIN_INSERTIONS + 2 * this.#map.size) {
       this.#map = new Map(this.#map)
       this.#insertions = 0
     }

@@ -62,7 +62,7 @@ export function timeOfDay(clock?: Clock): number {
 }
 
 /** Waits for `done`, or until the time is up. Rejects if `done` rejects. */
-export async function atMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
+export async function waitAtMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     const timer = clock.after(milliseconds, resolve)
     done.finally(() => timer.cancel()).then(resolve, reject)
@@ -76,7 +76,7 @@ export const DURATION_BOUNDS_MS: readonly number[] = Object.freeze([
 ])
 
 /** A histogram of durations. Adding one does not allocate. */
-export class Durations {
+export class DurationHistogram {
   /** The count per bucket. The extra last bucket holds durations above all bounds. */
   readonly counts: Float64Array = new Float64Array(DURATION_BOUNDS_MS.length + 1)
   sumMs = 0
@@ -91,11 +91,11 @@ export class Durations {
 
 /** Times sequential operations. */
 export class Stopwatch {
-  readonly durations = new Durations()
+  readonly durations = new DurationHistogram()
   /** The duration of the last operation, in milliseconds. */
   lastMs = 0
   readonly #clock: Clock
-  #began: number | undefined
+  #startedAt: number | undefined
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -103,17 +103,17 @@ export class Stopwatch {
 
   /** The elapsed time of the current operation, in milliseconds; 0 if there is none. */
   get runningMs(): number {
-    return this.#began === undefined ? 0 : this.#clock.now() - this.#began
+    return this.#startedAt === undefined ? 0 : this.#clock.now() - this.#startedAt
   }
 
   start(): void {
-    this.#began = this.#clock.now()
+    this.#startedAt = this.#clock.now()
   }
 
   stop(): void {
     this.lastMs = this.runningMs
     this.durations.add(this.lastMs)
-    this.#began = undefined
+    this.#startedAt = undefined
   }
 }
 
@@ -121,4 +121,4 @@ export class Stopwatch {
  * The maximum rate difference between two nodes' clocks, as a fraction of the faster clock's rate. Ordinary clocks
  * differ by less than a thousandth of this. Both lease reads and the holders of key leases rely on it.
  */
-export const CLOCK_DRIFT = 0.1
+export const MAX_CLOCK_DRIFT = 0.1

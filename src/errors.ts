@@ -81,7 +81,7 @@ export interface BalsaErrorOptions {
 }
 
 /** The symbol that brands the instances of each class below, across all copies of this module. */
-const MARKS = new Map<unknown, symbol>()
+const BRANDS = new Map<unknown, symbol>()
 
 /** The base class for all errors from Balsa calls. Distinguish errors by `code`, never by message. */
 export abstract class BalsaError extends Error {
@@ -107,10 +107,10 @@ export abstract class BalsaError extends Error {
    * @internal
    */
   static override [Symbol.hasInstance](value: unknown): boolean {
-    const mark = MARKS.get(this)
+    const brand = BRANDS.get(this)
     // User-defined subclasses have no brand.
-    if (mark === undefined) return super[Symbol.hasInstance](value)
-    return typeof value === 'object' && value !== null && mark in value
+    if (brand === undefined) return super[Symbol.hasInstance](value)
+    return typeof value === 'object' && value !== null && brand in value
   }
 }
 
@@ -240,7 +240,7 @@ export class LockLostError extends AbortedError {
 }
 
 // Keyed by property name because, unlike class names, those survive minification.
-const MARKED = {
+const BRANDED_CLASSES = {
   BalsaError,
   UnavailableError,
   NotLeaderError,
@@ -259,10 +259,10 @@ const MARKED = {
   LockedError,
   LockLostError,
 }
-for (const [name, marked] of Object.entries(MARKED)) {
-  const mark = Symbol.for(`balsa.${name}`)
-  MARKS.set(marked, mark)
-  Object.defineProperty(marked.prototype, mark, { value: true })
+for (const [name, errorClass] of Object.entries(BRANDED_CLASSES)) {
+  const brand = Symbol.for(`balsa.${name}`)
+  BRANDS.set(errorClass, brand)
+  Object.defineProperty(errorClass.prototype, brand, { value: true })
 }
 
 /** The reason a node cannot start or had to stop, with the process exit code. */

@@ -18,9 +18,9 @@ export class FairQueue<Item> {
   size = 0
   readonly #flows = new Map<unknown, Flow<Item>>()
   /** Sets serve as queues: they preserve insertion order, and remove their first element in constant time. */
-  readonly #fresh = new Set<Flow<Item>>()
-  readonly #old = new Set<Flow<Item>>()
-  #taken: Flow<Item> | undefined
+  readonly #newFlows = new Set<Flow<Item>>()
+  readonly #oldFlows = new Set<Flow<Item>>()
+  #lastServed: Flow<Item> | undefined
 
   /** True if this source has queued items, or was served recently. */
   has(source: unknown): boolean {
@@ -33,7 +33,7 @@ export class FairQueue<Item> {
     if (flow === undefined) {
       flow = { key: source, items: [], head: 0, creditMs: QUANTUM_MS }
       this.#flows.set(source, flow)
-      ;(isUrgent ? this.#fresh : this.#old).add(flow)
+      ;(isUrgent ? this.#newFlows : this.#oldFlows).add(flow)
     }
     flow.items.push(item)
     this.size++
@@ -42,15 +42,15 @@ export class FairQueue<Item> {
   /** Dequeues the next item. After processing it, call `charge` with the time it took. */
   shift(): Item | undefined {
     while (this.size > 0) {
-      const list = this.#fresh.size > 0 ? this.#fresh : this.#old
+      const list = this.#newFlows.size > 0 ? this.#newFlows : this.#oldFlows
       const flow = list.values().next().value!
       const isEmpty = flow.head === flow.items.length
       if (flow.creditMs > 0 && !isEmpty) return this.#take(flow)
       list.delete(flow)
       // An empty flow is kept for one round, and until its debt is paid. Otherwise it would always return as a new
       // flow.
-      if (isEmpty && flow.creditMs > 0 && list === this.#old) this.#flows.delete(flow.key)
-      else this.#old.add(flow)
+      if (isEmpty && flow.creditMs > 0 && list === this.#oldFlows) this.#flows.delete(flow.key)
+      else this.#oldFlows.add(flow)
       if (flow.creditMs <= 0) flow.creditMs += QUANTUM_MS
     }
     return undefined
@@ -58,16 +58,16 @@ export class FairQueue<Item> {
 
   /** Charges the source of the most recently dequeued item. */
   charge(milliseconds: number): void {
-    if (this.#taken !== undefined) this.#taken.creditMs -= milliseconds
+    if (this.#lastServed !== undefined) this.#lastServed.creditMs -= milliseconds
   }
 
   /** Removes and returns all items, and resets every source's credit. */
   clear(): Item[] {
     const all = [...this.#flows.values()].flatMap(({ items, head }) => items.slice(head))
     this.#flows.clear()
-    this.#fresh.clear()
-    this.#old.clear()
-    this.#taken = undefined
+    this.#newFlows.clear()
+    this.#oldFlows.clear()
+    this.#lastServed = undefined
     this.size = 0
     return all
   }
@@ -79,7 +79,7 @@ export class FairQueue<Item> {
       flow.head = 0
     }
     this.size--
-    this.#taken = flow
+    this.#lastServed = flow
     return item
   }
 }

@@ -12,10 +12,10 @@ const ESCAPE = /\\(?:u[Dd][89ABab]..\\u[Dd][C-Fc-f]..|(u[Dd][89A-Fa-f]..)|.)/gs
  */
 export function parseJson(text: string, line = 1): unknown {
   const value: unknown = JSON.parse(text)
-  for (const { 1: half, index } of text.matchAll(ESCAPE)) {
-    if (half === undefined) continue
+  for (const { 1: surrogate, index } of text.matchAll(ESCAPE)) {
+    if (surrogate === undefined) continue
     const at = line + text.slice(0, index).split('\n').length - 1
-    throw new TextError(`line ${at} contains \\${half}, an unpaired surrogate, which is not a valid character`)
+    throw new TextError(`line ${at} contains \\${surrogate}, an unpaired surrogate, which is not a valid character`)
   }
   return value
 }
@@ -27,10 +27,10 @@ export interface JsonPart {
 }
 
 /** The maximum object length, in characters. Far larger than any entry. */
-const LONGEST_PART = 128 * 1024 * 1024
+const MAX_OBJECT_LENGTH = 128 * 1024 * 1024
 
 const [LINE_BREAK, SPACE, QUOTE, COMMA, COLON] = [10, 32, 34, 44, 58]
-const [OPEN_LIST, BACKSLASH, CLOSE_LIST, OPEN, CLOSE] = [91, 92, 93, 123, 125]
+const [OPEN_BRACKET, BACKSLASH, CLOSE_BRACKET, OPEN_BRACE, CLOSE_BRACE] = [91, 92, 93, 123, 125]
 /** Can also appear between concatenated files. */
 const BYTE_ORDER_MARK = 0xfeff
 
@@ -41,15 +41,15 @@ const BYTE_ORDER_MARK = 0xfeff
  */
 export class JsonSplitter {
   /** The start of an object whose end has not arrived yet. */
-  #begun = ''
-  #begunAt = 0
+  #partial = ''
+  #partialLine = 0
   #line = 1
   /** The bracket nesting depth within the current object. */
   #depth = 0
   #inString = false
   #isEscaped = false
   /** True inside an array of objects. */
-  #inList = false
+  #inArray = false
   /** The last non-whitespace character outside a string. */
   #previous = 0
   readonly #isEnvelope: ((head: string) => boolean) | undefined
@@ -83,26 +83,26 @@ export class JsonSplitter {
         continue
       }
       // Nor does an unterminated object: a nested object can only follow one of these characters.
-      if (code === OPEN && this.#depth > 0 && ![COLON, COMMA, OPEN_LIST].includes(this.#previous))
+      if (code === OPEN_BRACE && this.#depth > 0 && ![COLON, COMMA, OPEN_BRACKET].includes(this.#previous))
         parts.push(this.#finish(text.slice(from, at)))
       this.#previous = code
       if (this.#depth === 0) {
-        if (this.#inList ? code === COMMA : code === OPEN_LIST) {
-          this.#inList = true
-        } else if (this.#inList && code === CLOSE_LIST) {
-          this.#inList = false
+        if (this.#inArray ? code === COMMA : code === OPEN_BRACKET) {
+          this.#inArray = true
+        } else if (this.#inArray && code === CLOSE_BRACKET) {
+          this.#inArray = false
           if (this.#envelope === undefined) continue
           from = at
-          this.#begun = `${this.#envelope.text}[`
-          this.#begunAt = this.#envelope.line
+          this.#partial = `${this.#envelope.text}[`
+          this.#partialLine = this.#envelope.line
           this.#depth = 1
           this.#envelope = undefined
         } else if (this.#envelope !== undefined && 'null'.includes(text[at]!)) {
           // Letter by letter, because a chunk can end in the middle of the word.
           continue
-        } else if (code === OPEN) {
+        } else if (code === OPEN_BRACE) {
           from = at
-          this.#begunAt = this.#line
+          this.#partialLine = this.#line
           this.#depth = 1
         } else {
           const end = text.indexOf('\n', at)
@@ -112,35 +112,35 @@ export class JsonSplitter {
       } else if (code === QUOTE) {
         this.#inString = true
       } else if (
-        code === OPEN_LIST &&
+        code === OPEN_BRACKET &&
         this.#depth === 1 &&
-        !this.#inList &&
-        this.#isEnvelope?.(this.#begun + text.slice(from, at))
+        !this.#inArray &&
+        this.#isEnvelope?.(this.#partial + text.slice(from, at))
       ) {
         this.#envelope = this.#finish(text.slice(from, at))
-        this.#inList = true
-      } else if (code === OPEN || code === OPEN_LIST) {
+        this.#inArray = true
+      } else if (code === OPEN_BRACE || code === OPEN_BRACKET) {
         this.#depth++
-      } else if ((code === CLOSE || code === CLOSE_LIST) && --this.#depth === 0) {
+      } else if ((code === CLOSE_BRACE || code === CLOSE_BRACKET) && --this.#depth === 0) {
         parts.push(this.#finish(text.slice(from, at + 1)))
       }
     }
-    if (this.#depth > 0) this.#begun += text.slice(from)
-    if (this.#begun.length > LONGEST_PART) parts.push(this.#finish(''))
+    if (this.#depth > 0) this.#partial += text.slice(from)
+    if (this.#partial.length > MAX_OBJECT_LENGTH) parts.push(this.#finish(''))
     return parts
   }
 
   /** Returns any unterminated object or array at the end of the input. */
   end(): JsonPart[] {
     if (this.#depth > 0) return [this.#finish('')]
-    return this.#inList ? [{ text: '[', line: this.#line }] : []
+    return this.#inArray ? [{ text: '[', line: this.#line }] : []
   }
 
   #finish(rest: string): JsonPart {
-    const text = this.#begun + rest
-    this.#begun = ''
+    const text = this.#partial + rest
+    this.#partial = ''
     this.#depth = 0
     this.#inString = this.#isEscaped = false
-    return { text, line: this.#begunAt }
+    return { text, line: this.#partialLine }
   }
 }

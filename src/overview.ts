@@ -2,7 +2,7 @@
 // keep them consistent. This file also runs in browsers.
 
 /** How long a node retains its activity samples, in milliseconds. */
-export const ACTIVITY_KEPT_MS = 300_000
+export const ACTIVITY_RETENTION_MS = 300_000
 
 /** A node's activity during one second. Latencies cover the last ten seconds, and are 0 if nothing was measured. */
 export interface NodeActivity {
@@ -23,9 +23,9 @@ export interface NodeActivity {
 }
 
 /** The name of an activity metric. */
-export type Figure = Exclude<keyof NodeActivity, 'ageMs'>
+export type ActivityMetric = Exclude<keyof NodeActivity, 'ageMs'>
 
-const FORMATS: Readonly<Record<Figure, (value: number) => string>> = Object.freeze({
+const FORMATS: Readonly<Record<ActivityMetric, (value: number) => string>> = Object.freeze({
   readsPerSecond: formatCount,
   writesPerSecond: formatCount,
   failuresPerSecond: formatCount,
@@ -37,14 +37,14 @@ const FORMATS: Readonly<Record<Figure, (value: number) => string>> = Object.free
 })
 
 /** Returns a metric's value, or undefined if it was not measured. */
-export function figureOf(activity: NodeActivity | undefined, figure: Figure): number | undefined {
-  const value = activity?.[figure]
-  return value === 0 && FORMATS[figure] === formatMicros ? undefined : value
+export function metricOf(activity: NodeActivity | undefined, metric: ActivityMetric): number | undefined {
+  const value = activity?.[metric]
+  return value === 0 && FORMATS[metric] === formatMicros ? undefined : value
 }
 
 /** Formats a metric with its unit, or as a dash if it was not measured. */
-export function formatFigure(figure: Figure, value: number | undefined): string {
-  return value === undefined ? '-' : FORMATS[figure](value)
+export function formatMetric(metric: ActivityMetric, value: number | undefined): string {
+  return value === undefined ? '-' : FORMATS[metric](value)
 }
 
 /** Formats a number with thousands separators. */
@@ -85,7 +85,7 @@ export function conditionOf({ reachable, health }: { reachable: boolean; health:
 }
 
 /** The suggested fix for each node condition. Commands are in backticks. */
-export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
+export const REMEDIES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
   unreachable:
     'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
   alarm:
@@ -97,7 +97,7 @@ export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze
 })
 
 /** The replication state that a node reports as part of its status. */
-interface Account {
+interface NodeReport {
   readonly id: string
   readonly role: string
   readonly term: number
@@ -115,18 +115,18 @@ interface Account {
  * Returns the node that claims to be the leader of the newest term. Otherwise returns the leader named by its
  * followers, unless that node denies it.
  */
-export function leaderOf(answers: readonly Account[], term: number): string | null {
-  const newest = answers.filter((answer) => answer.term === term)
-  const leading = newest.find((answer) => answer.role === 'leader')
-  if (leading !== undefined) return leading.id
-  const ids = new Set(answers.map((answer) => answer.id))
-  return newest.find((answer) => answer.leader !== '' && !ids.has(answer.leader))?.leader ?? null
+export function leaderOf(reports: readonly NodeReport[], term: number): string | null {
+  const newest = reports.filter((report) => report.term === term)
+  const leaderNode = newest.find((report) => report.role === 'leader')
+  if (leaderNode !== undefined) return leaderNode.id
+  const ids = new Set(reports.map((report) => report.id))
+  return newest.find((report) => report.leader !== '' && !ids.has(report.leader))?.leader ?? null
 }
 
 /**
  * The number of the leader's entries that a follower has not acknowledged. Undefined unless the leader reports it.
  */
-export function lagOf(id: string, leader: Account | undefined): number | undefined {
+export function lagOf(id: string, leader: NodeReport | undefined): number | undefined {
   const follower = leader?.peers.find((peer) => peer.id === id && peer.progress !== '')
   return leader && follower && lagBehind(leader.lastIndex, follower.matchIndex, follower.connected)
 }
@@ -191,10 +191,10 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
   }
   const archive = archiveOf(cluster)
   if (archive && isArchiveFailing(archive))
-    problems.push({ kind: 'archive', message: archiveInWords(archive) })
+    problems.push({ kind: 'archive', message: describeArchive(archive) })
   const follow = followStatusOf(cluster)
-  if (follow && (isStandbyFailing(follow) || isStandbyLate(follow)))
-    problems.push({ kind: 'standby', message: followInWords(follow) })
+  if (follow && (isStandbyFailing(follow) || isStandbyLagging(follow)))
+    problems.push({ kind: 'standby', message: describeStandby(follow) })
   return problems
 }
 
@@ -214,8 +214,8 @@ export function archiveOf<Archive extends ArchiveProgress>({
   leader,
   nodes,
 }: ClusterHealth<Archive>): Archive | undefined {
-  const leading = nodes.find(({ id, reachable }) => id === leader && reachable)
-  if (leading !== undefined) return leading.archive ?? undefined
+  const leaderNode = nodes.find(({ id, reachable }) => id === leader && reachable)
+  if (leaderNode !== undefined) return leaderNode.archive ?? undefined
   const known = nodes.find(({ archive }) => archive)?.archive
   return known ? { ...known, error: 'there is no leader' } : undefined
 }
@@ -226,7 +226,7 @@ export function isArchiveFailing({ error, behindMs, lagMs }: ArchiveProgress): b
 }
 
 /** Describes the archive's progress in a sentence or two. */
-export function archiveInWords({
+export function describeArchive({
   location,
   revision,
   behindMs,
@@ -283,12 +283,12 @@ export function isStandbyFailing({ error }: FollowProgress): boolean {
 export const MAX_STANDBY_LAG_MS = 60_000
 
 /** True if a standby is further behind than it should be. */
-export function isStandbyLate({ lagMs }: FollowProgress): boolean {
+export function isStandbyLagging({ lagMs }: FollowProgress): boolean {
   return lagMs > MAX_STANDBY_LAG_MS
 }
 
 /** Describes what a standby follows, and how far behind it is. */
-export function followInWords({
+export function describeStandby({
   source,
   prefix,
   copying,
@@ -298,9 +298,9 @@ export function followInWords({
   error,
   stopped,
 }: FollowProgress): string {
-  const what = prefix === '' ? source : `prefix ${JSON.stringify(prefix)} on ${source}`
+  const target = prefix === '' ? source : `prefix ${JSON.stringify(prefix)} on ${source}`
   const lag =
     sourceRevision === 0 ? 'no updates from the source yet' : `at most ${(lagMs / 1000).toFixed(1)} s behind`
   const progress = copying ? 'the copy is incomplete' : `revision ${revision}, ${lag}`
-  return `Read-only, following ${what}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
+  return `Read-only, following ${target}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
 }

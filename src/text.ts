@@ -28,16 +28,16 @@ export class TextReader {
   /** Bytes read but not decoded yet: either the first bytes, until the encoding is known, or a partial character. */
   #rest: Uint8Array = new Uint8Array(0)
   #encoding: Encoding | undefined
-  #wide: TextDecoder | undefined
-  #hasBegun = false
+  #utf16Decoder: TextDecoder | undefined
+  #hasStarted = false
   /** The line on which the next chunk starts. */
   #line = 1
 
   /** Decodes the next chunk, up to the last complete character. Throws TextError. */
   read(bytes: Uint8Array): string {
-    const found = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes])
-    if (this.#encoding !== undefined || tellEncoding(found)) return this.#decode(found, false)
-    this.#rest = found
+    const input = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes])
+    if (this.#encoding !== undefined || determinesEncoding(input)) return this.#decode(input, false)
+    this.#rest = input
     return ''
   }
 
@@ -49,15 +49,15 @@ export class TextReader {
   #decode(bytes: Uint8Array, isLast: boolean): string {
     this.#encoding ??= encodingOf(bytes)
     if (this.#encoding === 'utf-32') throw new TextError('line 1 is UTF-32, which is not supported: convert the input to UTF-8')
-    const text = this.#encoding === 'utf-8' ? this.#narrow(bytes, isLast) : this.#widened(bytes, isLast)
+    const text = this.#encoding === 'utf-8' ? this.#decodeUtf8(bytes, isLast) : this.#decodeUtf16(bytes, isLast)
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#line++
-    const isFirst = !this.#hasBegun
-    this.#hasBegun ||= text !== ''
+    const isFirst = !this.#hasStarted
+    this.#hasStarted ||= text !== ''
     return isFirst && text.startsWith('\ufeff') ? text.slice(1) : text
   }
 
-  #narrow(bytes: Uint8Array, isLast: boolean): string {
-    const end = bytes.length - (isLast ? 0 : unfinishedBytes(bytes))
+  #decodeUtf8(bytes: Uint8Array, isLast: boolean): string {
+    const end = bytes.length - (isLast ? 0 : incompleteBytes(bytes))
     const whole = Buffer.from(bytes.buffer, bytes.byteOffset, end)
     this.#rest = bytes.slice(end)
     if (isUtf8(whole)) return whole.toString()
@@ -69,11 +69,11 @@ export class TextReader {
     }
   }
 
-  #widened(bytes: Uint8Array, isLast: boolean): string {
-    this.#wide ??= new TextDecoder(this.#encoding, { fatal: true, ignoreBOM: true })
+  #decodeUtf16(bytes: Uint8Array, isLast: boolean): string {
+    this.#utf16Decoder ??= new TextDecoder(this.#encoding, { fatal: true, ignoreBOM: true })
     this.#rest = new Uint8Array(0)
     try {
-      return this.#wide.decode(bytes, { stream: !isLast })
+      return this.#utf16Decoder.decode(bytes, { stream: !isLast })
     } catch {
       throw new TextError(`line ${this.#line} or later contains invalid UTF-16: convert the input to UTF-8`)
     }
@@ -81,7 +81,7 @@ export class TextReader {
 }
 
 /** Decodes a complete input. Throws TextError. */
-export function textIn(bytes: Uint8Array): string {
+export function decodeText(bytes: Uint8Array): string {
   const reader = new TextReader()
   return reader.read(bytes) + reader.end()
 }
@@ -89,12 +89,12 @@ export function textIn(bytes: Uint8Array): string {
 /**
  * True if these first bytes determine the encoding. Two are enough for UTF-8, so that a short line is not held back.
  */
-function tellEncoding([a = 0, b = 0, , d]: Uint8Array): boolean {
+function determinesEncoding([a = 0, b = 0, , d]: Uint8Array): boolean {
   return d !== undefined || (a !== 0 && a < 0xfe && b !== 0)
 }
 
 /** The number of trailing bytes that form an incomplete UTF-8 character. */
-function unfinishedBytes(bytes: Uint8Array): number {
+function incompleteBytes(bytes: Uint8Array): number {
   for (let count = 1; count <= Math.min(3, bytes.length); count++) {
     const byte = bytes[bytes.length - count]!
     const isFirst = byte >= 0xc0

@@ -8,8 +8,8 @@ import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import { temporaryFolder } from './support/temporary-folder.ts'
 import { record, type Frame } from '../explore/recorder.ts'
 import { renderAll, renderScreen } from '../explore/screen.ts'
-import { findScript, purposeOf, shippedScripts } from '../explore/scripts.ts'
-import { Position, walk } from '../explore/terminal.ts'
+import { findScript, summaryOf, bundledScripts } from '../explore/scripts.ts'
+import { Position, runPager } from '../explore/terminal.ts'
 import { fit, paint, plain, wrap } from '../explore/text.ts'
 
 const ROOT = join(import.meta.dirname, '..')
@@ -21,7 +21,7 @@ function framesOf(name: string): readonly Frame[] {
 
 /** The first step of a script in which something like this is said. */
 function stepSaying(name: string, said: RegExp): Frame {
-  const frame = framesOf(name).find((step) => said.test(step.said.join('\n')))
+  const frame = framesOf(name).find((step) => said.test(step.narration.join('\n')))
   assert.ok(frame, `${name} never says ${said}`)
   return frame
 }
@@ -47,11 +47,11 @@ function explore(...flags: string[]): Promise<Ended> {
 }
 
 describe('explore: every script that comes with Balsa', () => {
-  for (const name of shippedScripts()) {
+  for (const name of bundledScripts()) {
     it(`${name} fits a terminal of 80 and of 120 columns`, () => {
       const frames = framesOf(name)
       assert.ok(frames.length > 5)
-      assert.match(purposeOf(findScript(name, ROOT).text), /\w{4,}.*[.:]$/)
+      assert.match(summaryOf(findScript(name, ROOT).text), /\w{4,}.*[.:]$/)
       for (const width of [80, 120]) {
         const lines = renderAll({ name, frames }, width, plain)
         assert.deepEqual(
@@ -68,16 +68,16 @@ describe('explore: every script that comes with Balsa', () => {
           // Whatever else there is no room for: what happened, its rule and the indexes are in sight.
           const seen = text.join(' ').replaceAll(/[\s│]+/g, ' ')
           assert.match(seen, /commitIndex.*lastApplied.*log/)
-          if (frame.said.length > 0) assert.ok(seen.includes(frame.said[0]!.slice(0, 30)), seen)
+          if (frame.narration.length > 0) assert.ok(seen.includes(frame.narration[0]!.slice(0, 30)), seen)
           for (const { section } of frame.rules) assert.ok(seen.includes(section))
         }
       }
     })
 
     it(`${name} has a rule for whatever a server does with a message`, () => {
-      const bare = framesOf(name).filter(({ said, rules }) => said[0]?.includes('←') && rules.length === 0)
+      const bare = framesOf(name).filter(({ narration, rules }) => narration[0]?.includes('←') && rules.length === 0)
       assert.deepEqual(
-        bare.map(({ said }) => said),
+        bare.map(({ narration }) => narration),
         [],
       )
     })
@@ -88,7 +88,7 @@ describe('explore: what there is to see', () => {
   it('a set on the leader is invisible until it is replicated', () => {
     const frames = framesOf('chapter-3')
     const proposed = frames.findIndex(({ command }) => command === 'propose n1 set x 1')
-    const committed = frames.findIndex(({ said }) => said.includes('n1 commitIndex 2'))
+    const committed = frames.findIndex(({ narration }) => narration.includes('n1 commitIndex 2'))
     assert.ok(proposed > 0 && committed > proposed)
     for (const { servers } of frames.slice(0, committed + 1)) {
       assert.deepEqual(
@@ -129,7 +129,7 @@ describe('explore: what there is to see', () => {
 
   it('a mark on what has changed, and on nothing else', () => {
     const frames = framesOf('chapter-3')
-    const at = frames.findIndex(({ said }) => said.includes('n1 commitIndex 2'))
+    const at = frames.findIndex(({ narration }) => narration.includes('n1 commitIndex 2'))
     const screen = renderScreen({ name: 'x', frames }, at, { width: 80, height: 40 }, plain)
     const marked = screen
       .filter((line) => /\*\S/.test(line))
@@ -198,7 +198,7 @@ describe('explore: keys', () => {
     const output = Object.assign(new PassThrough(), { columns: 80, rows: 24 })
     const draw = (at: number, width: number, height: number): string[] => [`step ${at} ${width}x${height}`]
     input.write('  \x7fq')
-    await walk(5, draw, input, output)
+    await runPager(5, draw, input, output)
     assert.deepEqual(modes, [true, false])
     const written = String(output.read())
     assert.deepEqual(
@@ -259,7 +259,7 @@ describe('npm run explore', { concurrency: true }, () => {
     const { code, stdout } = await explore()
     assert.equal(code, 0)
     const listed = stdout.split('\n').filter((line) => /^[\w-]+$/.test(line))
-    assert.deepEqual(listed, shippedScripts())
+    assert.deepEqual(listed, bundledScripts())
     assert.match(listed[0]!, /^chapter-1/)
   })
 
@@ -288,11 +288,11 @@ describe('docs/raft-by-chapters.md', () => {
   it('has a chapter for each chapter script, and names only scripts that exist', () => {
     const named = Array.from(page.matchAll(/npm run explore -- ((?:chapter-)?\d+)/g), ([, name]) => name!)
     const found = new Set(named.map((name) => findScript(name, ROOT).name))
-    const chapters = shippedScripts().filter((name) => name.startsWith('chapter-'))
+    const chapters = bundledScripts().filter((name) => name.startsWith('chapter-'))
     assert.equal(chapters.length, 4)
     for (const chapter of chapters) assert.ok(found.has(chapter), chapter)
     const others = Array.from(page.matchAll(/`(\d\d-[\w-]+)`/g), ([, name]) => name!)
     assert.ok(others.length > 4)
-    for (const name of others) assert.ok(shippedScripts().includes(name), name)
+    for (const name of others) assert.ok(bundledScripts().includes(name), name)
   })
 })

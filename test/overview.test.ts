@@ -45,7 +45,7 @@ describe('the list of problems', () => {
         clock: new ManualClock(),
         view: () => ({ id: 'n1', term: 1, leader: 'n1', peers: [] }),
         learners: () => [],
-        ask: () => Promise.resolve(node),
+        fetchStatus: () => Promise.resolve(node),
       }).overview(0)
       assert.deepEqual(
         problems.map((problem) => problem.kind),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { JsonSplitter, parseJson } from '../src/json.ts'
-import { TextError, textIn, TextReader } from '../src/text.ts'
+import { TextError, decodeText, TextReader } from '../src/text.ts'
 
 const TEXT = 'café\r\n日本 ©\n\u{1f600}\ufffd\n'
 
@@ -11,7 +11,7 @@ function utf16(text: string, order: 'le' | 'be'): Buffer {
 }
 
 /** Decodes bytes that arrive in chunks of `size`. */
-function inPieces(bytes: Uint8Array, size: number): string {
+function decodeInChunks(bytes: Uint8Array, size: number): string {
   const reader = new TextReader()
   let text = ''
   for (let at = 0; at < bytes.length; at += size) text += reader.read(bytes.subarray(at, at + size))
@@ -29,13 +29,13 @@ describe("text", () => {
   }
   for (const [how, bytes] of Object.entries(saved)) {
     it(`is read ${how}, whatever the chunk size`, () => {
-      assert.equal(textIn(bytes), TEXT)
-      for (let size = 1; size < 8; size++) assert.equal(inPieces(bytes, size), TEXT, `${size}`)
+      assert.equal(decodeText(bytes), TEXT)
+      for (let size = 1; size < 8; size++) assert.equal(decodeInChunks(bytes, size), TEXT, `${size}`)
     })
   }
 
   it('may be empty, or a single character', () => {
-    for (const text of ['', 'a', '©']) assert.equal(textIn(Buffer.from(text)), text)
+    for (const text of ['', 'a', '©']) assert.equal(decodeText(Buffer.from(text)), text)
   })
 
   it("does not hold back a short line", () => {
@@ -55,8 +55,8 @@ describe("text", () => {
       [Buffer.from('0000feff0000007b', 'hex'), /UTF-32/],
     ]
     for (const [bytes, message] of cases) {
-      assert.throws(() => textIn(bytes), { name: 'TextError', message })
-      for (let size = 1; size < 8; size++) assert.throws(() => inPieces(bytes, size), { message })
+      assert.throws(() => decodeText(bytes), { name: 'TextError', message })
+      for (let size = 1; size < 8; size++) assert.throws(() => decodeInChunks(bytes, size), { message })
     }
   })
 })

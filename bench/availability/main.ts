@@ -44,8 +44,8 @@ async function availability(options: Options): Promise<void> {
   const outcomes: Outcome[] = []
   for (const round of rounds) {
     process.stderr.write(`${round.name}:`)
-    const say = (gap: number) => process.stderr.write(` ${gap.toFixed(0)}`)
-    const outcome = await measureRound(target, round, Number(options.times), say)
+    const printGap = (gap: number) => process.stderr.write(` ${gap.toFixed(0)}`)
+    const outcome = await measureRound(target, round, Number(options.times), printGap)
     process.stderr.write('\n')
     outcomes.push(outcome)
     if (options.json) console.log(JSON.stringify(outcome))
@@ -61,8 +61,8 @@ function tableOf(outcomes: readonly Outcome[]): string {
     style: { head: [], border: [] },
   })
   for (const { round, gaps, failed } of outcomes) {
-    const figures = [percentileOf(gaps, 50), percentileOf(gaps, 99), gaps.at(-1)!]
-    table.push([round, gaps.length, ...figures.map((ms) => ms.toFixed(0)), failed])
+    const stats = [percentileOf(gaps, 50), percentileOf(gaps, 99), gaps.at(-1)!]
+    table.push([round, gaps.length, ...stats.map((ms) => ms.toFixed(0)), failed])
   }
   return table.toString()
 }

@@ -5,9 +5,9 @@ const [WIDTH, LEFT, ROW, TOP] = [760, 210, 34, 40]
 
 /** Plots the outcomes as SVG: one row per outcome, with a dot for each downtime and a line at the median. */
 export function plot(title: string, outcomes: readonly Outcome[]): string {
-  const largest = Math.max(1000, ...outcomes.flatMap(({ gaps }) => gaps))
-  const step = [200, 500, 1000, 2000, 5000, 10_000].find((step) => largest / step <= 9) ?? 20_000
-  const right = Math.ceil(largest / step) * step
+  const maxGap = Math.max(1000, ...outcomes.flatMap(({ gaps }) => gaps))
+  const step = [200, 500, 1000, 2000, 5000, 10_000].find((step) => maxGap / step <= 9) ?? 20_000
+  const right = Math.ceil(maxGap / step) * step
   const x = (ms: number) => (LEFT + (ms / right) * (WIDTH - LEFT - 20)).toFixed(1)
   const bottom = TOP + outcomes.length * ROW
   const ticks = Array.from({ length: right / step + 1 }, (_, i) => i * step)
@@ -19,11 +19,11 @@ export function plot(title: string, outcomes: readonly Outcome[]): string {
   const rows = outcomes.map(({ round, gaps }, row) => {
     const y = TOP + row * ROW + ROW / 2
     const dots = gaps.map((gap, i) => `<circle cx="${x(gap)}" cy="${y - 6 + (i % 5) * 3}" r="3.2"/>`)
-    const half = x(percentileOf(gaps, 50))
+    const median = x(percentileOf(gaps, 50))
     return (
       `<text x="${LEFT - 12}" y="${y + 4}" text-anchor="end">${round}</text>` +
       `<g fill="#2a6fbb" fill-opacity="0.55">${dots.join('')}</g>` +
-      `<line x1="${half}" x2="${half}" y1="${y - 13}" y2="${y + 13}" stroke="#c0392b" stroke-width="2"/>`
+      `<line x1="${median}" x2="${median}" y1="${y - 13}" y2="${y + 13}" stroke="#c0392b" stroke-width="2"/>`
     )
   })
   return [

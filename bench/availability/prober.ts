@@ -1,7 +1,7 @@
 import { BalsaError, type BalsaClient } from '../../src/index.ts'
 
 /** The delay between puts in each loop, in milliseconds. Throughput is not measured here. */
-const REST_MS = 4
+const PUT_DELAY_MS = 4
 
 /** Sends puts continuously, regardless of faults, and records when each is acknowledged. */
 export class Prober {
@@ -24,19 +24,19 @@ export class Prober {
 
   /** Returns the longest time without an acknowledgment after `since`, in milliseconds. */
   longestGap(since: number): number {
-    let [longest, before] = [0, since]
+    let [longest, previous] = [0, since]
     for (const time of this.#times.filter((time) => time > since)) {
-      longest = Math.max(longest, time - before)
-      before = time
+      longest = Math.max(longest, time - previous)
+      previous = time
     }
     return longest
   }
 
   /** Resolves once `count` more puts have been acknowledged. */
-  async acknowledges(count: number, patienceMs = 60_000): Promise<void> {
-    const [wanted, deadline] = [this.#times.length + count, performance.now() + patienceMs]
-    while (this.#times.length < wanted) {
-      if (performance.now() > deadline) throw new Error(`the cluster did not recover within ${patienceMs} ms`)
+  async waitForAcks(count: number, timeoutMs = 60_000): Promise<void> {
+    const [target, deadline] = [this.#times.length + count, performance.now() + timeoutMs]
+    while (this.#times.length < target) {
+      if (performance.now() > deadline) throw new Error(`the cluster did not recover within ${timeoutMs} ms`)
       await new Promise((resolve) => setTimeout(resolve, 5))
     }
   }
@@ -55,7 +55,7 @@ export class Prober {
         if (!(error instanceof BalsaError)) throw error
         this.#failed++
       }
-      await new Promise((resolve) => setTimeout(resolve, REST_MS))
+      await new Promise((resolve) => setTimeout(resolve, PUT_DELAY_MS))
     }
   }
 }

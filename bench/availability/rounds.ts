@@ -9,15 +9,15 @@ export interface Round {
   readonly needs?: FaultKind
   /** The role of the `node` that is passed to `inject` and `recover`. */
   readonly of: 'leader' | 'follower'
-  harm(target: ChaosTarget, node: string, client: BalsaClient): Promise<unknown>
+  inject(target: ChaosTarget, node: string, client: BalsaClient): Promise<unknown>
   /** Omitted if there is nothing to undo. */
-  mend?(target: ChaosTarget, node: string): Promise<unknown>
+  recover?(target: ChaosTarget, node: string): Promise<unknown>
   /** True if the cluster is unavailable until `recover`, which is then called immediately. */
-  readonly endsService?: boolean
+  readonly causesOutage?: boolean
 }
 
-const each = (target: ChaosTarget, what: (id: string) => Promise<unknown>) =>
-  Promise.all(target.nodes.map(what))
+const onAllNodes = (target: ChaosTarget, action: (id: string) => Promise<unknown>) =>
+  Promise.all(target.nodes.map(action))
 const others = (target: ChaosTarget, node: string) => target.nodes.filter((id) => id !== node)
 
 /** The rounds, in the order in which they run. */
@@ -82,8 +82,8 @@ export const ROUNDS: readonly Round[] = Object.freeze([
     needs: 'kill',
     of: 'leader',
     endsService: true,
-    harm: (t) => each(t, (id) => t.kill(id)),
-    mend: (t) => each(t, (id) => t.start(id)),
+    harm: (t) => onAllNodes(t, (id) => t.kill(id)),
+    mend: (t) => onAllNodes(t, (id) => t.start(id)),
   },
 ])
 
@@ -97,40 +97,40 @@ export interface Outcome {
 }
 
 /** How long a fault stays in place after service resumes, and the pause between faults, in milliseconds. */
-const LASTS_MS = 1000
-const PEACE_MS = 1000
+const FAULT_HOLD_MS = 1000
+const FAULT_PAUSE_MS = 1000
 
-const rest = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds))
+const sleep = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds))
 
 /** Injects a fault `times` times under light load, and waits for every node to recover each time. */
 export async function measureRound(
   target: ChaosTarget,
   round: Round,
   times: number,
-  say: (gapMs: number) => void,
+  onGap: (gapMs: number) => void,
 ): Promise<Outcome> {
   const endpoints = [...target.endpoints.values()]
   await using client = new BalsaClient({ endpoints, timeoutMs: 60_000 })
-  await using asking = new BalsaClient({ endpoints, timeoutMs: 2000 })
+  await using adminClient = new BalsaClient({ endpoints, timeoutMs: 2000 })
   const prober = new Prober(client, 8)
   const gaps: number[] = []
   try {
     for (let i = 0; i < times; i++) {
-      const leader = await allBack(asking)
-      await rest(PEACE_MS)
+      const leader = await waitForRecovery(adminClient)
+      await sleep(FAULT_PAUSE_MS)
       const node = round.of === 'leader' ? leader : others(target, leader)[i % (target.nodes.length - 1)]!
-      const began = performance.now()
-      await round.harm(target, node, asking)
-      if (!round.endsService) {
-        await prober.acknowledges(50)
-        await rest(LASTS_MS)
+      const startedAt = performance.now()
+      await round.inject(target, node, adminClient)
+      if (!round.causesOutage) {
+        await prober.waitForAcks(50)
+        await sleep(FAULT_HOLD_MS)
       }
-      await round.mend?.(target, node)
-      await prober.acknowledges(50)
-      await allBack(asking)
-      const gap = prober.longestGap(began)
+      await round.recover?.(target, node)
+      await prober.waitForAcks(50)
+      await waitForRecovery(adminClient)
+      const gap = prober.longestGap(startedAt)
       gaps.push(gap)
-      say(gap)
+      onGap(gap)
     }
   } finally {
     await prober.stop()
@@ -139,17 +139,17 @@ export async function measureRound(
 }
 
 /** Returns the leader's id once every node is reachable and has applied what the leader had committed. */
-async function allBack(client: BalsaClient): Promise<string> {
+async function waitForRecovery(client: BalsaClient): Promise<string> {
   const deadline = performance.now() + 120_000
-  let wanted: number | undefined
+  let targetIndex: number | undefined
   for (;;) {
     const { leader, nodes } = await client.status().catch(() => ({ leader: null, nodes: [] }))
-    wanted ??= nodes.find(({ id }) => id === leader)?.commitIndex ?? undefined
-    const back = nodes.every(
-      ({ reachable, lastApplied }) => reachable && (lastApplied ?? 0) >= (wanted ?? Infinity),
+    targetIndex ??= nodes.find(({ id }) => id === leader)?.commitIndex ?? undefined
+    const caughtUp = nodes.every(
+      ({ reachable, lastApplied }) => reachable && (lastApplied ?? 0) >= (targetIndex ?? Infinity),
     )
-    if (leader !== null && nodes.length > 0 && back) return leader
+    if (leader !== null && nodes.length > 0 && caughtUp) return leader
     if (performance.now() > deadline) throw new Error(`not all nodes recovered: ${JSON.stringify(nodes)}`)
-    await rest(50)
+    await sleep(50)
   }
 }

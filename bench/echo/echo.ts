@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { kvMethods } from '../../src/wire/services.ts'
 import { unaryLoad } from '../etcd/h2load.ts'
-import { endProcess } from '../local-cluster.ts'
+import { stopProcess } from '../local-cluster.ts'
 import { usageOf } from '../processes.ts'
 
 const SERVER = fileURLToPath(new URL('server.ts', import.meta.url))
@@ -18,7 +18,7 @@ export interface Cost {
 }
 
 /** A server in a child process, running on the Node.js binary in BALSA_NODE. */
-export class Echo {
+export class EchoServer {
   readonly #process: ChildProcess
   readonly #port: number
 
@@ -27,11 +27,11 @@ export class Echo {
     this.#port = port
   }
 
-  static async start(way: string): Promise<Echo> {
+  static async start(mode: string): Promise<EchoServer> {
     const execPath = process.env.BALSA_NODE ?? process.execPath
-    const child = fork(SERVER, [way], { execPath, execArgv: RUN_TYPESCRIPT })
+    const child = fork(SERVER, [mode], { execPath, execArgv: RUN_TYPESCRIPT })
     const [port] = (await once(child, 'message')) as [number]
-    return new Echo(child, port)
+    return new EchoServer(child, port)
   }
 
   async measure(options: { seconds: number; inFlight: number; dir: string }): Promise<Cost> {
@@ -46,6 +46,6 @@ export class Echo {
   }
 
   stop(): Promise<void> {
-    return endProcess(this.#process, 'SIGTERM')
+    return stopProcess(this.#process, 'SIGTERM')
   }
 }

@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import Table from 'cli-table3'
 import { Command } from 'commander'
-import { missing } from '../etcd/preconditions.ts'
-import { readable, spreadOf } from '../statistics.ts'
+import { checkPrerequisites } from '../etcd/preconditions.ts'
+import { formatNumber, spreadOf } from '../statistics.ts'
 import { wholeNumber } from '../values.ts'
-import { Echo, type Cost } from './echo.ts'
+import { EchoServer, type Cost } from './echo.ts'
 
-const WAYS = { 'grpc-js': 'grpc', 'raw HTTP/2 streams': 'direct' }
+const MODES = { 'grpc-js': 'grpc', 'raw HTTP/2 streams': 'direct' }
 
 interface Options {
   readonly seconds: number
@@ -27,7 +27,7 @@ await new Command('npm run bench -- echo')
   .parseAsync()
 
 async function main({ seconds, inFlight, times }: Options): Promise<void> {
-  const problem = await missing(tmpdir(), ['h2load'])
+  const problem = await checkPrerequisites(tmpdir(), ['h2load'])
   if (problem !== undefined) {
     console.error(problem)
     process.exitCode = 1
@@ -35,14 +35,14 @@ async function main({ seconds, inFlight, times }: Options): Promise<void> {
   }
   const dir = await mkdtemp(join(tmpdir(), 'balsa-echo-'))
   const costs = new Map<string, Cost[]>()
-  const servers = new Map<string, Echo>()
+  const servers = new Map<string, EchoServer>()
   try {
-    for (const [name, way] of Object.entries(WAYS)) servers.set(name, await Echo.start(way))
-    for (let time = 1; time <= times; time++) {
+    for (const [name, mode] of Object.entries(MODES)) servers.set(name, await EchoServer.start(mode))
+    for (let run = 1; run <= times; run++) {
       for (const [name, server] of servers) {
         const cost = await server.measure({ seconds, inFlight, dir })
         costs.set(name, [...(costs.get(name) ?? []), cost])
-        process.stderr.write(`${time} of ${times}: ${name} ${cost.perSecond}/s, ${readable(cost.cpuUs)} us\n`)
+        process.stderr.write(`${run} of ${times}: ${name} ${cost.perSecond}/s, ${formatNumber(cost.cpuUs)} us\n`)
       }
     }
   } finally {
@@ -58,7 +58,7 @@ async function main({ seconds, inFlight, times }: Options): Promise<void> {
     table.push([
       name,
       spreadOf(all.map(({ perSecond }) => perSecond)).median.toLocaleString('en-US'),
-      readable(spreadOf(all.map(({ cpuUs }) => cpuUs)).median),
+      formatNumber(spreadOf(all.map(({ cpuUs }) => cpuUs)).median),
     ])
   }
   console.log(table.toString())

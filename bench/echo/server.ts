@@ -8,7 +8,7 @@ import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { Server } from '../../src/rpc/server.ts'
 import { kvMethods } from '../../src/wire/services.ts'
 
-const ANSWER = Buffer.of(8, 1)
+const RESPONSE = Buffer.of(8, 1)
 const MiB = 1024 * 1024
 
 if (process.argv[2] === 'direct') {
@@ -17,13 +17,13 @@ if (process.argv[2] === 'direct') {
     connections: new OpenConnections(rules, { clock: systemClock(), logger: { warn: () => {} } }),
     ...{ maxRequestBytes: 4 * MiB, maxMessageBytes: 4 * MiB, windowBytes: MiB },
   })
-  server.answerCalls(new Map([[kvMethods.Put.path, (call) => call.answer(ANSWER)]]))
+  server.addUnaryHandlers(new Map([[kvMethods.Put.path, (call) => call.respond(RESPONSE)]]))
   process.send!(await server.listen('127.0.0.1', 0))
 } else {
   const server = new GrpcServer({ 'grpc.enable_channelz': 0 })
   server.addService(
     { Put: kvMethods.Put },
-    { Put: (_call: unknown, done: (error: null, answer: Buffer) => void) => done(null, ANSWER) },
+    { Put: (_call: unknown, done: (error: null, response: Buffer) => void) => done(null, RESPONSE) },
   )
   server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port) => {
     if (error !== null) throw error

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { BalsaClient } from '../../src/index.ts'
 import {
-  endProcess,
+  stopProcess,
   startLocalCluster,
   type Build,
   type LocalCluster,
@@ -41,21 +41,21 @@ export class BalsaCluster implements System {
   readonly #restarted = new Map<string, ChildProcess>()
 
   constructor(cluster: LocalCluster, api: Api) {
-    const isOwn = api === 'balsa'
-    const kv = isOwn
+    const isNativeApi = api === 'balsa'
+    const kv = isNativeApi
       ? methodsOf('balsa/v1/kv.proto', 'balsa.v1.Kv')
       : methodsOf('etcd/rpc.proto', 'etcdserverpb.KV')
     this.api = api
     this.put = kv.Put!
-    this.get = isOwn ? kv.Get! : kv.Range!
+    this.get = isNativeApi ? kv.Get! : kv.Range!
     this.range = kv.Range!
     this.#cluster = cluster
     this.#client = new BalsaClient({ endpoints: [...cluster.endpoints], timeoutMs: 30_000 })
   }
 
-  revisionOf(answer: object): number {
-    type Answer = { readonly revision: number }
-    return (this.api === 'balsa' ? (answer as Answer) : (answer as { readonly header: Answer }).header)
+  revisionOf(response: object): number {
+    type WithRevision = { readonly revision: number }
+    return (this.api === 'balsa' ? (response as WithRevision) : (response as { readonly header: WithRevision }).header)
       .revision
   }
 
@@ -101,7 +101,7 @@ export class BalsaCluster implements System {
 
   async kill(member: Member): Promise<void> {
     const restarted = this.#restarted.get(member.id)
-    if (restarted) return endProcess(restarted, 'SIGKILL')
+    if (restarted) return stopProcess(restarted, 'SIGKILL')
     process.kill(member.pid, 'SIGKILL')
     await eventually(async () => (isAlive(member.pid) ? undefined : true))
   }
@@ -122,15 +122,15 @@ export class BalsaCluster implements System {
     this.start(member, launcher)
     await eventually(async () => {
       const { nodes } = await this.#client.status()
-      const ends = nodes.map(({ lastApplied, reachable }) => (reachable ? lastApplied : null))
-      const known = ends.filter((end) => end !== null)
+      const appliedIndexes = nodes.map(({ lastApplied, reachable }) => (reachable ? lastApplied : null))
+      const known = appliedIndexes.filter((index) => index !== null)
       return known.length === 3 && Math.min(...known) === Math.max(...known) ? true : undefined
     })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#client.close()
-    await Promise.all([...this.#restarted.values()].map((child) => endProcess(child, 'SIGTERM')))
+    await Promise.all([...this.#restarted.values()].map((child) => stopProcess(child, 'SIGTERM')))
     await this.#cluster[Symbol.asyncDispose]()
   }
 

@@ -19,31 +19,31 @@ export const THIS_CHECKOUT: Contestant = Object.freeze({ label: 'balsa' })
  * `previous`.
  * @throws InvalidArgumentError
  */
-export function addContestant(text: string, earlier: readonly Contestant[] = []): Contestant[] {
-  const [first = '', ...words] = text.trim().split(/\s+/)
-  const [given, directory] = assignmentIn(first) ?? [undefined, first]
+export function addContestant(text: string, previous: readonly Contestant[] = []): Contestant[] {
+  const [first = '', ...tokens] = text.trim().split(/\s+/)
+  const [explicitLabel, directory] = parseAssignment(first) ?? [undefined, first]
   // npm runs scripts in the package's directory, and INIT_CWD is where the user typed the command.
   const checkout = resolve(process.env.INIT_CWD ?? '.', directory)
-  const label = given ?? basename(checkout)
-  if ([BASELINE, THIS_CHECKOUT.label, ...earlier.map((each) => each.label)].includes(label)) {
+  const label = explicitLabel ?? basename(checkout)
+  if ([BASELINE, THIS_CHECKOUT.label, ...previous.map((each) => each.label)].includes(label)) {
     throw new InvalidArgumentError(`The label "${label}" is taken. Choose another with LABEL=${directory}.`)
   }
   const env: Record<string, string> = {}
   const nodeFlags: string[] = []
-  for (const word of words) {
-    const variable = assignmentIn(word)
-    if (word.startsWith('--')) nodeFlags.push(word)
+  for (const token of tokens) {
+    const variable = parseAssignment(token)
+    if (token.startsWith('--')) nodeFlags.push(token)
     else if (variable) env[variable[0]] = variable[1]
-    else throw new InvalidArgumentError(`"${word}" is neither VARIABLE=value nor a Node.js flag.`)
+    else throw new InvalidArgumentError(`"${token}" is neither VARIABLE=value nor a Node.js flag.`)
   }
   const cli = join(checkout, 'dist', 'cli', 'main.js')
   if (!existsSync(cli)) {
     throw new InvalidArgumentError(`${cli} does not exist. Run "npm run build" in that checkout.`)
   }
-  return [...earlier, { label, cli, env, nodeFlags }]
+  return [...previous, { label, cli, env, nodeFlags }]
 }
 
-function assignmentIn(word: string): [name: string, value: string] | undefined {
-  const match = /^([^=/]+)=(.*)$/.exec(word)
+function parseAssignment(token: string): [name: string, value: string] | undefined {
+  const match = /^([^=/]+)=(.*)$/.exec(token)
   return match ? [match[1]!, match[2]!] : undefined
 }

@@ -43,10 +43,10 @@ export interface DuelOptions {
 interface Context extends DuelOptions {
   readonly scores: Scoreboard
   readonly signal: AbortSignal
-  readonly say: (text: string) => void
+  readonly log: (text: string) => void
 }
 
-const AT = Object.freeze({ leader: 'at the leader', follower: 'at a follower' })
+const ROLE_LABELS = Object.freeze({ leader: 'at the leader', follower: 'at a follower' })
 const IN_FLIGHT = 64
 const CONNECTIONS = 8
 const LOAD_KEYS = 100
@@ -66,13 +66,13 @@ export async function duel(
   options: DuelOptions,
   scores: Scoreboard,
   signal: AbortSignal,
-  say: (text: string) => void,
+  log: (text: string) => void,
 ): Promise<void> {
   const dir = await mkdtemp(join(options.dir, 'balsa-duel-'))
-  const began = performance.now()
+  const start = performance.now()
   const progress = (text: string): void =>
-    say(`[${Math.round((performance.now() - began) / 1000)} s] ${text}`)
-  const context: Context = { ...options, dir, scores, signal, say: progress }
+    log(`[${Math.round((performance.now() - start) / 1000)} s] ${text}`)
+  const context: Context = { ...options, dir, scores, signal, log: progress }
   const systems: System[] = []
   try {
     await measure(context, await startAll(context, systems))
@@ -95,15 +95,15 @@ async function startAll(context: Context, systems: System[]): Promise<Target[]> 
     for (const contestant of rotated([undefined, ...context.contestants], round)) {
       context.signal.throwIfAborted()
       const label = contestant?.label ?? BASELINE
-      context.say(`starting ${label} for calls ${AT[role]}`)
+      context.log(`starting ${label} for calls ${ROLE_LABELS[role]}`)
       const dir = join(context.dir, `${systems.length}`)
-      const began = performance.now()
+      const start = performance.now()
       const system = contestant
         ? await startBalsa(dir, context.basePort, 'etcd', contestant)
         : await startEtcd(dir, context.etcdBasePort)
       systems.push(system)
       await system.leader()
-      context.scores.add('Start of three nodes, with the election (ms)', label, performance.now() - began)
+      context.scores.add('Start of three nodes, with the election (ms)', label, performance.now() - start)
       targets.push(await Target.of(label, role, system))
     }
   }
@@ -114,15 +114,15 @@ async function measure(context: Context, all: readonly Target[]): Promise<void> 
   const { parts, roles, wait, warmCalls } = context
   const at = (role: Role): Target[] => all.filter((target) => target.role === role)
   if (parts.includes('cold')) {
-    context.say(`waiting until the clusters are ${wait} s old`)
+    context.log(`waiting until the clusters are ${wait} s old`)
     await Promise.all(at(roles[0]!).map((target) => measureIdle(context, target)))
     for (const role of roles) {
       await sleepUntil(context, at(role).at(-1)!.startedAt + wait * 1000)
-      await measureQuiet(context, at(role), `${AT[role]}, ${wait} s after start`, 1)
+      await measureQuiet(context, at(role), `${ROLE_LABELS[role]}, ${wait} s after start`, 1)
     }
   }
   for (const role of parts.includes('warm') ? roles : []) {
-    const when = `${AT[role]}, after ${warmCalls.toLocaleString('en-US')} calls`
+    const when = `${ROLE_LABELS[role]}, after ${warmCalls.toLocaleString('en-US')} calls`
     await measureQuiet(context, at(role), when, warmCalls)
   }
   if (parts.includes('serial')) {
@@ -131,7 +131,7 @@ async function measure(context: Context, all: readonly Target[]): Promise<void> 
   for (const role of parts.includes('load') ? roles : []) {
     for (const { system } of at(role)) await fill(system, LOAD_KEYS, context.valueBytes)
     for (const op of ['put', 'get'] as const) {
-      const row = `${op === 'put' ? 'Puts' : 'Gets'} ${AT[role]}, ${IN_FLIGHT} in flight (per second)`
+      const row = `${op === 'put' ? 'Puts' : 'Gets'} ${ROLE_LABELS[role]}, ${IN_FLIGHT} in flight (per second)`
       await measureLoad(context, at(role), row, op, IN_FLIGHT)
     }
   }
@@ -168,7 +168,7 @@ interface NodeUsage {
 /** The values are NaN if /proc is unavailable. */
 function meanUsageOf(system: System): NodeUsage {
   const usages = system.members().map(({ pid }) => usageOf(pid))
-  const mean = (figures: number[]): number => figures.reduce((sum, each) => sum + each) / figures.length
+  const mean = (values: number[]): number => values.reduce((sum, each) => sum + each) / values.length
   return {
     at: performance.now(),
     cpuMs: mean(usages.map((usage) => usage?.cpuMs ?? NaN)),
@@ -185,13 +185,13 @@ async function measureQuiet(
   when: string,
   untimed: number,
 ): Promise<void> {
-  const { rounds, scores, signal, say } = context
+  const { rounds, scores, signal, log } = context
   const calls = {
     put: (client: Etcd3) => client.put('duel').value('VALUE').exec(),
     get: (client: Etcd3) => client.get('duel').string(),
   }
   const ops = ['put', 'get'] as const
-  say(`quiet calls ${when}`)
+  log(`quiet calls ${when}`)
   for (const target of targets) await leaderChanged(context, target, `before the quiet calls ${when}`)
   const callers = targets.map((target) => ({
     target,
@@ -209,9 +209,9 @@ async function measureQuiet(
         for (const { client, times } of rotated(callers, round)) {
           // The pause is random so that the calls do not synchronize with heartbeats.
           await sleep(15 + Math.random() * 20, undefined, { signal })
-          const began = performance.now()
+          const start = performance.now()
           await calls[op](client)
-          times[op].push(performance.now() - began)
+          times[op].push(performance.now() - start)
         }
       }
     }
@@ -232,7 +232,7 @@ async function measureLoad(
   op: Op,
   inFlight: number,
 ): Promise<void> {
-  const { runs, scores, signal, say } = context
+  const { runs, scores, signal, log } = context
   for (let round = 0; round < runs; round++) {
     for (const target of rotated(targets, round)) {
       signal.throwIfAborted()
@@ -252,21 +252,21 @@ async function measureLoad(
         scores.add(row, target.label)
       else {
         const run = await running
-        const figure = op === 'range' ? (run.leaderCpuUs ?? NaN) : run.opsPerSecond
-        scores.add(row, target.label, figure)
+        const score = op === 'range' ? (run.leaderCpuUs ?? NaN) : run.opsPerSecond
+        scores.add(row, target.label, score)
         if (run.errors > 0) scores.warn(`${target.label}: ${run.errors} calls failed in a run of "${row}"`)
-        say(`${row}, run ${round + 1} of ${runs}: ${target.label} ${Math.round(figure)}`)
+        log(`${row}, run ${round + 1} of ${runs}: ${target.label} ${Math.round(score)}`)
       }
       await settle([target.system])
     }
   }
 }
 
-async function leaderChanged({ scores, say }: Context, target: Target, when: string): Promise<boolean> {
+async function leaderChanged({ scores, log }: Context, target: Target, when: string): Promise<boolean> {
   if (!(await target.refresh())) return false
   const warning = `${target.label}: the leader changed ${when}`
   scores.warn(warning)
-  say(warning)
+  log(warning)
   return true
 }
 

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, mkdirSync, openSync } from 'node:fs'
 import { join } from 'node:path'
-import { endProcess } from '../local-cluster.ts'
+import { stopProcess } from '../local-cluster.ts'
 import { freeBasePort } from '../ports.ts'
 import { eventually, keyName, type Launcher, type Member, type Pair, type System } from './system.ts'
 import { PROGRAMS } from './preconditions.ts'
@@ -18,7 +18,7 @@ interface Status {
   readonly raftTerm: string
 }
 
-interface Answer {
+interface KvResponse {
   readonly header: { readonly revision: number }
 }
 
@@ -67,8 +67,8 @@ class EtcdCluster implements System {
     this.range = this.#kv.Range!
   }
 
-  revisionOf(answer: object): number {
-    return (answer as Answer).header.revision
+  revisionOf(response: object): number {
+    return (response as KvResponse).header.revision
   }
 
   rangeOf(key: Buffer, rangeEnd: Buffer, limit: number): object {
@@ -97,8 +97,8 @@ class EtcdCluster implements System {
   }
 
   async revision(): Promise<number> {
-    const answer = await this.#members[0]!.client.call<Answer>(this.get, { key: keyName(0) })
-    return answer.header.revision
+    const response = await this.#members[0]!.client.call<KvResponse>(this.get, { key: keyName(0) })
+    return response.header.revision
   }
 
   async putMany(pairs: readonly Pair[]): Promise<void> {
@@ -107,7 +107,7 @@ class EtcdCluster implements System {
   }
 
   kill(member: Member): Promise<void> {
-    return this.#memberOf(member).end('SIGKILL')
+    return this.#memberOf(member).stop('SIGKILL')
   }
 
   async transfer(from: Member, to: Member): Promise<void> {
@@ -126,7 +126,7 @@ class EtcdCluster implements System {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { client } of this.#members) client[Symbol.dispose]()
-    await Promise.all(this.#members.map((member) => member.end('SIGKILL')))
+    await Promise.all(this.#members.map((member) => member.stop('SIGKILL')))
   }
 
   #memberOf({ id }: Member): EtcdMember {
@@ -178,13 +178,13 @@ class EtcdMember {
     const child = spawn(this.#command[0]!, this.#command.slice(1), { stdio: ['ignore', log, log] })
     closeSync(log)
     // Make sure that the member does not outlive this process.
-    const end = (): void => void child.kill('SIGKILL')
-    process.once('exit', end)
-    child.once('exit', () => process.off('exit', end))
+    const killChild = (): void => void child.kill('SIGKILL')
+    process.once('exit', killChild)
+    child.once('exit', () => process.off('exit', killChild))
     this.#child = child
   }
 
-  async end(signal: NodeJS.Signals): Promise<void> {
-    if (this.#child !== undefined) await endProcess(this.#child, signal)
+  async stop(signal: NodeJS.Signals): Promise<void> {
+    if (this.#child !== undefined) await stopProcess(this.#child, signal)
   }
 }

@@ -13,7 +13,7 @@ export interface Summary {
 }
 
 /** A response as recorded in h2load's log file. */
-export interface LoggedAnswer {
+export interface LoggedResponse {
   readonly status: number
   readonly microseconds: number
 }
@@ -58,12 +58,12 @@ export function grpcFrame(message: Uint8Array): Buffer {
  * Parses h2load's output.
  * @throws Error if the format is unexpected
  */
-export function parseSummary(printed: string): Summary {
+export function parseSummary(output: string): Summary {
   const requests =
-    /^requests: .* (\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout$/m.exec(printed)
-  const codes = /^status codes: (\d+) 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx$/m.exec(printed)
-  const data = /^traffic: .*\((\d+)\) data$/m.exec(printed)
-  if (!requests || !codes || !data) throw new Error(`unexpected output from h2load:\n${printed}`)
+    /^requests: .* (\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout$/m.exec(output)
+  const codes = /^status codes: (\d+) 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx$/m.exec(output)
+  const data = /^traffic: .*\((\d+)\) data$/m.exec(output)
+  if (!requests || !codes || !data) throw new Error(`unexpected output from h2load:\n${output}`)
   // h2load may count a request in several categories, so their sum can be too high but never too low.
   const failed = Math.max(Number(requests[3]), Number(requests[4]) + Number(requests[5]))
   const otherCodes = Number(codes[2]) + Number(codes[3]) + Number(codes[4])
@@ -75,27 +75,27 @@ export function parseSummary(printed: string): Summary {
 }
 
 /** Parses h2load's --log-file, which has one line per request: start time, status, and duration. */
-export function parseLog(log: string): LoggedAnswer[] {
-  const answers: LoggedAnswer[] = []
+export function parseLog(log: string): LoggedResponse[] {
+  const responses: LoggedResponse[] = []
   for (const line of log.split('\n')) {
     const [, status, microseconds] = line.split('\t')
     if (microseconds !== undefined) {
-      answers.push({ status: Number(status), microseconds: Number(microseconds) })
+      responses.push({ status: Number(status), microseconds: Number(microseconds) })
     }
   }
-  return answers
+  return responses
 }
 
 /** Merges the results of concurrent h2load processes. */
 export function merge(
   summaries: readonly Summary[],
-  answers: readonly LoggedAnswer[],
+  responses: readonly LoggedResponse[],
   seconds: number,
 ): UnaryResult {
   const sum = (pick: (summary: Summary) => number): number =>
     summaries.reduce((total, summary) => total + pick(summary), 0)
-  const good = answers.filter(({ status }) => status >= 200 && status < 300)
-  const sorted = Float64Array.from(good, ({ microseconds }) => microseconds).sort()
+  const successful = responses.filter(({ status }) => status >= 200 && status < 300)
+  const sorted = Float64Array.from(successful, ({ microseconds }) => microseconds).sort()
   const milliseconds = (percent: number): number =>
     sorted.length === 0 ? 0 : percentileOf(sorted, percent) / 1000
   const acknowledged = sum(({ succeeded }) => succeeded)
@@ -113,16 +113,16 @@ export function merge(
 
 /** Runs one h2load process per message, concurrently. */
 export async function unaryLoad(load: UnaryLoad): Promise<UnaryResult> {
-  const each = load.messages.length
+  const processCount = load.messages.length
   const runs = load.messages.map((message, i) => {
     // The remainder goes to the first processes.
-    const inFlight = Math.floor(load.inFlight / each) + (i < load.inFlight % each ? 1 : 0)
+    const inFlight = Math.floor(load.inFlight / processCount) + (i < load.inFlight % processCount ? 1 : 0)
     return runOne(load, message, inFlight, join(load.dir, `h2load-${i}`))
   })
   const results = await Promise.all(runs)
   return merge(
     results.map(({ summary }) => summary),
-    results.flatMap(({ answers }) => answers),
+    results.flatMap(({ responses }) => responses),
     load.seconds,
   )
 }
@@ -132,7 +132,7 @@ async function runOne(
   message: Uint8Array,
   inFlight: number,
   file: string,
-): Promise<{ summary: Summary; answers: LoggedAnswer[] }> {
+): Promise<{ summary: Summary; responses: LoggedResponse[] }> {
   await writeFile(`${file}.body`, grpcFrame(message))
   await rm(`${file}.log`, { force: true })
   const { connections = 1 } = load
@@ -144,13 +144,13 @@ async function runOne(
     `http://${load.address}${load.path}`,
   ]
   const child = spawn('h2load', args, { stdio: ['ignore', 'pipe', 'pipe'] })
-  let printed = ''
-  child.stdout.on('data', (chunk: Buffer) => (printed += chunk.toString()))
-  child.stderr.on('data', (chunk: Buffer) => (printed += chunk.toString()))
+  let output = ''
+  child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
+  child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()))
   const code = await new Promise((resolve, reject) => {
     child.once('error', reject)
     child.once('close', resolve)
   })
-  if (code !== 0) throw new Error(`h2load exited with code ${String(code)}:\n${printed}`)
-  return { summary: parseSummary(printed), answers: parseLog(await readFile(`${file}.log`, 'utf8')) }
+  if (code !== 0) throw new Error(`h2load exited with code ${String(code)}:\n${output}`)
+  return { summary: parseSummary(output), responses: parseLog(await readFile(`${file}.log`, 'utf8')) }
 }

@@ -8,17 +8,17 @@ import { startBalsa, type BalsaCluster } from './balsa-cluster.ts'
 import { addContestant, BASELINE, THIS_CHECKOUT, type Contestant } from './contestants.ts'
 import { duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
 import { startEtcd } from './etcd-cluster.ts'
-import { HARMS, silenceOf, type Harm } from './gap.ts'
+import { LEADER_FAULTS, measureDowntime, type LeaderFault } from './gap.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
 import { measureWatchOf, type WatchBenchResult } from '../watch.ts'
-import { missing } from './preconditions.ts'
+import { checkPrerequisites } from './preconditions.ts'
 import { leaderBytesOf, measureQuiet, type QuietResult } from './quiet.ts'
 import {
   quietTable,
   ratiosOf,
   ratioTable,
   runTable,
-  silenceTable,
+  downtimeTable,
   throughputPlot,
   watchTable,
 } from './report.ts'
@@ -45,7 +45,7 @@ interface Options {
   readonly valueBytes: number
   readonly warmUp: number
   readonly seconds: number
-  readonly harm: Harm
+  readonly harm: LeaderFault
   readonly api: Api
   readonly times: number
   readonly watchers: number
@@ -80,7 +80,7 @@ const program = new Command('npm run bench -- etcd')
     oneOf<Api>(['balsa', 'etcd']),
     'balsa',
   )
-  .option('--harm <kind>', 'fault to inject at the leader in (c): kill or transfer', oneOf<Harm>(HARMS), 'kill')
+  .option('--harm <kind>', 'fault to inject at the leader in (c): kill or transfer', oneOf<LeaderFault>(LEADER_FAULTS), 'kill')
   .option('--times <n>', 'number of times to inject the fault', wholeNumber, 20)
   .option('--watchers <n>', 'number of watchers', wholeNumber, 1000)
   .option('--processes <n>', 'number of h2load processes, each with one connection and one random key', wholeNumber, 4)
@@ -125,18 +125,18 @@ function duelOf(options: Options): DuelOptions | undefined {
     parts: parts === true ? DUEL_PARTS : parts,
     roles: ROLES.filter((role) => roles.includes(role)),
     contestants: [THIS_CHECKOUT, ...contestant],
-    runs: isGiven('pairs') ? options.pairs : 3,
-    seconds: isGiven('seconds') ? options.seconds : 2,
-    warmUp: isGiven('warmUp') ? options.warmUp : 1,
+    runs: isFlagSet('pairs') ? options.pairs : 3,
+    seconds: isFlagSet('seconds') ? options.seconds : 2,
+    warmUp: isFlagSet('warmUp') ? options.warmUp : 1,
   }
 }
 
-function isGiven(option: keyof Options): boolean {
+function isFlagSet(option: keyof Options): boolean {
   return program.getOptionValueSource(option) === 'cli'
 }
 
 async function main(options: Options, duelOptions: DuelOptions | undefined): Promise<void> {
-  const problem = await missing(options.dir)
+  const problem = await checkPrerequisites(options.dir)
   if (problem !== undefined) {
     console.error(problem)
     process.exitCode = 1
@@ -148,12 +148,12 @@ async function main(options: Options, duelOptions: DuelOptions | undefined): Pro
   const scores =
     duelOptions && new Scoreboard([BASELINE, ...duelOptions.contestants.map(({ label }) => label)])
   try {
-    if (scores) await duel(duelOptions, scores, interruption.signal, say)
-    if (!scores || isGiven('parts')) await measure(options, results, interruption.signal)
+    if (scores) await duel(duelOptions, scores, interruption.signal, log)
+    if (!scores || isFlagSet('parts')) await measure(options, results, interruption.signal)
   } catch (error) {
     // Both clusters have stopped. The results so far are still printed.
     if (!interruption.signal.aborted) {
-      say(`aborted: ${error instanceof Error ? error.message : String(error)}`)
+      log(`aborted: ${error instanceof Error ? error.message : String(error)}`)
       process.exitCode = 1
     }
   }
@@ -170,23 +170,23 @@ interface Results {
 async function measure(options: Options, results: Results, signal: AbortSignal): Promise<void> {
   const pairs = options.parts.some((part) => part === 'a' || part === 'b') ? options.pairs : 0
   for (let pair = 1; pair <= pairs; pair++) {
-    say(`pair ${pair} of ${pairs}`)
+    log(`pair ${pair} of ${pairs}`)
     await withBoth(options, (etcd, balsa, dir) =>
       measurePair(options, { etcd, balsa, dir, pair, signal }, results.runs),
     )
   }
   for (let pair = 1; pair <= (options.parts.includes('d') ? options.pairs : 0); pair++) {
-    say(`watchers, pair ${pair} of ${options.pairs}`)
+    log(`watchers, pair ${pair} of ${options.pairs}`)
     await withBoth({ ...options, keys: 1000 }, async (etcd, balsa) => {
       for (const system of [etcd, balsa]) {
         await settle([etcd, balsa])
         signal.throwIfAborted()
-        results.watches.push(await measureWatchOf(system, options, say))
+        results.watches.push(await measureWatchOf(system, options, log))
       }
     })
   }
   for (let pair = 1; pair <= (options.parts.includes('e') ? options.pairs : 0); pair++) {
-    say(`quiet cluster, pair ${pair} of ${options.pairs}`)
+    log(`quiet cluster, pair ${pair} of ${options.pairs}`)
     await withBoth({ ...options, keys: 0 }, async (etcd, balsa) => {
       for (const system of [etcd, balsa]) {
         await fill(system, options.keys, options.valueBytes)
@@ -200,13 +200,13 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
   if (!options.parts.includes('c')) return
   const { silences } = results
   await withBoth(options, async (etcd, balsa) => {
-    for (let time = 1; time <= options.times; time++) {
-      for (const [system, figures] of [[etcd, silences.etcd] as const, [balsa, silences.balsa] as const]) {
+    for (let attempt = 1; attempt <= options.times; attempt++) {
+      for (const [system, downtimes] of [[etcd, silences.etcd] as const, [balsa, silences.balsa] as const]) {
         await settle([etcd, balsa])
         signal.throwIfAborted()
-        figures.push(Math.round(await silenceOf(options.harm, system, options.valueBytes)))
-        say(
-          `${options.harm} ${time} of ${options.times}: ${system.name} ${figures.at(-1)!} ms of downtime`,
+        downtimes.push(Math.round(await measureDowntime(options.harm, system, options.valueBytes)))
+        log(
+          `${options.harm} ${attempt} of ${options.times}: ${system.name} ${downtimes.at(-1)!} ms of downtime`,
         )
       }
     }
@@ -230,7 +230,7 @@ async function withBoth(
   }
 }
 
-interface PairOfSystems {
+interface PairContext {
   readonly etcd: System
   readonly balsa: BalsaCluster
   readonly dir: string
@@ -240,23 +240,23 @@ interface PairOfSystems {
 
 async function measurePair(
   options: Options,
-  { etcd, balsa, dir, pair, signal }: PairOfSystems,
+  { etcd, balsa, dir, pair, signal }: PairContext,
   runs: Run[],
 ): Promise<void> {
-  const wanted = { ...options, dir }
-  const turn = async (run: () => Promise<Run>): Promise<void> => {
+  const runOptions = { ...options, dir }
+  const runAndRecord = async (run: () => Promise<Run>): Promise<void> => {
     await settle([etcd, balsa])
     signal.throwIfAborted()
-    const done = await run()
-    runs.push(done)
-    say(`${done.system} ${done.load} ${done.op} at ${done.inFlight}: ${done.opsPerSecond}/s`)
+    const result = await run()
+    runs.push(result)
+    log(`${result.system} ${result.load} ${result.op} at ${result.inFlight}: ${result.opsPerSecond}/s`)
   }
   for (const op of options.ops) {
     for (const inFlight of options.inFlight) {
       // (b) is compared with etcd's result from (a), so etcd always runs.
-      await turn(() => unaryRun(etcd, op, inFlight, pair, wanted))
-      if (options.parts.includes('a')) await turn(() => unaryRun(balsa, op, inFlight, pair, wanted))
-      if (options.parts.includes('b')) await turn(() => libraryRun(balsa, op, inFlight, pair, wanted))
+      await runAndRecord(() => unaryRun(etcd, op, inFlight, pair, runOptions))
+      if (options.parts.includes('a')) await runAndRecord(() => unaryRun(balsa, op, inFlight, pair, runOptions))
+      if (options.parts.includes('b')) await runAndRecord(() => libraryRun(balsa, op, inFlight, pair, runOptions))
     }
   }
 }
@@ -285,9 +285,9 @@ async function print(
   }
   if (watches.length > 0) console.log(watchTable(watches))
   if (quiet.length > 0) console.log(quietTable(quiet))
-  if (silences.etcd.length > 0) console.log(silenceTable(options.harm, silences))
+  if (silences.etcd.length > 0) console.log(downtimeTable(options.harm, silences))
 }
 
-function say(text: string): void {
+function log(text: string): void {
   process.stderr.write(`${text}\n`)
 }

@@ -1,7 +1,7 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import { BalsaClient } from '../../src/index.ts'
 import { closedLoop } from '../load.ts'
-import { untilQuiet, usageOf } from '../processes.ts'
+import { waitUntilIdle, usageOf } from '../processes.ts'
 import type { BalsaCluster } from './balsa-cluster.ts'
 import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
@@ -44,7 +44,7 @@ export interface RunOptions {
 
 export type Op = 'put' | 'get' | 'range'
 
-type Measured = Omit<UnaryResult, 'p999' | 'dataBytes'>
+type Measurement = Omit<UnaryResult, 'p999' | 'dataBytes'>
 
 /**
  * Runs h2load against one node.
@@ -71,7 +71,7 @@ export async function unaryRun(
     dir: options.dir,
   }
   if (options.warmUp > 0) await unaryLoad({ ...load, seconds: options.warmUp })
-  return observed(system, { pair, op, inFlight, load: 'unary' }, async () => {
+  return observeRun(system, { pair, op, inFlight, load: 'unary' }, async () => {
     const result = await unaryLoad({ ...load, seconds: options.seconds })
     // A gRPC error has HTTP status 200 and no body.
     const values = { put: 0, get: 1, range: RANGE_KEYS }[op]
@@ -84,7 +84,7 @@ export async function unaryRun(
 
 function requestOf(system: System, op: Op, { keys, valueBytes }: RunOptions): object {
   if (op === 'range') {
-    const { from, to } = anyRange(keys)
+    const { from, to } = randomRange(keys)
     return system.rangeOf(from, to, RANGE_KEYS)
   }
   const key = keyName(randomInt(keys))
@@ -96,7 +96,7 @@ function requestOf(system: System, op: Op, { keys, valueBytes }: RunOptions): ob
  * counts every key in the range for each response, regardless of the limit, so an open-ended range would slow it down
  * as keys are added.
  */
-function anyRange(keys: number): { from: Buffer; to: Buffer } {
+function randomRange(keys: number): { from: Buffer; to: Buffer } {
   const digits = Math.max(1, Math.floor(Math.log10(keys)) - 3)
   const first = 10 ** (digits - 1)
   const number = first + randomInt(9 * first)
@@ -119,13 +119,13 @@ export async function libraryRun(
   await using client = new BalsaClient({ endpoints: [...system.endpoints] })
   const keys = Array.from({ length: options.keys }, (_, i) => keyName(i))
   const values = Array.from({ length: 256 }, () => randomBytes(options.valueBytes))
-  const anyOf = <T>(items: readonly T[]): T => items[Math.floor(Math.random() * items.length)]!
+  const pickRandom = <T>(items: readonly T[]): T => items[Math.floor(Math.random() * items.length)]!
   const range = async (): Promise<void> => {
-    for await (const entry of client.scan(anyRange(options.keys), { limit: RANGE_KEYS })) void entry
+    for await (const entry of client.scan(randomRange(options.keys), { limit: RANGE_KEYS })) void entry
   }
   const runs = {
-    put: () => client.put(anyOf(keys), anyOf(values)),
-    get: () => client.get(anyOf(keys)),
+    put: () => client.put(pickRandom(keys), pickRandom(values)),
+    get: () => client.get(pickRandom(keys)),
     range,
   }
   const run: () => Promise<unknown> = runs[op]
@@ -133,31 +133,31 @@ export async function libraryRun(
     await closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.warmUp * 1000, run })
   }
   // Must be awaited here, because the client is closed when this function returns.
-  return await observed(system, { pair, op, inFlight, load: 'library' }, () =>
+  return await observeRun(system, { pair, op, inFlight, load: 'library' }, () =>
     closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.seconds * 1000, run }),
   )
 }
 
-async function observed(
+async function observeRun(
   system: System,
-  what: Pick<Run, 'pair' | 'inFlight' | 'load'> & { op: Op },
-  measure: () => Promise<Measured>,
+  params: Pick<Run, 'pair' | 'inFlight' | 'load'> & { op: Op },
+  measure: () => Promise<Measurement>,
 ): Promise<Run> {
   const leader = await system.leader()
   const revision = await settledRevision(system)
   const before = usageOf(leader.pid)
   const { opsPerSecond, p50, p95, p99, errors, acknowledged } = await measure()
   const after = usageOf(leader.pid)
-  const grown = (await system.revision()) - revision
+  const growth = (await system.revision()) - revision
   if (acknowledged === 0) throw new Error(`${system.name} acknowledged nothing (${errors} errors)`)
   // Puts that were in flight at the end may have been applied without being counted.
-  const most = what.op === 'put' ? acknowledged + errors + what.inFlight : 0
-  if (grown < (what.op === 'put' ? acknowledged : 0) || grown > most) {
-    throw new Error(`${system.name}: ${acknowledged} ${what.op}s acknowledged, but the revision grew by ${grown}`)
+  const maxGrowth = params.op === 'put' ? acknowledged + errors + params.inFlight : 0
+  if (growth < (params.op === 'put' ? acknowledged : 0) || growth > maxGrowth) {
+    throw new Error(`${system.name}: ${acknowledged} ${params.op}s acknowledged, but the revision grew by ${growth}`)
   }
   const cpu = before && after ? ((after.cpuMs - before.cpuMs) * 1000) / acknowledged : undefined
   return {
-    ...what,
+    ...params,
     system: system.name,
     ...{ opsPerSecond, p50, p95, p99, errors },
     leaderCpuUs: cpu,
@@ -178,7 +178,7 @@ async function settledRevision(system: System): Promise<number> {
 
 /** Waits for background work to finish, so that it does not affect the next system's run. */
 export async function settle(systems: readonly System[]): Promise<void> {
-  await untilQuiet(
+  await waitUntilIdle(
     systems.flatMap((system) => system.members().map(({ pid }) => pid)),
     10_000,
   )

@@ -19,16 +19,16 @@ const IN_MEMORY = Object.freeze(
  * Returns a message that explains why the comparison cannot run and how to fix it, or undefined if it can run.
  * @param dir the data directory
  */
-export async function missing(
+export async function checkPrerequisites(
   dir: string,
   programs: readonly (keyof typeof PROGRAMS)[] = ['etcd', 'h2load'],
 ): Promise<string | undefined> {
   const absent = programs.filter((program) => !isInstalled(PROGRAMS[program].file))
-  return absent.length > 0 ? installation(absent) : inMemory(dir)
+  return absent.length > 0 ? installInstructions(absent) : checkOnDisk(dir)
 }
 
 /** Returns instructions for installing the missing programs. */
-export function installation(absent: readonly (keyof typeof PROGRAMS)[]): string {
+export function installInstructions(absent: readonly (keyof typeof PROGRAMS)[]): string {
   const command = `sudo apt-get install ${absent.map((program) => PROGRAMS[program].debian).join(' ')}`
   const service = absent.includes('etcd')
     ? '\nDebian starts etcd as a service; stop it with `sudo systemctl disable --now etcd`.'
@@ -38,10 +38,10 @@ export function installation(absent: readonly (keyof typeof PROGRAMS)[]): string
   )
 }
 
-async function inMemory(dir: string): Promise<string | undefined> {
-  const memory = IN_MEMORY.get((await statfs(dir)).type)
-  if (memory !== undefined) {
-    return `${dir} is in memory (${memory}), where fsync costs nothing. Use --dir to choose a directory on disk.`
+async function checkOnDisk(dir: string): Promise<string | undefined> {
+  const fsType = IN_MEMORY.get((await statfs(dir)).type)
+  if (fsType !== undefined) {
+    return `${dir} is in memory (${fsType}), where fsync costs nothing. Use --dir to choose a directory on disk.`
   }
   return undefined
 }

@@ -64,32 +64,32 @@ async function callMember(
   member: Member,
   other: Member,
   withPutAndGet: boolean,
-  note: (name: string, milliseconds: number) => void,
+  record: (name: string, milliseconds: number) => void,
 ): Promise<void> {
   using client = new UnaryClient(member.address)
   using writer = new UnaryClient(other.address)
   using watcher = new Watcher(member.address)
-  await watcher.begun
+  await watcher.ready
   const time = async <T extends object>(
     name: string,
     ...call: Parameters<UnaryClient['call']>
   ): Promise<T> => {
-    const began = performance.now()
-    const answer = await client.call<T>(...call)
-    note(name, performance.now() - began)
-    return answer
+    const startedAt = performance.now()
+    const response = await client.call<T>(...call)
+    record(name, performance.now() - startedAt)
+    return response
   }
   // The write goes through the other member, so its acknowledgment may arrive after the event.
   const timeEvent = async (name: string): Promise<void> => {
     const { header } = await writer.call<{ header: { revision: number } }>(kv.Put!, { key: KEY, value: KEY })
     const acknowledged = performance.now()
-    note(name, Math.max(0, (await watcher.seen(header.revision)) - acknowledged))
+    record(name, Math.max(0, (await watcher.arrivalTime(header.revision)) - acknowledged))
   }
   const name = Buffer.from(`${PREFIX}lock`)
   const { ID: lease } = await client.call<{ ID: string }>(leases.LeaseGrant!, { TTL: 60 })
   for (let round = 0; round < ROUNDS; round++) {
     const created = Buffer.from(`${PREFIX}${lease}/${round}`)
-    const missing = { key: created, target: 'CREATE', createRevision: 0 }
+    const isAbsent = { key: created, target: 'CREATE', createRevision: 0 }
     if (withPutAndGet) {
       await pause()
       await time('put', kv.Put!, { key: KEY, value: KEY })
@@ -98,7 +98,7 @@ async function callMember(
     }
     await pause()
     await time('create if absent', kv.Txn!, {
-      compare: [missing],
+      compare: [isAbsent],
       success: [{ requestPut: { key: created, value: KEY } }],
     })
     await pause()
@@ -120,10 +120,10 @@ function pause(): Promise<void> {
 
 /** Watches the key on one member and records when each revision arrives. */
 class Watcher implements Disposable {
-  readonly begun: Promise<void>
+  readonly ready: Promise<void>
   readonly #client: Client
   readonly #stream: ClientDuplexStream<object, WatchResponse>
-  readonly #came = new Map<number, number>()
+  readonly #arrivalTimes = new Map<number, number>()
   readonly #changes = new EventEmitter().setMaxListeners(0)
 
   constructor(address: string) {
@@ -134,11 +134,11 @@ class Watcher implements Disposable {
       requestSerialize,
       responseDeserialize as (bytes: Buffer) => WatchResponse,
     )
-    this.begun = new Promise((resolve, reject) => {
+    this.ready = new Promise((resolve, reject) => {
       this.#stream.on('error', reject)
       this.#stream.on('data', ({ created, events }: WatchResponse) => {
         if (created) resolve()
-        for (const { kv: entry } of events) this.#came.set(entry.modRevision, performance.now())
+        for (const { kv: entry } of events) this.#arrivalTimes.set(entry.modRevision, performance.now())
         this.#changes.emit('change')
       })
     })
@@ -146,9 +146,9 @@ class Watcher implements Disposable {
   }
 
   /** Resolves to the arrival time of the event with this revision. */
-  async seen(revision: number): Promise<number> {
-    while (!this.#came.has(revision)) await once(this.#changes, 'change')
-    return this.#came.get(revision)!
+  async arrivalTime(revision: number): Promise<number> {
+    while (!this.#arrivalTimes.has(revision)) await once(this.#changes, 'change')
+    return this.#arrivalTimes.get(revision)!
   }
 
   [Symbol.dispose](): void {

@@ -1,8 +1,8 @@
 import Table from 'cli-table3'
-import { linePlot, stacked } from '../plot.ts'
-import { percentileOf, readable, spreadOf, type Spread } from '../statistics.ts'
+import { linePlot, stackPlots } from '../plot.ts'
+import { percentileOf, formatNumber, spreadOf, type Spread } from '../statistics.ts'
 import type { WatchBenchResult } from '../watch.ts'
-import type { Harm } from './gap.ts'
+import type { LeaderFault } from './gap.ts'
 import type { Run } from './pairs.ts'
 import type { QuietResult } from './quiet.ts'
 
@@ -14,7 +14,7 @@ export interface Ratio extends Spread {
 }
 
 /** Each system's downtimes in milliseconds, in the order they were measured. */
-export type Silences = Readonly<Record<string, readonly number[]>>
+export type Downtimes = Readonly<Record<string, readonly number[]>>
 
 /**
  * For unary load, divides each Balsa run by the etcd run of the same pair. For library load, divides it by etcd's
@@ -23,27 +23,27 @@ export type Silences = Readonly<Record<string, readonly number[]>>
 export function ratiosOf(runs: readonly Run[]): Ratio[] {
   const ratios: Ratio[] = []
   for (const load of ['library', 'unary'] as const) {
-    for (const [op, inFlight] of kindsOf(runs)) {
-      const same = runs.filter((run) => run.op === op && run.inFlight === inFlight)
-      const ours = same.filter((run) => run.system === 'balsa' && run.load === load)
-      const theirs = same.filter((run) => run.system === 'etcd')
+    for (const [op, inFlight] of combinationsOf(runs)) {
+      const matching = runs.filter((run) => run.op === op && run.inFlight === inFlight)
+      const ours = matching.filter((run) => run.system === 'balsa' && run.load === load)
+      const theirs = matching.filter((run) => run.system === 'etcd')
       if (ours.length === 0 || theirs.length === 0) continue
       const best = Math.max(...theirs.map(({ opsPerSecond }) => opsPerSecond))
-      const figures = ours.map((run) => {
-        const beside = theirs.find(({ pair }) => pair === run.pair)
-        return run.opsPerSecond / (load === 'library' ? best : beside!.opsPerSecond)
+      const values = ours.map((run) => {
+        const paired = theirs.find(({ pair }) => pair === run.pair)
+        return run.opsPerSecond / (load === 'library' ? best : paired!.opsPerSecond)
       })
-      ratios.push({ load, op, inFlight, ...spreadOf(figures) })
+      ratios.push({ load, op, inFlight, ...spreadOf(values) })
     }
   }
   return ratios
 }
 
 /** Returns the distinct combinations of operation and concurrency, in the order they were measured. */
-function kindsOf(runs: readonly Run[]): [string, number][] {
-  const kinds = new Map<string, [string, number]>()
-  for (const { op, inFlight } of runs) kinds.set(`${op} ${inFlight}`, [op, inFlight])
-  return [...kinds.values()]
+function combinationsOf(runs: readonly Run[]): [string, number][] {
+  const combinations = new Map<string, [string, number]>()
+  for (const { op, inFlight } of runs) combinations.set(`${op} ${inFlight}`, [op, inFlight])
+  return [...combinations.values()]
 }
 
 /** Formats the ratios, which are the main result of the comparison. */
@@ -58,7 +58,7 @@ export function ratioTable(ratios: readonly Ratio[]): string {
     'pairs',
   ])
   for (const { load, op, inFlight, median, min, max, count } of ratios) {
-    table.push([load, op, inFlight, readable(median), readable(min), readable(max), count])
+    table.push([load, op, inFlight, formatNumber(median), formatNumber(min), formatNumber(max), count])
   }
   return table.toString()
 }
@@ -80,8 +80,8 @@ export function runTable(runs: readonly Run[]): string {
   for (const group of groups.values()) {
     const { system, load, op, inFlight } = group[0]!
     const median = (pick: (run: Run) => number | undefined): string => {
-      const figures = group.map(pick).filter((figure) => figure !== undefined)
-      return figures.length === 0 ? '?' : readable(spreadOf(figures).median)
+      const values = group.map(pick).filter((value) => value !== undefined)
+      return values.length === 0 ? '?' : formatNumber(spreadOf(values).median)
     }
     table.push([
       ...[system, load, op, inFlight, median((run) => Math.round(run.opsPerSecond))],
@@ -98,22 +98,22 @@ export function runTable(runs: readonly Run[]): string {
 export function throughputPlot(runs: readonly Run[]): string {
   const ops = [...new Set(runs.map(({ op }) => op))]
   const plots = ops.map((op) => {
-    const same = runs.filter((run) => run.op === op)
-    const names = [...new Set(same.map(nameOf))]
+    const matching = runs.filter((run) => run.op === op)
+    const names = [...new Set(matching.map(nameOf))]
     const lines = names.map((name) => {
-      const ours = same.filter((run) => nameOf(run) === name)
-      const points = kindsOf(ours).map(([, inFlight]): [number, number] => {
-        const figures = ours
+      const ours = matching.filter((run) => nameOf(run) === name)
+      const points = combinationsOf(ours).map(([, inFlight]): [number, number] => {
+        const values = ours
           .filter((run) => run.inFlight === inFlight)
           .map(({ opsPerSecond }) => opsPerSecond)
-        return [inFlight, spreadOf(figures).median]
+        return [inFlight, spreadOf(values).median]
       })
       return { name, points }
     })
     const axes = { x: 'in flight', y: 'ops/s', logarithmicX: true }
     return linePlot(lines, { title: `${op}s per second`, ...axes })
   })
-  return stacked(plots)
+  return stackPlots(plots)
 }
 
 function nameOf({ system, load }: Run): string {
@@ -121,23 +121,23 @@ function nameOf({ system, load }: Run): string {
 }
 
 /** Formats the downtimes, with one row per system. */
-export function silenceTable(harm: Harm, silences: Silences): string {
-  const table = newTable([`downtime: ${harm}`, 'p50 ms', 'p99 ms', 'min', 'max', 'runs'])
-  for (const [system, figures] of Object.entries(silences)) {
-    if (figures.length === 0) continue
-    const { median, min, max, count } = spreadOf(figures)
+export function downtimeTable(fault: LeaderFault, downtimes: Downtimes): string {
+  const table = newTable([`downtime: ${fault}`, 'p50 ms', 'p99 ms', 'min', 'max', 'runs'])
+  for (const [system, values] of Object.entries(downtimes)) {
+    if (values.length === 0) continue
+    const { median, min, max, count } = spreadOf(values)
     const p99 = percentileOf(
-      figures.toSorted((a, b) => a - b),
+      values.toSorted((a, b) => a - b),
       99,
     )
-    table.push([system, readable(median), readable(p99), readable(min), readable(max), count])
+    table.push([system, formatNumber(median), formatNumber(p99), formatNumber(min), formatNumber(max), count])
   }
   return table.toString()
 }
 
 /** Formats the watch results as medians across pairs, with one row per system. */
 export function watchTable(results: readonly WatchBenchResult[]): string {
-  const figures = (each: WatchBenchResult): number[] => [
+  const values = (each: WatchBenchResult): number[] => [
     ...[each.eventsPerSecond, each.lagP50, each.lagP99],
     ...[each.putP50, each.putP50WithoutWatchers, each.kilobytesPerWatcher],
   ]
@@ -151,9 +151,9 @@ export function watchTable(results: readonly WatchBenchResult[]): string {
     'KB each',
   ])
   for (const system of new Set(results.map((result) => result.system))) {
-    const same = results.filter((result) => result.system === system)
-    const columns = figures(same[0]!).map((_, i) => same.map((each) => figures(each)[i]!))
-    table.push([system, ...columns.map((column) => readable(spreadOf(column).median))])
+    const matching = results.filter((result) => result.system === system)
+    const columns = values(matching[0]!).map((_, i) => matching.map((each) => values(each)[i]!))
+    table.push([system, ...columns.map((column) => formatNumber(spreadOf(column).median))])
   }
   return table.toString()
 }
@@ -163,7 +163,7 @@ export function quietTable(results: readonly QuietResult[]): string {
   const systems = [...new Set(results.map(({ system }) => system))]
   const table = newTable(['quiet cluster', ...systems.flatMap((system) => [system, 'p95'])])
   const median = (system: string, pick: (result: QuietResult) => number): string =>
-    readable(spreadOf(results.filter((result) => result.system === system).map(pick)).median)
+    formatNumber(spreadOf(results.filter((result) => result.system === system).map(pick)).median)
   for (const name of Object.keys(results[0]!.calls)) {
     const cells = systems.flatMap((system) => [
       median(system, ({ calls }) => calls[name]!.median),

@@ -1,4 +1,4 @@
-import { readable, spreadOf, type Spread } from '../statistics.ts'
+import { formatNumber, spreadOf, type Spread } from '../statistics.ts'
 
 /** A contestant's results in one row. */
 export interface Score extends Spread {
@@ -18,9 +18,9 @@ export class Scoreboard {
   }
 
   /** Adds values to a cell. NaN means that a value could not be measured. */
-  add(row: string, label: string, ...figures: number[]): void {
+  add(row: string, label: string, ...values: number[]): void {
     const cells = this.#rows.get(row) ?? new Map<string, number[]>()
-    cells.set(label, [...(cells.get(label) ?? []), ...figures.filter(Number.isFinite)])
+    cells.set(label, [...(cells.get(label) ?? []), ...values.filter(Number.isFinite)])
     this.#rows.set(row, cells)
   }
 
@@ -69,5 +69,5 @@ export class Scoreboard {
 function cellOf(score: Score | undefined, withRatio: boolean): string {
   if (score === undefined) return 'n/a'
   const ratio = withRatio && score.ratio !== undefined ? ` (${score.ratio.toFixed(2)})` : ''
-  return readable(score.median) + ratio
+  return formatNumber(score.median) + ratio
 }

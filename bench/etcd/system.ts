@@ -24,7 +24,7 @@ export interface System extends AsyncDisposable {
   readonly get: UnaryMethod
   readonly range: UnaryMethod
   /** Extracts the revision from a put response. */
-  readonly revisionOf: (answer: object) => number
+  readonly revisionOf: (response: object) => number
   /** Builds a request for up to `limit` entries with keys in [from, to). */
   readonly rangeOf: (from: Buffer, to: Buffer, limit: number) => object
   readonly members: () => readonly Member[]
@@ -60,7 +60,7 @@ export function keyName(number: number): Buffer {
 /** Creates every key with a random value, before any measurement. */
 export async function fill(system: System, keys: number, valueBytes: number): Promise<void> {
   let next = 0
-  const filler = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < keys) {
       const from = next
       next = Math.min(next + BATCH, keys)
@@ -71,24 +71,24 @@ export async function fill(system: System, keys: number, valueBytes: number): Pr
       await system.putMany(pairs)
     }
   }
-  await Promise.all(Array.from({ length: 8 }, filler))
+  await Promise.all(Array.from({ length: 8 }, worker))
 }
 
 /**
  * Retries until `attempt` returns a value, ignoring errors.
  * @throws the last attempt's error after `timeoutMs`
  */
-export async function eventually<T>(attempt: () => Promise<T | undefined>, limitMs = 60_000): Promise<T> {
-  const deadline = performance.now() + limitMs
+export async function eventually<T>(attempt: () => Promise<T | undefined>, timeoutMs = 60_000): Promise<T> {
+  const deadline = performance.now() + timeoutMs
   for (;;) {
-    let problem: unknown = new Error('timed out waiting for a result')
+    let lastError: unknown = new Error('timed out waiting for a result')
     try {
-      const answer = await attempt()
-      if (answer !== undefined) return answer
+      const result = await attempt()
+      if (result !== undefined) return result
     } catch (error) {
-      problem = error
+      lastError = error
     }
-    if (performance.now() >= deadline) throw problem
+    if (performance.now() >= deadline) throw lastError
     await new Promise((resolve) => setTimeout(resolve, 50))
   }
 }

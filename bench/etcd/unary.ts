@@ -5,8 +5,8 @@ import { loadSync, type MethodDefinition } from '@grpc/proto-loader'
 /** A method from a .proto file, with its request serializer and response deserializer. */
 export type UnaryMethod = MethodDefinition<object, object>
 
-const FOLDERS = [new URL('.', import.meta.url), new URL('../../protos', import.meta.url)].map((folder) =>
-  fileURLToPath(folder),
+const INCLUDE_DIRS = [new URL('.', import.meta.url), new URL('../../protos', import.meta.url)].map((dir) =>
+  fileURLToPath(dir),
 )
 
 /**
@@ -19,7 +19,7 @@ export function methodsOf(
   service: string,
   longs: typeof Number | typeof String = Number,
 ): Readonly<Record<string, UnaryMethod>> {
-  const loaded = loadSync(file, { includeDirs: FOLDERS, keepCase: false, longs, defaults: true })
+  const loaded = loadSync(file, { includeDirs: INCLUDE_DIRS, keepCase: false, longs, defaults: true })
   const found = loaded[service]
   if (found === undefined || 'format' in found) throw new Error(`${file} has no service ${service}`)
   return found
@@ -46,7 +46,7 @@ export class UnaryClient implements Disposable {
         (bytes: Buffer) => method.responseDeserialize(bytes) as T,
         request,
         { deadline: Date.now() + timeoutMs },
-        (error, answer) => (error ? reject(error) : resolve(answer!)),
+        (error, response) => (error ? reject(error) : resolve(response!)),
       )
     })
   }

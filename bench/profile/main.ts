@@ -7,7 +7,7 @@ import { Command } from 'commander'
 import { Clients } from '../clients.ts'
 import { startBalsa, type BalsaCluster } from '../etcd/balsa-cluster.ts'
 import { unaryRun, type Op } from '../etcd/pairs.ts'
-import { missing } from '../etcd/preconditions.ts'
+import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { eventually, fill } from '../etcd/system.ts'
 import { oneOf, wholeNumber } from '../values.ts'
 import { RANGE_KEYS } from '../workload.ts'
@@ -53,7 +53,7 @@ await program.parseAsync()
 
 async function profile(options: Options): Promise<void> {
   if (options.unary) {
-    const problem = await missing(tmpdir(), ['h2load'])
+    const problem = await checkPrerequisites(tmpdir(), ['h2load'])
     if (problem !== undefined) {
       console.error(problem)
       process.exitCode = 1
@@ -63,14 +63,14 @@ async function profile(options: Options): Promise<void> {
   const dir = await mkdtemp(join(tmpdir(), 'balsa-profile-'))
   try {
     // Set only while the cluster starts, so that the nodes inherit it but the clients do not.
-    const before = process.env.NODE_OPTIONS
-    process.env.NODE_OPTIONS = [before, `--import ${new URL('preload.mjs', import.meta.url).href}`]
+    const savedNodeOptions = process.env.NODE_OPTIONS
+    process.env.NODE_OPTIONS = [savedNodeOptions, `--import ${new URL('preload.mjs', import.meta.url).href}`]
       .join(' ')
       .trim()
     process.env.PROFILES_OF_BENCH = dir
     await using cluster = await startBalsa(join(dir, 'cluster'), options.basePort)
-    if (before === undefined) delete process.env.NODE_OPTIONS
-    else process.env.NODE_OPTIONS = before
+    if (savedNodeOptions === undefined) delete process.env.NODE_OPTIONS
+    else process.env.NODE_OPTIONS = savedNodeOptions
     delete process.env.PROFILES_OF_BENCH
 
     await fill(cluster, options.keys, options.valueBytes)
@@ -97,24 +97,24 @@ async function load(
   options: Options,
   cluster: BalsaCluster,
   dir: string,
-  begin: () => void,
+  onWarmedUp: () => void,
 ): Promise<number> {
   const { op, inFlight, keys, valueBytes, warmUp, seconds } = options
-  const timer: { atWarmUpsEnd?: NodeJS.Timeout } = {}
-  const beginLater = (): void => void (timer.atWarmUpsEnd = setTimeout(begin, warmUp * 1000))
+  const timer: { warmUp?: NodeJS.Timeout } = {}
+  const startWarmUpTimer = (): void => void (timer.warmUp = setTimeout(onWarmedUp, warmUp * 1000))
   try {
     if (options.unary) {
-      beginLater()
+      startWarmUpTimer()
       const run = { keys, valueBytes, warmUp, seconds, dir, processes: 4 }
       return (await unaryRun(cluster, op, inFlight, 1, run)).opsPerSecond
     }
     await using clients = new Clients(1)
     const task = { endpoints: cluster.endpoints, op, inFlight, keys, valueBytes, percent: 0 }
     const times = { warmUpMs: warmUp * 1000, measureMs: seconds * 1000 }
-    const { row } = await clients.measure({ ...task, ...times, distribution: 'uniform' }, beginLater)
+    const { row } = await clients.measure({ ...task, ...times, distribution: 'uniform' }, startWarmUpTimer)
     return row.opsPerSecond
   } finally {
-    clearTimeout(timer.atWarmUpsEnd)
+    clearTimeout(timer.warmUp)
   }
 }
 

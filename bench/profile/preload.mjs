@@ -8,11 +8,11 @@ import { join } from 'node:path'
 /** The sampling interval, in microseconds. */
 const INTERVAL_US = 500
 
-const folder = process.env.PROFILES_OF_BENCH
+const profileDir = process.env.PROFILES_OF_BENCH
 /** @type {Session | undefined} */
 let session
 
-function begin() {
+function startProfiler() {
   session = new Session()
   session.connect()
   session.post('Profiler.enable')
@@ -24,21 +24,21 @@ function begin() {
  * @param {Session} active
  * @param {string} dir
  */
-function finish(ended, into) {
-  ended.post('Profiler.stop', (error, result) => {
-    const file = join(into, `${process.pid}.cpuprofile`)
+function stopProfiler(active, dir) {
+  active.post('Profiler.stop', (error, result) => {
+    const file = join(dir, `${process.pid}.cpuprofile`)
     // Rename into place, so that a reader never sees a partial file.
     writeFileSync(`${file}.tmp`, JSON.stringify(error ? { error: error.message } : result.profile))
     renameSync(`${file}.tmp`, file)
-    ended.disconnect()
+    active.disconnect()
   })
 }
 
-if (folder !== undefined) {
+if (profileDir !== undefined) {
   process.on('SIGUSR2', () => {
-    if (session === undefined) return begin()
-    const ended = session
+    if (session === undefined) return startProfiler()
+    const active = session
     session = undefined
-    finish(ended, folder)
+    stopProfiler(active, profileDir)
   })
 }

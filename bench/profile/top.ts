@@ -38,7 +38,7 @@ const IDLE = '(idle)'
  */
 export function selfTimes(profile: CpuProfile): SelfTime[] {
   const nodes = new Map(profile.nodes.map((node) => [node.id, node.callFrame]))
-  const usual = profile.timeDeltas.length === 0 ? 0 : spreadOf(profile.timeDeltas).median
+  const medianInterval = profile.timeDeltas.length === 0 ? 0 : spreadOf(profile.timeDeltas).median
   const totals = new Map<string, { name: string; where: string; samples: number }>()
   let busy = 0
   for (const id of profile.samples) {
@@ -53,7 +53,7 @@ export function selfTimes(profile: CpuProfile): SelfTime[] {
   }
   return [...totals.values()]
     .toSorted((a, b) => b.samples - a.samples)
-    .map(({ name, where, samples }) => ({ name, where, ms: (samples * usual) / 1000, share: samples / busy }))
+    .map(({ name, where, samples }) => ({ name, where, ms: (samples * medianInterval) / 1000, share: samples / busy }))
 }
 
 /** Strips everything before the package name or `dist`. */

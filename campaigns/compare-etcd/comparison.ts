@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { readable } from './messages.ts'
-import type { Fields, Request, Situation } from './requests.ts'
+import { formatMessage } from './messages.ts'
+import type { Fields, Request, StoreState } from './requests.ts'
 import { Store } from './store.ts'
 
 /** A disagreement between the two stores. */
@@ -10,7 +10,7 @@ export interface Difference {
   readonly etcd: unknown
   readonly balsa: unknown
   /** The state after the request. */
-  readonly situation: Situation
+  readonly situation: StoreState
 }
 
 export interface ComparisonOptions {
@@ -22,13 +22,13 @@ export interface ComparisonOptions {
 /** Sends the same requests to two fresh stores. */
 export class Comparison implements Disposable {
   /** All requests sent so far. */
-  readonly asked: Request[] = []
+  readonly sent: Request[] = []
   /** The first store's state, derived from its responses. */
-  situation: Situation
+  situation: StoreState
   readonly #stores: readonly Store[]
   readonly #isKnown: (difference: Difference) => boolean
   /** The highest start revision of any watch. */
-  #awaited = 0
+  #maxStartRevision = 0
 
   /** @param addresses etcd's address, then Balsa's */
   constructor(
@@ -41,14 +41,14 @@ export class Comparison implements Disposable {
   }
 
   /** Sends a request to both stores. */
-  async ask(request: Request): Promise<Difference | undefined> {
+  async send(request: Request): Promise<Difference | undefined> {
     // Watches deliver events asynchronously, and read previous values only at delivery.
     if (request.method === 'KV.Compact' || 'cancel_request' in request.fields) {
       const difference = await this.settle()
       if (difference !== undefined) return difference
     }
-    const difference = await this.#ask(request)
-    const { start_revision: start = Infinity } = beginning(request)
+    const difference = await this.#sendToBoth(request)
+    const { start_revision: start = Infinity } = createRequestOf(request)
     // Its id is freed once the watch learns that its start revision is compacted.
     const isTooLate = start > 0 && start < (this.situation.compactions.at(-1) ?? 0)
     return difference ?? (isTooLate ? this.settle() : undefined)
@@ -59,13 +59,13 @@ export class Comparison implements Disposable {
     // Create a new revision, so that progress notifications for it cannot predate the watches and no watch is still
     // waiting for its start revision.
     do {
-      const difference = await this.#ask({ method: 'KV.Put', fields: { key: '~' } })
+      const difference = await this.#sendToBoth({ method: 'KV.Put', fields: { key: '~' } })
       if (difference !== undefined) return difference
-    } while (this.situation.revision < this.#awaited)
-    const until = await Promise.all(this.#stores.map((store) => store.told(this.situation.revision)))
+    } while (this.situation.revision < this.#maxStartRevision)
+    const until = await Promise.all(this.#stores.map((store) => store.waitForRevision(this.situation.revision)))
     const late = this.#difference(`all watches, until revision ${this.situation.revision}`, until)
     if (late !== undefined) return late
-    const heard = this.#stores.map((store) => store.heard)
+    const heard = this.#stores.map((store) => store.received)
     for (const watch of new Set(heard.flatMap((told) => [...told.keys()]))) {
       const told = heard.map((each) => each.get(watch) ?? [])
       for (let at = 0; at < Math.max(...told.map(({ length }) => length)); at++) {
@@ -83,11 +83,11 @@ export class Comparison implements Disposable {
     for (const store of this.#stores) store[Symbol.dispose]()
   }
 
-  async #ask(request: Request): Promise<Difference | undefined> {
-    this.asked.push(request)
-    const answers = await Promise.all(this.#stores.map((store) => store.answer(request)))
+  async #sendToBoth(request: Request): Promise<Difference | undefined> {
+    this.sent.push(request)
+    const answers = await Promise.all(this.#stores.map((store) => store.send(request)))
     this.situation = situationAfter(request, answers[0]!, this.situation)
-    this.#awaited = Math.max(this.#awaited, beginning(request).start_revision ?? 0)
+    this.#maxStartRevision = Math.max(this.#maxStartRevision, createRequestOf(request).start_revision ?? 0)
     return this.#difference(request, answers)
   }
 
@@ -98,12 +98,12 @@ export class Comparison implements Disposable {
   }
 }
 
-function beginning({ fields }: Request): { readonly start_revision?: number } {
+function createRequestOf({ fields }: Request): { readonly start_revision?: number } {
   return fields.create_request ?? {}
 }
 
-function situationAfter({ method, fields }: Request, answer: Fields, before: Situation): Situation {
-  const { header } = answer as { readonly header?: { readonly revision?: string } }
+function situationAfter({ method, fields }: Request, response: Fields, before: StoreState): StoreState {
+  const { header } = response as { readonly header?: { readonly revision?: string } }
   // The request was refused, or was a message on a stream.
   if (header === undefined) return before
   const revision = Number(header.revision ?? before.revision)
@@ -116,12 +116,12 @@ function situationAfter({ method, fields }: Request, answer: Fields, before: Sit
 }
 
 /** Formats a request as one line. */
-export function toldRequest({ method, fields, stream }: Request): string {
-  return `${method}${stream === undefined ? '' : ` on stream ${stream}`} ${readable(fields)}`
+export function formatRequest({ method, fields, stream }: Request): string {
+  return `${method}${stream === undefined ? '' : ` on stream ${stream}`} ${formatMessage(fields)}`
 }
 
 /** Formats a difference as a few lines. */
-export function toldDifference({ of, etcd, balsa }: Difference): string {
-  const what = typeof of === 'string' ? of : toldRequest(of)
-  return [what, `  etcd:  ${readable(etcd)}`, `  Balsa: ${readable(balsa)}`].join('\n')
+export function formatDifference({ of, etcd, balsa }: Difference): string {
+  const what = typeof of === 'string' ? of : formatRequest(of)
+  return [what, `  etcd:  ${formatMessage(etcd)}`, `  Balsa: ${formatMessage(balsa)}`].join('\n')
 }

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Difference } from './comparison.ts'
-import { readable } from './messages.ts'
+import { formatMessage } from './messages.ts'
 import type { Fields, Request } from './requests.ts'
 
 /** A known difference and the reason for it. */
-export interface Known {
+export interface KnownDifference {
   readonly name: string
   readonly reason: string
   /** Requests to send to fresh stores. The last one shows the difference. */
@@ -20,7 +20,7 @@ const put = (key: string, more: Fields = {}): Request => ({ method: 'KV.Put', fi
 const txn = (fields: Fields): Request => ({ method: 'KV.Txn', fields })
 
 /** All of them. `npm run campaign -- compare-etcd` says which ones are no longer there. */
-export const KNOWN: readonly Known[] = [
+export const KNOWN: readonly KnownDifference[] = [
   {
     name: 'lease with keys_only',
     reason: "etcd 3.7.4 omits it by mistake (etcd#22209)",
@@ -30,7 +30,7 @@ export const KNOWN: readonly Known[] = [
       { method: 'KV.Range', fields: { key: 'a', keys_only: true } },
     ],
     explains: ({ of, etcd, balsa }) =>
-      readable(of).includes('keys_only: true') &&
+      formatMessage(of).includes('keys_only: true') &&
       isDeepStrictEqual(without(etcd, 'lease'), without(balsa, 'lease')),
   },
   {
@@ -82,9 +82,9 @@ export const KNOWN: readonly Known[] = [
 ]
 
 /** Removes every field with the given name from a response. */
-function without(answer: unknown, omitted: string): unknown {
-  if (Array.isArray(answer)) return answer.map((item) => without(item, omitted))
-  if (typeof answer !== 'object' || answer === null) return answer
-  const fields = Object.entries(answer).filter(([name]) => name !== omitted)
+function without(response: unknown, omitted: string): unknown {
+  if (Array.isArray(response)) return response.map((item) => without(item, omitted))
+  if (typeof response !== 'object' || response === null) return response
+  const fields = Object.entries(response).filter(([name]) => name !== omitted)
   return Object.fromEntries(fields.map(([name, value]) => [name, without(value, omitted)]))
 }

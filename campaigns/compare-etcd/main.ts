@@ -3,10 +3,10 @@ import { Command, InvalidArgumentError } from 'commander'
 import { PROGRAMS } from '../../bench/etcd/preconditions.ts'
 import { fewest } from '../../test/support/fewest.ts'
 import { reservePorts } from '../../test/support/ports.ts'
-import { Dice } from '../sim/engine/dice.ts'
-import { Comparison, toldDifference, toldRequest, type Difference } from './comparison.ts'
-import { KNOWN, type Known } from './known.ts'
-import { drawRequest, type Request } from './requests.ts'
+import { Rng } from '../sim/engine/dice.ts'
+import { Comparison, formatDifference, formatRequest, type Difference } from './comparison.ts'
+import { KNOWN, type KnownDifference } from './known.ts'
+import { randomRequest, type Request } from './requests.ts'
 import { Servers } from './servers.ts'
 
 interface Flags {
@@ -16,7 +16,7 @@ interface Flags {
   readonly only?: readonly number[]
 }
 
-function whole(text: string): number {
+function parseInteger(text: string): number {
   const number = Number(text)
   if (text.trim() === '' || !Number.isSafeInteger(number) || number < 0)
     throw new InvalidArgumentError('Must be a non-negative integer.')
@@ -27,11 +27,11 @@ const program = new Command('npm run campaign -- compare-etcd')
   .description(
     'Sends the same etcd API requests to a fresh Balsa node and a fresh etcd, and compares responses and events.',
   )
-  .option('--seed <seed>', 'first seed', whole, 1)
-  .option('--seeds <count>', 'number of seeds, each run on fresh stores', whole, 20)
-  .option('--steps <count>', 'number of requests per seed', whole, 200)
+  .option('--seed <seed>', 'first seed', parseInteger, 1)
+  .option('--seeds <count>', 'number of seeds, each run on fresh stores', parseInteger, 20)
+  .option('--steps <count>', 'number of requests per seed', parseInteger, 200)
   .option('--only <steps>', 'run only these steps of the first seed, such as 3,17', (text) =>
-    text.split(',').map(whole),
+    text.split(',').map(parseInteger),
   )
 const { seed: first, seeds, steps, only } = program.parse().opts<Flags>()
 
@@ -49,12 +49,12 @@ if (problem !== undefined) {
   console.log(`######## SKIPPED: ${problem} ########`)
   counts.skipped = 1
 } else {
-  const began = performance.now()
+  const startedAt = performance.now()
   // Skip the known differences when replaying a run.
   if (only === undefined) for (const known of KNOWN) await checkKnown(known)
   const last = only === undefined ? first + seeds : first + 1
   for (let seed = first; seed < last; seed++) await checkSeed(seed)
-  const seconds = Math.round((performance.now() - began) / 1000)
+  const seconds = Math.round((performance.now() - startedAt) / 1000)
   console.log(`seeds ${first} to ${last - 1}: ${requests} requests to each store, ${seconds} s`)
 }
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
@@ -62,16 +62,16 @@ process.exit(counts.failed > 0 ? 1 : 0)
 
 /** Describes what is wrong with the installed etcd, and how to fix it. */
 function problemWithEtcd(): string | undefined {
-  const way =
+  const hint =
     `Take one from https://github.com/etcd-io/etcd/releases, and put it on the PATH or name it: ` +
     'ETCD=path/to/etcd npm run campaign -- compare-etcd'
   try {
     const version = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' }).split('\n')[0]!
     return version.includes(` ${RELEASE}.`)
       ? undefined
-      : `etcd ${RELEASE} is required, but found "${version}". ${way}`
+      : `etcd ${RELEASE} is required, but found "${version}". ${hint}`
   } catch {
-    return `etcd not found (${PROGRAMS.etcd.file}). ${way}`
+    return `etcd not found (${PROGRAMS.etcd.file}). ${hint}`
   }
 }
 
@@ -85,13 +85,13 @@ async function run(seed: number, numbers: readonly number[]): Promise<Outcome> {
   const isKnown = (difference: Difference): boolean => KNOWN.some(({ explains }) => explains?.(difference))
   await using servers = await Servers.start(port!)
   using comparison = new Comparison(servers.addresses, { largeValues: seed % 8 === 0, isKnown })
-  const { asked } = comparison
+  const { sent } = comparison
   for (const number of numbers) {
     // Each step has its own generator, so it barely changes when other steps are omitted.
-    const difference = await comparison.ask(drawRequest(Dice.of(seed, `${number}`), comparison.situation))
-    if (difference !== undefined) return { asked, difference }
+    const difference = await comparison.send(randomRequest(Rng.of(seed, `${number}`), comparison.situation))
+    if (difference !== undefined) return { asked: sent, difference }
   }
-  return { asked, difference: await comparison.settle() }
+  return { asked: sent, difference: await comparison.settle() }
 }
 
 async function checkSeed(seed: number): Promise<void> {
@@ -103,7 +103,7 @@ async function checkSeed(seed: number): Promise<void> {
     return
   }
   counts.failed++
-  console.log(`\nfailed: compare-etcd: seed ${seed}\n${toldDifference(difference)}`)
+  console.log(`\nfailed: compare-etcd: seed ${seed}\n${formatDifference(difference)}`)
   console.log('Minimizing the requests…')
   const needed = await fewest(numbers, async (fewer) => {
     const tried = await run(seed, fewer)
@@ -111,17 +111,17 @@ async function checkSeed(seed: number): Promise<void> {
     ;({ asked, difference } = tried)
     return true
   })
-  console.log(asked.map((request) => `  ${toldRequest(request)}`).join('\n'))
-  console.log(toldDifference(difference))
+  console.log(asked.map((request) => `  ${formatRequest(request)}`).join('\n'))
+  console.log(formatDifference(difference))
   console.log(`to reproduce: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
 }
 
 /** Checks that a known difference still occurs, which keeps the list accurate. */
-async function checkKnown({ name, reason, example }: Known): Promise<void> {
+async function checkKnown({ name, reason, example }: KnownDifference): Promise<void> {
   await using servers = await Servers.start(port!)
   using comparison = new Comparison(servers.addresses)
   const differences: (Difference | undefined)[] = []
-  for (const request of example) differences.push(await comparison.ask(request))
+  for (const request of example) differences.push(await comparison.send(request))
   const last = differences.pop() ?? (await comparison.settle())
   const early = differences.find((difference) => difference !== undefined)
   if (last !== undefined && early === undefined) {
@@ -131,6 +131,6 @@ async function checkKnown({ name, reason, example }: Known): Promise<void> {
   }
   counts.failed++
   console.log(`\nfailed: compare-etcd: ${name}`)
-  if (early !== undefined) console.log(toldDifference(early))
+  if (early !== undefined) console.log(formatDifference(early))
   else console.log('  This difference no longer occurs: remove it from campaigns/compare-etcd/known.ts')
 }

@@ -29,12 +29,12 @@ const flags = {
   '--warm-up': 'off',
 }
 process.argv.splice(2, Infinity, 'serve', ...Object.entries(flags).flat())
-void tellWhenReady()
+void reportWhenReady()
 // Run in this process, because the tests send signals to it.
 await import(new URL('../../dist/cli/main.js', import.meta.url).href)
 
 /** The tests wait for this line, which etcd prints once it has a leader. */
-async function tellWhenReady() {
+async function reportWhenReady() {
   for (;;) {
     const body = JSON.stringify({ key: btoa('ready') })
     const signal = AbortSignal.timeout(1000)

@@ -5,7 +5,7 @@ import { Etcd3 } from 'etcd3'
 import { TestCluster, type TestNode } from '../../test/support/cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
-import { ETCD_TIMES, startNode, type Checks, type Suite } from './suite.ts'
+import { ETCD_TIMING, startNode, type Checks, type Suite } from './suite.ts'
 
 /** Exercises every part of the `etcd3` npm client the way applications use it. */
 export const etcd3: Suite = {
@@ -13,7 +13,7 @@ export const etcd3: Suite = {
   needs: 'nothing',
   async run(checks) {
     await using cluster = await startNode()
-    await tryClient(cluster.nodes[0]!, checks)
+    await testClient(cluster.nodes[0]!, checks)
   },
 }
 
@@ -22,14 +22,14 @@ export const etcd3AtFollower: Suite = {
   name: 'follower',
   needs: 'nothing',
   async run(checks) {
-    await using cluster = await TestCluster.start({ nodes: 3, ...ETCD_TIMES })
+    await using cluster = await TestCluster.start({ nodes: 3, ...ETCD_TIMING })
     const leader = await cluster.leader()
-    await tryClient(cluster.othersThan(leader.id)[0]!, checks)
+    await testClient(cluster.othersThan(leader.id)[0]!, checks)
     assert.equal((await cluster.leader()).id, leader.id, 'the leader changed during the test')
   },
 }
 
-async function tryClient({ clientAddress }: TestNode, checks: Checks): Promise<void> {
+async function testClient({ clientAddress }: TestNode, checks: Checks): Promise<void> {
   const url = `http://${clientAddress}`
   const client = new Etcd3({ hosts: url })
   /** Each check starts with an empty store and times out after ten seconds. */
@@ -37,24 +37,24 @@ async function tryClient({ clientAddress }: TestNode, checks: Checks): Promise<v
     checks.check(name, async () => {
       await client.delete().all()
       const late = new AbortController()
-      const lateness = setTimeout(10_000, undefined, { signal: late.signal })
-      const failure = lateness.then(() => assert.fail('timed out after ten seconds'))
+      const timeout = setTimeout(10_000, undefined, { signal: late.signal })
+      const failure = timeout.then(() => assert.fail('timed out after ten seconds'))
       await Promise.race([attempt(), failure]).finally(() => late.abort())
     })
-  await tryReads(client, check)
-  await tryWrites(client, check)
-  await tryTransactions(client, check)
-  await tryWatches(client, check)
-  await tryLeases(client, check)
-  await tryCoordination(client, check)
-  await tryMaintenance(client, check)
-  await tryConnections(client, url, check)
+  await testReads(client, check)
+  await testWrites(client, check)
+  await testTransactions(client, check)
+  await testWatches(client, check)
+  await testLeases(client, check)
+  await testCoordination(client, check)
+  await testMaintenance(client, check)
+  await testConnections(client, url, check)
   client.close()
 }
 
 type Check = (name: string, attempt: () => Promise<unknown>) => ReturnType<Checks['check']>
 
-async function tryReads(client: Etcd3, check: Check): Promise<void> {
+async function testReads(client: Etcd3, check: Check): Promise<void> {
   await check("get: a missing key is null", async () => assert.equal(await client.get('none'), null))
   await check('get: string, number, buffer, JSON, exists', async () => {
     const bytes = Buffer.from([0, 255, 7])
@@ -82,7 +82,7 @@ async function tryReads(client: Etcd3, check: Check): Promise<void> {
     assert.deepEqual(await client.getAll().revision(header.revision).strings(), { a: 'old' })
   })
   await check("get: a future revision", () =>
-    refuses(client.get('a').revision(1e9), /future revision/),
+    assertRejects(client.get('a').revision(1e9), /future revision/),
   )
   await check('all: by prefix, by range, everything', async () => {
     await fill(client, 4, 'a')
@@ -130,7 +130,7 @@ async function tryReads(client: Etcd3, check: Check): Promise<void> {
   })
 }
 
-async function tryWrites(client: Etcd3, check: Check): Promise<void> {
+async function testWrites(client: Etcd3, check: Check): Promise<void> {
   await check("put: versions and revisions increase", async () => {
     const first = await client.put('a').value('1')
     const second = await client.put('a').value('2')
@@ -153,7 +153,7 @@ async function tryWrites(client: Etcd3, check: Check): Promise<void> {
     assert.deepEqual([kv!.value.toString(), kv!.version], ['1', '2'])
   })
   await check("put: touch requires an existing key", () =>
-    refuses(client.put('none').touch(), /key not found/),
+    assertRejects(client.put('none').touch(), /key not found/),
   )
   await check("put: an empty value and a 1 MB value", async () => {
     await client.put('e').value('')
@@ -164,7 +164,7 @@ async function tryWrites(client: Etcd3, check: Check): Promise<void> {
     assert.ok(big.equals((await client.get('big').buffer())!))
   })
   await check('put: an empty key is refused', () =>
-    refuses(client.put('').value('x'), /key is not provided|empty/i),
+    assertRejects(client.put('').value('x'), /key is not provided|empty/i),
   )
   await check('delete: a key, a prefix, a range; how many, and which', async () => {
     await fill(client, 5)
@@ -197,7 +197,7 @@ async function tryWrites(client: Etcd3, check: Check): Promise<void> {
   })
 }
 
-async function tryTransactions(client: Etcd3, check: Check): Promise<void> {
+async function testTransactions(client: Etcd3, check: Check): Promise<void> {
   await check("if: then or else, with responses", async () => {
     await client.put('a').value('1')
     const won = await client
@@ -241,7 +241,7 @@ async function tryTransactions(client: Etcd3, check: Check): Promise<void> {
   })
   await check("if: a duplicate key is refused", () => {
     const both = [client.put('a').value('1'), client.put('a').value('2')]
-    return refuses(
+    return assertRejects(
       client
         .if('a', 'Create', '==', 0)
         .then(...both)
@@ -275,7 +275,7 @@ async function tryTransactions(client: Etcd3, check: Check): Promise<void> {
   })
 }
 
-async function tryWatches(client: Etcd3, check: Check): Promise<void> {
+async function testWatches(client: Etcd3, check: Check): Promise<void> {
   await check('watch: puts and deletes, in order', async () => {
     const watcher = await client.watch().prefix('w/').create()
     const seen: string[] = []
@@ -316,21 +316,21 @@ async function tryWatches(client: Etcd3, check: Check): Promise<void> {
   await check('watch: fifty on one stream; none after cancel', async () => {
     const keys = Array.from({ length: 50 }, (_, i) => `f${i}`)
     const watchers = await Promise.all(keys.map((key) => client.watch().key(key).create()))
-    const heard = new Set<string>()
-    watchers.forEach((watcher) => watcher.on('put', ({ key }) => heard.add(key.toString())))
+    const received = new Set<string>()
+    watchers.forEach((watcher) => watcher.on('put', ({ key }) => received.add(key.toString())))
     await Promise.all(keys.map((key) => client.put(key).value('x')))
-    await until('fifty events', () => heard.size === 50)
+    await until('fifty events', () => received.size === 50)
     await watchers[0]!.cancel()
-    heard.clear()
+    received.clear()
     await client.put('f0').value('y')
     await client.put('f1').value('y')
-    await until('the later event', () => heard.has('f1'))
-    assert.equal(heard.has('f0'), false)
+    await until('the later event', () => received.has('f1'))
+    assert.equal(received.has('f0'), false)
     await Promise.all(watchers.slice(1).map((watcher) => watcher.cancel()))
   })
 }
 
-async function tryLeases(client: Etcd3, check: Check): Promise<void> {
+async function testLeases(client: Etcd3, check: Check): Promise<void> {
   await check("lease: keys are deleted when it is revoked", async () => {
     const lease = client.lease(20)
     await lease.put('l').value('1')
@@ -341,9 +341,9 @@ async function tryLeases(client: Etcd3, check: Check): Promise<void> {
   await check("lease: keys are deleted when it expires", async () => {
     const lease = client.lease(2, { autoKeepAlive: false })
     await lease.put('l').value('1')
-    const began = performance.now()
+    const startedAt = performance.now()
     await until("the key to expire", async () => !(await client.get('l').exists()))
-    const ms = performance.now() - began
+    const ms = performance.now() - startedAt
     assert.ok(ms > 1500 && ms < 6000, `${ms} ms`)
   })
   await check('lease: is kept', async () => {
@@ -359,11 +359,11 @@ async function tryLeases(client: Etcd3, check: Check): Promise<void> {
     assert.equal(Number((await lease.keepaliveOnce()).TTL), 30)
     const lost = once(lease, 'lost')
     await client.leaseClient.leaseRevoke({ ID })
-    await refuses(lease.keepaliveOnce(), /lease/i)
+    await assertRejects(lease.keepaliveOnce(), /lease/i)
     await lost
   })
   await check("lease: a put with an unknown lease", () =>
-    refuses(client.put('a').value('1').lease('123456789'), /lease not found/),
+    assertRejects(client.put('a').value('1').lease('123456789'), /lease not found/),
   )
   await check("lease: a put without a lease detaches the key", async () => {
     const lease = client.lease(20)
@@ -381,17 +381,17 @@ async function tryLeases(client: Etcd3, check: Check): Promise<void> {
   })
 }
 
-async function tryCoordination(client: Etcd3, check: Check): Promise<void> {
+async function testCoordination(client: Etcd3, check: Check): Promise<void> {
   await check("lock: a second attempt fails, then succeeds after release", async () => {
     const [first, second] = [client.lock('m').ttl(10), client.lock('m').ttl(10)]
     await first.acquire()
-    await refuses(second.acquire(), /lock/i)
+    await assertRejects(second.acquire(), /lock/i)
     await first.release()
     await second.acquire()
     await second.release()
   })
   await check("lock: do() releases, even after an error", async () => {
-    await refuses(
+    await assertRejects(
       client.lock('m').do(() => assert.fail('inside')),
       /inside/,
     )
@@ -429,7 +429,7 @@ async function tryCoordination(client: Etcd3, check: Check): Promise<void> {
   })
 }
 
-async function tryMaintenance(client: Etcd3, check: Check): Promise<void> {
+async function testMaintenance(client: Etcd3, check: Check): Promise<void> {
   await check('maintenance: status, members, alarms, hash', async () => {
     const { version, dbSize, leader } = await client.maintenance.status()
     assert.match(version, /^3\.\d+\.\d+/)
@@ -445,12 +445,12 @@ async function tryMaintenance(client: Etcd3, check: Check): Promise<void> {
     await client.put('a').value('2')
     const { header: last } = await client.put('a').value('3')
     await client.kv.compact({ revision: last.revision, physical: true })
-    await refuses(client.get('a').revision(first.revision), /compacted/)
+    await assertRejects(client.get('a').revision(first.revision), /compacted/)
     assert.equal(await client.get('a'), '3')
   })
 }
 
-async function tryConnections(client: Etcd3, url: string, check: Check): Promise<void> {
+async function testConnections(client: Etcd3, url: string, check: Check): Promise<void> {
   const logIn = (username: string, password: string) =>
     new Etcd3({ hosts: url, auth: { username, password } })
   await check("roles and users: range permissions, login and cleanup", async () => {
@@ -473,9 +473,9 @@ async function tryConnections(client: Etcd3, url: string, check: Check): Promise
     try {
       await one.put('u1/a').value('1')
       assert.equal(await one.get('u1/a'), '1')
-      await refuses(one.put('u2/a').value('1'), /permission denied/i)
-      await refuses(wrong.get('u1/a').string(), /authentication failed|invalid/i)
-      await refuses(client.get('u1/a').string(), /user name is empty|not authenticated|permission/i)
+      await assertRejects(one.put('u2/a').value('1'), /permission denied/i)
+      await assertRejects(wrong.get('u1/a').string(), /authentication failed|invalid/i)
+      await assertRejects(client.get('u1/a').string(), /user name is empty|not authenticated|permission/i)
     } finally {
       await admin.auth.authDisable()
     }
@@ -499,7 +499,7 @@ async function fill(client: Etcd3, count: number, prefix = 'k'): Promise<void> {
 }
 
 /** Asserts that the promise rejects with an error that matches `pattern`. */
-function refuses(promise: unknown, pattern: RegExp): Promise<void> {
+function assertRejects(promise: unknown, pattern: RegExp): Promise<void> {
   return assert.rejects(
     async () => await promise,
     ({ name, message }: Error) => {

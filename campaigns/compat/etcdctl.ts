@@ -27,14 +27,14 @@ async function compareSessions(checks: Checks): Promise<void> {
   const sessions = [etcd.address, balsa.nodes[0]!.clientAddress].map(
     (address) => new Session(program, address),
   )
-  await Promise.all(sessions.map(work))
+  await Promise.all(sessions.map(runCommands))
   const [expected, actual] = sessions.map(({ transcript }) => transcript)
   for (const [i, { command, output }] of expected!.entries())
     await checks.check(command, () => assert.deepEqual(actual![i], { command, output }))
 }
 
 /** Runs every data command, with valid and invalid arguments. */
-async function work(session: Session): Promise<void> {
+async function runCommands(session: Session): Promise<void> {
   await session.run(`
     put a1 va1 | put a2 va2 | put a3 va3 | put b1 vb1 | put c vc
     put a1 new --prev-kv | put a1 --ignore-value | put a2 x --ignore-lease | put nosuch --ignore-value | put '' x
@@ -82,7 +82,7 @@ async function work(session: Session): Promise<void> {
     get l --prefix | lease timetolive LEASE1`)
   await session.lease(2)
   await session.run('put short v --lease LEASE2')
-  await until("the lease to expire", async () => (await session.ask('get', 'short')).stdout === '')
+  await until("the lease to expire", async () => (await session.query('get', 'short')).stdout === '')
   await session.run('get short -w json | lease timetolive LEASE2 | lease list')
 
   // A watch from a past revision delivers all its events immediately.
@@ -95,8 +95,8 @@ async function work(session: Session): Promise<void> {
   await session.command(['watch', 'l1', '--rev', '1', '--prev-kv', '--', 'sh', '-c', event], { ms })
   const live = session.run('watch live', { ms: 4000 })
   await setTimeout(1000)
-  for (const value of ['1', '2', '3']) await session.ask('put', 'live', value)
-  await session.ask('del', 'live')
+  for (const value of ['1', '2', '3']) await session.query('put', 'live', value)
+  await session.query('del', 'live')
   await live
   await session.run(`
     compaction 10 | compaction 10 | compaction 5 | compaction 99999
@@ -116,8 +116,8 @@ async function work(session: Session): Promise<void> {
     member list | member list -w json | alarm list | alarm disarm | defrag | move-leader 123`)
   await session.command(['snapshot', 'save', 's.db'])
 
-  await session.ask('put', 'mir/1', 'a')
-  await session.ask('put', 'mir/2', 'b')
+  await session.query('put', 'mir/1', 'a')
+  await session.query('put', 'mir/2', 'b')
   await session.run(`make-mirror --prefix mir/ --dest-prefix copy/ ${session.address}`, { ms: 3000 })
   await session.run(`get copy/ --prefix | get '' --prefix --keys-only`)
   await session.run(`
@@ -143,7 +143,7 @@ class Session {
   readonly transcript: { readonly command: string; readonly output: Output }[] = []
   readonly address: string
   readonly #program: string
-  readonly #folder = temporaryFolder()
+  readonly #dir = temporaryFolder()
   readonly #leases: string[] = []
 
   constructor(program: string, address: string) {
@@ -181,7 +181,7 @@ class Session {
 
   /** Grants a lease, which later commands refer to as LEASE1 or LEASE2. */
   async lease(seconds: number): Promise<void> {
-    const { stdout } = await this.ask('lease', 'grant', `${seconds}`)
+    const { stdout } = await this.query('lease', 'grant', `${seconds}`)
     this.#leases.push(/^lease ([0-9a-f]+) granted/.exec(stdout)![1]!)
   }
 
@@ -198,7 +198,7 @@ class Session {
   }
 
   /** Runs a command whose output is not compared. */
-  ask(...args: readonly string[]): Promise<Output> {
+  query(...args: readonly string[]): Promise<Output> {
     return this.#execute(args)
   }
 
@@ -206,7 +206,7 @@ class Session {
     const known = args.map((arg) =>
       arg.replace(/^LEASE(\d)$/, (_, n: string) => this.#leases[Number(n) - 1]!),
     )
-    const how = { cwd: this.#folder, timeout: ms, maxBuffer: 1 << 24 }
+    const how = { cwd: this.#dir, timeout: ms, maxBuffer: 1 << 24 }
     return new Promise((resolve) => {
       const child = execFile(
         this.#program,
@@ -245,11 +245,11 @@ class Session {
 /** A single-member etcd. */
 class Etcd implements Disposable {
   readonly address: string
-  readonly #end: () => void
+  readonly #stop: () => void
 
   private constructor(address: string, end: () => void) {
     this.address = address
-    this.#end = end
+    this.#stop = end
   }
 
   static async start(programs: string): Promise<Etcd> {
@@ -277,7 +277,7 @@ class Etcd implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    process.off('exit', this.#end)
-    this.#end()
+    process.off('exit', this.#stop)
+    this.#stop()
   }
 }

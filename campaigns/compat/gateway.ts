@@ -9,8 +9,8 @@ export const gateway: Suite = {
   name: 'gateway',
   needs: 'nothing',
   async run(checks) {
-    await tryGateway(checks, byHttp1)
-    await tryGateway(checks, byHttp2)
+    await testGateway(checks, sendHttp1)
+    await testGateway(checks, sendHttp2)
   },
 }
 
@@ -19,13 +19,13 @@ type Send = (
   request: { method: string; headers: Record<string, string>; body: string | undefined; signal: AbortSignal },
 ) => Promise<{ readonly status: number; readonly type: string; readonly chunks: AsyncIterable<Uint8Array> }>
 
-const byHttp1: Send = async (url, { body, ...request }) => {
+const sendHttp1: Send = async (url, { body, ...request }) => {
   const response = await fetch(url, { ...request, ...(body !== undefined && { body }) })
   const type = response.headers.get('content-type') ?? ''
   return { status: response.status, type, chunks: response.body! }
 }
 
-const byHttp2: Send = async (url, { method, headers, body, signal }) => {
+const sendHttp2: Send = async (url, { method, headers, body, signal }) => {
   const { origin, pathname } = new URL(url)
   const session = connect(origin)
   const stream = session.request({ ':method': method, ':path': pathname, ...headers }, { signal })
@@ -34,13 +34,13 @@ const byHttp2: Send = async (url, { method, headers, body, signal }) => {
   return { status: Number(response[':status']), type: String(response['content-type']), chunks: stream }
 }
 
-interface Answer {
+interface GatewayResponse {
   readonly status: number
   readonly type: string
   readonly text: string
 }
 
-interface AskOptions {
+interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>
   /** Runs once the first line of a stream has arrived. */
   readonly meanwhile?: () => Promise<unknown>
@@ -50,7 +50,7 @@ interface AskOptions {
 const HTTP_STATUS: Readonly<Record<number, number>> = { 3: 400, 5: 404, 9: 400, 11: 400, 12: 501, 16: 401 }
 
 /** A stream is considered complete after being idle this long. */
-const SILENCE_MS = 300
+const IDLE_MS = 300
 
 const DIR = { key: base64('/s/'), range_end: base64('/s0') }
 const KEY = base64('/s/leader')
@@ -59,20 +59,20 @@ const [N1, N2] = [base64('n1'), base64('n2')]
 const ROOT = { name: 'root', password: 'p' }
 const NO_USER = refused(3, 'etcdserver: user name is empty')
 
-async function tryGateway(checks: Checks, send: Send): Promise<void> {
-  const version = send === byHttp2 ? ' by HTTP/2' : ''
-  const ask = asker(send)
+async function testGateway(checks: Checks, send: Send): Promise<void> {
+  const version = send === sendHttp2 ? ' by HTTP/2' : ''
+  const call = createCaller(send)
   await using cluster = await startNode()
   const url = `http://${cluster.nodes[0]!.clientAddress}`
-  const get = (path: string, expected: Answer): Promise<boolean> =>
+  const get = (path: string, expected: GatewayResponse): Promise<boolean> =>
     checks.check(`GET ${path}${version}`, async () =>
-      assert.deepEqual(await ask(url + path, undefined, 0), expected),
+      assert.deepEqual(await call(url + path, undefined, 0), expected),
     )
-  const post = (path: string, body: object | string, expected: Answer, options?: AskOptions) => {
+  const post = (path: string, body: object | string, expected: GatewayResponse, options?: CallOptions) => {
     const text = typeof body === 'string' ? body : JSON.stringify(body)
     const lines = expected.text.split('\n').length - 1
     return checks.check(`POST ${path}${version} ${text}`, async () =>
-      assert.deepEqual(await ask(url + path, text, lines, options), expected),
+      assert.deepEqual(await call(url + path, text, lines, options), expected),
     )
   }
 
@@ -149,7 +149,7 @@ async function tryGateway(checks: Checks, send: Send): Promise<void> {
       { header: header(5), events: [{ kv: leader }, { kv: before }, { kv: empty }] },
       { header: header(6), events: [{ type: 'DELETE', kv: { key: KEY, mod_revision: '6' } }] },
     ),
-    { meanwhile: () => ask(`${url}/v3/kv/deleterange`, JSON.stringify({ key: KEY }), 0) },
+    { meanwhile: () => call(`${url}/v3/kv/deleterange`, JSON.stringify({ key: KEY }), 0) },
   )
   await post('/v3/kv/compaction', { revision: '3' }, at(6))
   const compacted = refused(11, 'etcdserver: mvcc: required revision has been compacted')
@@ -190,9 +190,9 @@ async function tryGateway(checks: Checks, send: Send): Promise<void> {
 /**
  * Sends a request and masks what varies between clusters. @param lines the number of lines to expect from a stream
  */
-type Ask = (url: string, body: string | undefined, lines: number, options?: AskOptions) => Promise<Answer>
+type Call = (url: string, body: string | undefined, lines: number, options?: CallOptions) => Promise<GatewayResponse>
 
-function asker(send: Send): Ask {
+function createCaller(send: Send): Call {
   return async (url, body, lines, options = {}) => {
     const enough = new AbortController()
     const { status, type, chunks } = await send(url, {
@@ -208,7 +208,7 @@ function asker(send: Send): Ask {
         text += Buffer.from(chunk).toString()
         other ??= options.meanwhile?.()
         if (lines > 0 && text.split('\n').length > lines)
-          void setTimeout(SILENCE_MS).then(() => enough.abort())
+          void setTimeout(IDLE_MS).then(() => enough.abort())
       }
     } catch (error) {
       // A watch never ends on its own.
@@ -233,23 +233,23 @@ function header(revision?: number): object {
 }
 
 /** The response of a store at this revision. */
-function at(revision: number, more: object = {}): Answer {
+function at(revision: number, more: object = {}): GatewayResponse {
   return json({ header: header(revision), ...more })
 }
 
-function json(answer: object, status = 200): Answer {
+function json(answer: object, status = 200): GatewayResponse {
   return { status, type: 'application/json', text: JSON.stringify(answer) }
 }
 
-function stream(...results: readonly object[]): Answer {
+function stream(...results: readonly object[]): GatewayResponse {
   return { ...json({}), text: results.map((result) => `${JSON.stringify({ result })}\n`).join('') }
 }
 
-function plain(status: number, text: string): Answer {
+function plain(status: number, text: string): GatewayResponse {
   return { status, type: 'text/plain; charset=utf-8', text }
 }
 
-function refused(code: number, message: string): Answer {
+function refused(code: number, message: string): GatewayResponse {
   return json({ code, message }, HTTP_STATUS[code])
 }
 

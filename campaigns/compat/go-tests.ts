@@ -18,7 +18,7 @@ export interface GoTests {
 }
 
 /** The number of output characters shown with a failure. */
-const SHOWN = 2000
+const MAX_OUTPUT_CHARS = 2000
 
 /**
  * After a failure leaks goroutines, etcd's remaining tests skip themselves with this text. They need a new process.
@@ -48,7 +48,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
       if (event === 'PASS') results.set(name, undefined)
       if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
     }
-    for (const name of open) results.set(name, `crashed the test binary\n${output.slice(-SHOWN)}`)
+    for (const name of open) results.set(name, `crashed the test binary\n${output.slice(-MAX_OUTPUT_CHARS)}`)
     isUnfinished = open.size > 0 || (hasLeaked && results.size > before)
   }
   for (const [name, problem] of results) {
@@ -64,7 +64,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
 function reasonIn(output: string): string {
   const own = sinceLastTest(output)
   const assertion = own.lastIndexOf('Error Trace:')
-  return assertion < 0 ? own.slice(-SHOWN) : own.slice(assertion, assertion + SHOWN)
+  return assertion < 0 ? own.slice(-MAX_OUTPUT_CHARS) : own.slice(assertion, assertion + MAX_OUTPUT_CHARS)
 }
 
 function sinceLastTest(output: string): string {

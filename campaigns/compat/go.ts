@@ -1,20 +1,20 @@
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { isThere, run } from '../../test/support/programs.ts'
+import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
-import { Missing } from './suite.ts'
+import { MissingDependencyError } from './suite.ts'
 
 /** The etcd release that Balsa is compatible with. */
 export const ETCD = 'v3.7.4'
 
 /** A Kubernetes API server consists of a thousand packages. */
-const BUILD_MS = 30 * 60_000
+const BUILD_TIMEOUT_MS = 30 * 60_000
 
 /** Runs Go in a directory. Go caches its builds, so only the first run takes minutes. */
-export async function go(folder: string, ...args: readonly string[]): Promise<string> {
-  if (!(await isThere('go', 'version'))) throw new Missing('Go is not installed')
+export async function go(dir: string, ...args: readonly string[]): Promise<string> {
+  if (!(await isInstalled('go', 'version'))) throw new MissingDependencyError('Go is not installed')
   const flags = `${process.env.GOFLAGS ?? ''} -mod=mod -buildvcs=false`
-  return run('go', args, { cwd: folder, env: { GOFLAGS: flags, GOBIN: folder }, timeoutMs: BUILD_MS })
+  return run('go', args, { cwd: dir, env: { GOFLAGS: flags, GOBIN: dir }, timeoutMs: BUILD_TIMEOUT_MS })
 }
 
 /**
@@ -26,30 +26,30 @@ export async function etcdPrograms(): Promise<string> {
   return given !== undefined && (await hasEtcd(given)) ? given : buildEtcd()
 }
 
-async function hasEtcd(folder: string): Promise<boolean> {
+async function hasEtcd(dir: string): Promise<boolean> {
   const asked = Object.entries({ etcd: '--version', etcdctl: 'version', etcdutl: 'version' })
-  const told = await Promise.all(asked.map(([name, flag]) => run(join(folder, name), [flag]).catch(() => '')))
+  const told = await Promise.all(asked.map(([name, flag]) => run(join(dir, name), [flag]).catch(() => '')))
   return told.every((text) => text.includes(`: ${ETCD.slice(1)}\n`))
 }
 
 async function buildEtcd(): Promise<string> {
-  const folder = temporaryFolder()
-  await go(folder, 'mod', 'init', 'balsa.invalid/etcd')
+  const dir = temporaryFolder()
+  await go(dir, 'mod', 'init', 'balsa.invalid/etcd')
   const packages = ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3@${ETCD}`)
-  await fetched('etcd', go(folder, 'get', '-tool', ...packages))
-  await go(folder, 'install', 'tool')
-  renameSync(join(folder, 'server'), join(folder, 'etcd'))
-  return folder
+  await fetched('etcd', go(dir, 'get', '-tool', ...packages))
+  await go(dir, 'install', 'tool')
+  renameSync(join(dir, 'server'), join(dir, 'etcd'))
+  return dir
 }
 
 /** Returns a writable copy of a module's source. @param module such as `k8s.io/api@v0.37.2` */
 export async function sourceOf(module: string): Promise<string> {
-  const folder = temporaryFolder()
-  await go(folder, 'mod', 'init', 'balsa.invalid/source')
-  const { Dir } = JSON.parse(await fetched(module, go(folder, 'mod', 'download', '-json', module))) as {
+  const dir = temporaryFolder()
+  await go(dir, 'mod', 'init', 'balsa.invalid/source')
+  const { Dir } = JSON.parse(await fetched(module, go(dir, 'mod', 'download', '-json', module))) as {
     readonly Dir: string
   }
-  const copy = join(folder, 'source')
+  const copy = join(dir, 'source')
   cpSync(Dir, copy, { recursive: true })
   await run('chmod', ['-R', 'u+w', copy])
   return copy
@@ -66,8 +66,8 @@ export function edit(file: string, from: string | RegExp, to: string): void {
 /** An unreachable registry is not a Balsa failure. */
 function fetched(what: string, fetching: Promise<string>): Promise<string> {
   return fetching.catch((error: unknown) => {
-    throw error instanceof Missing
+    throw error instanceof MissingDependencyError
       ? error
-      : new Missing(`cannot fetch ${what}: ${(error as Error).message}`)
+      : new MissingDependencyError(`cannot fetch ${what}: ${(error as Error).message}`)
   })
 }

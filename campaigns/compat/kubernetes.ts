@@ -14,7 +14,7 @@ export const kubernetes: Suite = {
 const MODULE = 'k8s.io/apiextensions-apiserver@v0.37.2'
 
 /** These test schema validation and request formats, not the store. */
-const WITHOUT =
+const EXCLUDED =
   'Validat|Schema|Deprecation|CABundle|Defaulting|ListTypes|YAML|Ratcheting|Discovery|Columns|OpenAPI|APIApproval|' +
   'Invalid|FieldsIn|PruningCreate|PruningEmb|EmbeddedRes|ZeroValue'
 
@@ -25,7 +25,7 @@ async function runKubernetesTests(checks: Checks): Promise<void> {
   await go(source, 'test', '-vet=off', '-c', '-o', program, './test/integration')
   await using cluster = await startNode()
   await runGoTests(checks, {
-    ...{ program, folder: join(source, 'test/integration'), only: '.', without: WITHOUT },
+    ...{ program, folder: join(source, 'test/integration'), only: '.', without: EXCLUDED },
     env: { KUBE_INTEGRATION_ETCD_URL: `http://${cluster.nodes[0]!.clientAddress}` },
   })
 }

@@ -9,7 +9,7 @@ import { patroni } from './patroni.ts'
 import { prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
 import { etcd3gw, tooz } from './python.ts'
-import { Checks, Missing, type Suite } from './suite.ts'
+import { Checks, MissingDependencyError, type Suite } from './suite.ts'
 
 const SUITES: readonly Suite[] = [
   ...[gateway, etcd3, etcd3AtFollower, etcd3gw, tooz, patroni],
@@ -49,7 +49,7 @@ for (const { name, known, run } of chosen) {
     await run(checks)
     if (checks.passed + checks.failed === 0) checks.report(name, 'no checks ran')
   } catch (error) {
-    if (error instanceof Missing) {
+    if (error instanceof MissingDependencyError) {
       console.log(`######## SKIPPED: ${name}: ${error.message} ########`)
       total.skipped++
     } else checks.report(name, error instanceof Error ? error.message : String(error))

@@ -3,7 +3,7 @@ import { randomBytes, randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { clustersIn, type Archive } from '../../src/archive/archive.ts'
+import { findArchives, type Archive } from '../../src/archive/archive.ts'
 import { spansOf } from '../../src/archive/catalog.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
 import { S3Bucket } from '../../src/archive/stores/s3-bucket.ts'
@@ -21,7 +21,7 @@ import { programOf, ServerProcess } from './servers.ts'
 import type { Checks, Suite } from './suite.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
-const PLACE = 's3://balsa/archive'
+const ARCHIVE_URL = 's3://balsa/archive'
 const LAG_MS = 1000
 
 /** Writes an archive to a real S3 server under load, kills each component in turn, and then restores it. */
@@ -50,9 +50,9 @@ async function checkStore(checks: Checks, { env }: Minio): Promise<void> {
     )
   })
   await checks.check('explains a wrong key and a missing bucket', async () => {
-    const stranger = await openStore(PLACE, { env: { ...env, AWS_SECRET_ACCESS_KEY: 'wrong' } })
-    await assert.rejects(stranger.folders(), /Check the credentials/)
-    await assert.rejects((await openStore('s3://missing', { env })).folders(), /Create the bucket/)
+    const stranger = await openStore(ARCHIVE_URL, { env: { ...env, AWS_SECRET_ACCESS_KEY: 'wrong' } })
+    await assert.rejects(stranger.directories(), /Check the credentials/)
+    await assert.rejects((await openStore('s3://missing', { env })).directories(), /Create the bucket/)
   })
 }
 
@@ -67,10 +67,10 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
   const client = cluster.client({ timeoutMs: 60_000 })
   await using load = new Load(client)
   const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress).join()
-  await server.balsa('archive', 'start', PLACE, '--archive-lag', `${LAG_MS}ms`, '--endpoints', endpoints)
-  const store = await openStore(PLACE, { env })
-  const archive = await cluster.until('the first base', async () => (await clustersIn(store))[0])
-  const began = Date.now()
+  await server.balsa('archive', 'start', ARCHIVE_URL, '--archive-lag', `${LAG_MS}ms`, '--endpoints', endpoints)
+  const store = await openStore(ARCHIVE_URL, { env })
+  const archive = await cluster.until('the first base', async () => (await findArchives(store))[0])
+  const startedAt = Date.now()
   const caughtUp = (): Promise<number> => lagOf(client, archive)
 
   await checks.check("stays within its lag limit", async () => {
@@ -114,7 +114,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
     const dir = join(temporaryFolder(), 'new')
     const output = await server.balsa(
       'restore',
-      PLACE,
+      ARCHIVE_URL,
       ...moment,
       '--dir',
       dir,
@@ -130,7 +130,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
     return revision
   }
   for (let round = 0; round < 5; round++) {
-    const [revision, timeMs] = [randomInt(first, last + 1), randomInt(began, ended)]
+    const [revision, timeMs] = [randomInt(first, last + 1), randomInt(startedAt, ended)]
     const time = new Date(timeMs).toISOString()
     await Promise.all([
       checks.check(`restores revision ${revision} of ${last}`, async () =>
@@ -140,7 +140,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
     ])
     if (round === 2) await checks.check('merges its segments', () => mergeSegments(archive, Infinity))
   }
-  await checks.check('passes `balsa archive verify`', () => server.balsa('archive', 'verify', PLACE))
+  await checks.check('passes `balsa archive verify`', () => server.balsa('archive', 'verify', ARCHIVE_URL))
   await checks.check('logs no credentials', () => {
     for (const { log } of cluster.nodes)
       assert.ok(!log.includes(env.AWS_SECRET_ACCESS_KEY!) && !log.includes(env.AWS_ACCESS_KEY_ID!))
@@ -205,10 +205,10 @@ class Load implements AsyncDisposable {
   /** Asserts that a revision includes nothing sent after `timeMs`, and everything acknowledged well before it. */
   assertFits(revision: number, timeMs: number): void {
     // A new leader records when it applied the last changes itself, which may be after its election.
-    const misfit = this.#puts.find((put) =>
+    const mismatch = this.#puts.find((put) =>
       put.revision <= revision ? put.sentMs > timeMs : put.acknowledgedMs < timeMs - 5000,
     )
-    assert.equal(misfit, undefined)
+    assert.equal(mismatch, undefined)
   }
 
   async stop(): Promise<void> {
@@ -225,7 +225,7 @@ class Load implements AsyncDisposable {
 class Minio implements AsyncDisposable {
   /** Points to this server, overriding the environment. */
   readonly env: Readonly<Record<string, string>>
-  readonly #folder = temporaryFolder()
+  readonly #dir = temporaryFolder()
   readonly #program: string
   readonly #address: string
   #process: ServerProcess | undefined
@@ -234,7 +234,7 @@ class Minio implements AsyncDisposable {
     this.#program = program
     this.#address = `127.0.0.1:${port}`
     this.env = {
-      HOME: this.#folder,
+      HOME: this.#dir,
       AWS_ENDPOINT_URL_S3: `http://${this.#address}`,
       AWS_ACCESS_KEY_ID: randomBytes(10).toString('hex'),
       AWS_SECRET_ACCESS_KEY: randomBytes(30).toString('base64'),
@@ -247,7 +247,7 @@ class Minio implements AsyncDisposable {
     this.#process = new ServerProcess(
       this.#program,
       ['server', '--quiet', '--address', this.#address, 'data'],
-      this.#folder,
+      this.#dir,
       {
         MINIO_ROOT_USER: env.AWS_ACCESS_KEY_ID,
         MINIO_ROOT_PASSWORD: env.AWS_SECRET_ACCESS_KEY,

@@ -8,13 +8,13 @@ import { run, type User } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { until } from '../../test/support/until.ts'
 import { installPackages } from './python.ts'
-import { Missing, startNode, type Checks, type Suite } from './suite.ts'
+import { MissingDependencyError, startNode, type Checks, type Suite } from './suite.ts'
 
 /** Patroni stores its leader and settings through the JSON gateway, and fails over the PostgreSQL primary. */
 export const patroni: Suite = {
   name: 'patroni',
   needs: 'PostgreSQL (Debian: postgresql), Python 3 and PyPI',
-  run: tryPatroni,
+  run: testPatroni,
 }
 
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]==3.3.10']
@@ -22,7 +22,7 @@ const SCOPE = 'balsa-compat'
 /** Seconds after which Patroni considers an unresponsive primary dead. */
 const TTL = 20
 
-async function tryPatroni(checks: Checks): Promise<void> {
+async function testPatroni(checks: Checks): Promise<void> {
   const programs = await install()
   await using balsa = await startNode()
   const ports = await reservePorts(4)
@@ -30,54 +30,54 @@ async function tryPatroni(checks: Checks): Promise<void> {
   await using n2 = new PostgresNode('n2', balsa.nodes[0]!.clientAddress, ports.slice(2), programs)
   const control = (...args: string[]): Promise<string> => n1.control(...args)
   /** @returns whether the condition held within `seconds` */
-  const comes = (name: string, seconds: number, ask: () => Promise<boolean>): Promise<boolean> =>
+  const eventually = (name: string, seconds: number, condition: () => Promise<boolean>): Promise<boolean> =>
     checks.check(name, () =>
-      until(name, () => ask().catch(() => false), {
-        patienceMs: seconds * 1000,
+      until(name, () => condition().catch(() => false), {
+        timeoutMs: seconds * 1000,
         evidence: () => `\n${n1.log}\n${n2.log}`,
       }),
     )
 
   n1.start()
-  if (!(await comes('n1 becomes primary', 60, () => n1.is('primary')))) return
+  if (!(await eventually('n1 becomes primary', 60, () => n1.is('primary')))) return
   n2.start()
-  if (!(await comes('n2 becomes its replica', 60, () => n2.is('replica')))) return
+  if (!(await eventually('n2 becomes its replica', 60, () => n2.is('replica')))) return
   await checks.check('a write on n1', () =>
     n1.sql('create table t(i int); insert into t select generate_series(1,1000)'),
   )
-  await comes('reaches n2', 10, async () => (await n2.sql('select count(*) from t')) === '1000')
-  await comes('patronictl lists both', 15, async () => /n2.*streaming/.test(await control('list')))
+  await eventually('reaches n2', 10, async () => (await n2.sql('select count(*) from t')) === '1000')
+  await eventually('patronictl lists both', 15, async () => /n2.*streaming/.test(await control('list')))
   await checks.check('the settings can be changed', () =>
     control('edit-config', '--force', '-s', 'maximum_lag_on_failover=2000000'),
   )
-  await comes('and n2 sees it', 15, async () => (await n2.settings()).includes('2000000'))
+  await eventually('and n2 sees it', 15, async () => (await n2.settings()).includes('2000000'))
 
   await checks.check("a switchover is accepted", () =>
     control('switchover', SCOPE, '--leader', 'n1', '--candidate', 'n2', '--force'),
   )
-  if (!(await comes('n2 is primary', 30, () => n2.is('primary')))) return
-  await comes('n1 follows', 60, () => n1.is('replica'))
+  if (!(await eventually('n2 is primary', 30, () => n2.is('primary')))) return
+  await eventually('n1 follows', 60, () => n1.is('replica'))
   const streams = async (): Promise<boolean> =>
     (await n2.sql('select state from pg_stat_replication')) === 'streaming'
-  await comes('and streams', 30, streams)
+  await eventually('and streams', 30, streams)
 
   await n2.kill()
-  if (!(await comes('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
+  if (!(await eventually('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
   // It reports itself as primary as soon as it holds the key, shortly before PostgreSQL accepts writes.
-  await comes("accepts writes", 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
+  await eventually("accepts writes", 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
   await checks.check('and has all rows', async () =>
     assert.equal(await n1.sql('select count(*) from t'), '1001'),
   )
   n2.start()
-  await comes("n2 comes back as a replica", 60, () => n2.is('replica'))
-  await comes('with the new row', 20, async () => (await n2.sql('select count(*) from t')) === '1001')
+  await eventually("n2 comes back as a replica", 60, () => n2.is('replica'))
+  await eventually('with the new row', 20, async () => (await n2.sql('select count(*) from t')) === '1001')
   await checks.check('pause and resume', async () => {
     await control('pause', '--wait')
     await control('resume', '--wait')
   })
   const stopped = n1.stop()
   // Long before the key would expire.
-  await comes("a clean stop of n1 releases the leader key", 12, () => n2.is('primary'))
+  await eventually("a clean stop of n1 releases the leader key", 12, () => n2.is('primary'))
   await stopped
   await n2.stop()
   await checks.check('patronictl removes the keys', () => n1.remove())
@@ -96,8 +96,8 @@ interface Programs {
 }
 
 async function install(): Promise<Programs> {
-  const postgres = postgresFolder()
-  if (postgres === undefined) throw new Missing('the PostgreSQL server is not installed')
+  const postgres = postgresDir()
+  if (postgres === undefined) throw new MissingDependencyError('the PostgreSQL server is not installed')
   const isRoot = process.getuid?.() === 0
   const id = async (flag: string): Promise<number> => Number(await run('id', [flag, 'postgres']))
   const user = isRoot
@@ -107,51 +107,51 @@ async function install(): Promise<Programs> {
       )
     : undefined
   if (isRoot && user === undefined)
-    throw new Missing('running as root requires a user named postgres')
+    throw new MissingDependencyError('running as root requires a user named postgres')
 
-  const folder = temporaryFolder()
-  if (user !== undefined) chownSync(folder, user.uid, user.gid)
-  const packages = join(folder, 'packages')
+  const dir = temporaryFolder()
+  if (user !== undefined) chownSync(dir, user.uid, user.gid)
+  const packages = join(dir, 'packages')
   // That user may not have access to the default Python.
   const which = ['-c', 'import sys; print(sys.executable)']
   const python = await run('python3', which, { ...(user && { user }) }).then(
     (text) => text.trim(),
     () => undefined,
   )
-  if (python === undefined) throw new Missing('python3 is not installed')
+  if (python === undefined) throw new MissingDependencyError('python3 is not installed')
   await installPackages(packages, PACKAGES, python)
-  return { postgres, python, packages, user, folder }
+  return { postgres, python, packages, user, folder: dir }
 }
 
 /** Debian installs the binaries outside the PATH, in one directory per version. */
-function postgresFolder(): string | undefined {
+function postgresDir(): string | undefined {
   const debian = '/usr/lib/postgresql'
   const versions = existsSync(debian) ? readdirSync(debian).toSorted((a, b) => Number(b) - Number(a)) : []
   const folders = [
     ...versions.map((version) => join(debian, version, 'bin')),
     ...(process.env.PATH ?? '').split(delimiter),
   ]
-  return folders.find((folder) => existsSync(join(folder, 'initdb')))
+  return folders.find((dir) => existsSync(join(dir, 'initdb')))
 }
 
 /** A PostgreSQL server and the Patroni process that manages it. */
 class PostgresNode implements AsyncDisposable {
   readonly #programs: Programs
-  readonly #folder: string
+  readonly #dir: string
   readonly #settings: string
   readonly #url: string
   readonly #port: number
-  readonly #end = (): void => this.#kill()
+  readonly #onExit = (): void => this.#kill()
   #process: ChildProcess | undefined
 
   constructor(name: string, store: string, [api, port]: readonly number[], programs: Programs) {
     this.#programs = programs
-    this.#folder = join(programs.folder, name)
-    this.#settings = join(this.#folder, 'patroni.yml')
+    this.#dir = join(programs.folder, name)
+    this.#settings = join(this.#dir, 'patroni.yml')
     this.#url = `http://127.0.0.1:${api}`
     this.#port = port!
-    mkdirSync(this.#folder)
-    if (programs.user) chownSync(this.#folder, programs.user.uid, programs.user.gid)
+    mkdirSync(this.#dir)
+    if (programs.user) chownSync(this.#dir, programs.user.uid, programs.user.gid)
     const address = `127.0.0.1:${port}`
     const settings = {
       scope: SCOPE,
@@ -173,7 +173,7 @@ class PostgresNode implements AsyncDisposable {
           'host all all 127.0.0.1/32 trust',
           'host replication all 127.0.0.1/32 trust',
         ],
-        parameters: { unix_socket_directories: this.#folder },
+        parameters: { unix_socket_directories: this.#dir },
         authentication: {
           superuser: { username: 'postgres', password: 'x' },
           replication: { username: 'replicator', password: 'x' },
@@ -183,26 +183,26 @@ class PostgresNode implements AsyncDisposable {
     }
     // JSON is valid YAML.
     writeFileSync(this.#settings, JSON.stringify(settings))
-    process.once('exit', this.#end)
+    process.once('exit', this.#onExit)
   }
 
   get #data(): string {
-    return join(this.#folder, 'data')
+    return join(this.#dir, 'data')
   }
 
-  get #how() {
+  get #spawnOptions() {
     const { packages, user } = this.#programs
-    return { env: { PYTHONPATH: packages, HOME: this.#folder }, ...(user && { user }) }
+    return { env: { PYTHONPATH: packages, HOME: this.#dir }, ...(user && { user }) }
   }
 
   /** The tail of Patroni's log. */
   get log(): string {
-    return readFileSync(join(this.#folder, 'log'), 'utf8').slice(-2000)
+    return readFileSync(join(this.#dir, 'log'), 'utf8').slice(-2000)
   }
 
   start(): void {
-    const log = openSync(join(this.#folder, 'log'), 'a')
-    const { env, user } = this.#how
+    const log = openSync(join(this.#dir, 'log'), 'a')
+    const { env, user } = this.#spawnOptions
     this.#process = spawn(this.#programs.python, ['-m', 'patroni', this.#settings], {
       ...user,
       env: { ...process.env, ...env },
@@ -244,7 +244,7 @@ class PostgresNode implements AsyncDisposable {
 
   async sql(command: string): Promise<string> {
     const where = ['-h', '127.0.0.1', '-p', `${this.#port}`, '-U', 'postgres', '-d', 'postgres']
-    return (await run(join(this.#programs.postgres, 'psql'), [...where, '-AtXqc', command], this.#how)).trim()
+    return (await run(join(this.#programs.postgres, 'psql'), [...where, '-AtXqc', command], this.#spawnOptions)).trim()
   }
 
   control(...args: readonly string[]): Promise<string> {
@@ -258,11 +258,11 @@ class PostgresNode implements AsyncDisposable {
 
   #control(args: readonly string[], input = ''): Promise<string> {
     const program = [join(this.#programs.packages, 'bin/patronictl'), '-c', this.#settings]
-    return run(this.#programs.python, [...program, ...args], { ...this.#how, input, timeoutMs: 60_000 })
+    return run(this.#programs.python, [...program, ...args], { ...this.#spawnOptions, input, timeoutMs: 60_000 })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    process.off('exit', this.#end)
+    process.off('exit', this.#onExit)
     await this.kill()
   }
 }

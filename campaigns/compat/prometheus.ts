@@ -53,19 +53,19 @@ export const prometheus: Suite = {
 async function scrapeCluster(program: string, checks: Checks): Promise<void> {
   await using cluster = await TestCluster.start({ nodes: 3 })
   const client = cluster.client()
-  const folder = temporaryFolder()
+  const dir = temporaryFolder()
   const address = `127.0.0.1:${(await reservePorts(1))[0]}`
   const config = read('prometheus.yaml')
     .replaceAll('15s', '1s')
     .replace(/(n\d):7001/g, (_, id: string) => cluster.node(id).clientAddress)
-  writeFileSync(join(folder, 'prometheus.yaml'), config)
-  writeFileSync(join(folder, 'alerts.yaml'), read('alerts.yaml'))
+  writeFileSync(join(dir, 'prometheus.yaml'), config)
+  writeFileSync(join(dir, 'alerts.yaml'), read('alerts.yaml'))
   const flags = [
     '--config.file=prometheus.yaml',
     '--storage.tsdb.path=data',
     `--web.listen-address=${address}`,
   ]
-  using server = new ServerProcess(program, flags, folder)
+  using server = new ServerProcess(program, flags, dir)
   const isReady = () =>
     fetch(`http://${address}/-/ready`).then(
       ({ ok }) => ok,

@@ -24,12 +24,12 @@ import type { Checks, Suite } from './suite.ts'
  * The proxies' idle timeout for streams, in seconds. It is below their defaults, so that tests do not take minutes.
  * An idle watch sends a heartbeat every two seconds, and the first one within four seconds of an event.
  */
-const SILENCE = 6
+const IDLE_TIMEOUT_SECONDS = 6
 
 /** How long a watch stays idle. */
 const QUIET_MS = 9000
 
-const MOST_BYTES = 1536 * 1024
+const MAX_BYTES = 1536 * 1024
 
 /** A proxy's configuration, and how to reload it. */
 interface Running {
@@ -47,7 +47,7 @@ interface Proxy {
   /**
    * Writes its config files. @param parts the code blocks from docs/deploy.md, with this test's addresses and paths
    */
-  configure(folder: string, parts: readonly string[]): Running
+  configure(dir: string, parts: readonly string[]): Running
 }
 
 const PROXIES: readonly Proxy[] = [
@@ -55,15 +55,15 @@ const PROXIES: readonly Proxy[] = [
     name: 'nginx',
     version: '-v',
     language: 'nginx',
-    configure(folder, [http]) {
-      const file = join(folder, 'nginx.conf')
+    configure(dir, [http]) {
+      const file = join(dir, 'nginx.conf')
       const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-        .map((name) => `${name}_temp_path ${join(folder, name)};`)
+        .map((name) => `${name}_temp_path ${join(dir, name)};`)
         .join('\n')
-      const main = `daemon off;\npid ${join(folder, 'pid')};\n${process.getuid?.() === 0 ? 'user root;' : ''}`
+      const main = `daemon off;\npid ${join(dir, 'pid')};\n${process.getuid?.() === 0 ? 'user root;' : ''}`
       writeFileSync(file, `${main}\nevents {}\nhttp {\naccess_log off;\n${paths}\n${http}}\n`)
       return {
-        args: ['-e', 'stderr', '-p', folder, '-c', file],
+        args: ['-e', 'stderr', '-p', dir, '-c', file],
         renew: (pid) => process.kill(pid, 'SIGHUP'),
       }
     },
@@ -72,8 +72,8 @@ const PROXIES: readonly Proxy[] = [
     name: 'haproxy',
     version: '-v',
     language: 'haproxy',
-    configure(folder, [text]) {
-      const file = join(folder, 'haproxy.cfg')
+    configure(dir, [text]) {
+      const file = join(dir, 'haproxy.cfg')
       writeFileSync(file, text!)
       return { args: ['-W', '-f', file], renew: (pid) => process.kill(pid, 'SIGUSR2') }
     },
@@ -82,9 +82,9 @@ const PROXIES: readonly Proxy[] = [
     name: 'caddy',
     version: 'version',
     language: 'caddyfile',
-    configure(folder, [text]) {
-      const file = join(folder, 'Caddyfile')
-      const admin = `unix/${join(folder, 'admin')}`
+    configure(dir, [text]) {
+      const file = join(dir, 'Caddyfile')
+      const admin = `unix/${join(dir, 'admin')}`
       writeFileSync(
         file,
         `{\nadmin ${admin}\nauto_https disable_redirects\ndefault_bind 127.0.0.1\n}\n${text}`,
@@ -100,8 +100,8 @@ const PROXIES: readonly Proxy[] = [
     name: 'traefik',
     version: 'version',
     language: 'yaml',
-    configure(folder, [own, routes]) {
-      const [file, routesFile] = [join(folder, 'traefik.yaml'), join(folder, 'balsa.yaml')]
+    configure(dir, [own, routes]) {
+      const [file, routesFile] = [join(dir, 'traefik.yaml'), join(dir, 'balsa.yaml')]
       // Disable update checks and telemetry.
       const silent = 'global:\n  checkNewVersion: false\n  sendAnonymousUsage: false\n'
       writeFileSync(file, own!.replace('/etc/traefik/balsa.yaml', routesFile) + silent)
@@ -121,26 +121,26 @@ export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
   async run(checks) {
     const program = await programOf(proxy.name, proxy.version)
     await Promise.all([
-      tryProxy(proxy, program, checks, { areSecure: false }),
-      tryProxy(proxy, program, checks, { areSecure: true }),
+      testProxy(proxy, program, checks, { areSecure: false }),
+      testProxy(proxy, program, checks, { areSecure: true }),
     ])
   },
 }))
 
 /** @param areSecure whether the nodes use TLS too */
-async function tryProxy(
+async function testProxy(
   proxy: Proxy,
   program: string,
   checks: Checks,
   { areSecure }: { readonly areSecure: boolean },
 ): Promise<void> {
-  const folder = temporaryFolder()
+  const dir = temporaryFolder()
   const authority = await Authority.create()
   const renew = async (who: string): Promise<Certificate> => {
     const pair = await authority.issue(who, { names: ['localhost', '127.0.0.1', 'balsa'] })
-    const files = await writeFiles(folder, who, pair, authority.ca)
+    const files = await writeFiles(dir, who, pair, authority.ca)
     // HAProxy needs both in one file.
-    writeFileSync(join(folder, `${who}.pem`), pair.cert + pair.key)
+    writeFileSync(join(dir, `${who}.pem`), pair.cert + pair.key)
     return { ...files, serial: new X509Certificate(pair.cert).serialNumber }
   }
   const [own, nodes] = [await renew('proxy'), await renew('nodes')]
@@ -161,14 +161,14 @@ async function tryProxy(
       .replaceAll(/10\.0\.0\.(\d):7001/g, (_, n: string) => addresses[(Number(n) - 1) % addresses.length]!)
       .replaceAll('/etc/ssl/balsa.crt', own.cert)
       .replaceAll('/etc/ssl/balsa.key', own.key)
-      .replaceAll('/etc/ssl/balsa.pem', join(folder, 'proxy.pem'))
+      .replaceAll('/etc/ssl/balsa.pem', join(dir, 'proxy.pem'))
       .replaceAll('/etc/ssl/ca.crt', own.ca)
-      .replaceAll(/\b1h\b/g, `${SILENCE}s`)
+      .replaceAll(/\b1h\b/g, `${IDLE_TIMEOUT_SECONDS}s`)
       .replace(/^:443 /m, `:${port} `)
       .replace(/(listen |bind |address: ):?443/, `$1127.0.0.1:${port}`),
   )
-  const running = proxy.configure(folder, parts)
-  using child = new ServerProcess(program, running.args, folder)
+  const running = proxy.configure(dir, parts)
+  using child = new ServerProcess(program, running.args, dir)
   const url = `https://localhost:${port}`
   await until(`${proxy.name} to listen`, async () => (await serialAt(port!).catch(() => '')) !== '', {
     evidence: () => child.log,
@@ -200,15 +200,15 @@ async function tryProxy(
     assert.equal(await etcd.get('etcd').string(), 'works')
   })
   await check("pages and the JSON gateway", async () => {
-    assert.match(await ask(`${url}/readyz`, ca), /^200 /)
+    assert.match(await fetchText(`${url}/readyz`, ca), /^200 /)
     const key = Buffer.from('etcd').toString('base64')
-    assert.match(await ask(`${url}/v3/kv/range`, ca, JSON.stringify({ key })), /^200 .*"count":"1"/)
+    assert.match(await fetchText(`${url}/v3/kv/range`, ca, JSON.stringify({ key })), /^200 .*"count":"1"/)
   })
   await check('a large value', async () => {
-    const value = Buffer.alloc(MOST_BYTES, 'x')
+    const value = Buffer.alloc(MAX_BYTES, 'x')
     for (let i = 0; i < 3; i++) await client.put('large', value)
     assert.ok(value.equals((await client.get('large'))!.value))
-    const less = value.subarray(0, MOST_BYTES - 1024)
+    const less = value.subarray(0, MAX_BYTES - 1024)
     await etcd.put('large').value(less)
     assert.ok(less.equals((await etcd.get('large').buffer())!))
   })
@@ -282,7 +282,7 @@ function documented(language: string, isForTls: boolean): string[] {
  * Sends an HTTP/1.1 request, like a browser or `curl`. Resolves to the status and body. @param body omit it for a
  * read
  */
-async function ask(url: string, ca: Buffer, body?: string): Promise<string> {
+async function fetchText(url: string, ca: Buffer, body?: string): Promise<string> {
   const asking = request(url, { ca, method: body === undefined ? 'GET' : 'POST', agent: false }).end(body)
   const [answer] = (await once(asking, 'response')) as [IncomingMessage]
   return `${answer.statusCode} ${await text(answer)}`

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
+import { INSTALL_MS, isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
-import { Missing, startNode, type Checks, type Suite } from './suite.ts'
+import { MissingDependencyError, startNode, type Checks, type Suite } from './suite.ts'
 
 /** OpenStack's client, which uses the JSON gateway. */
 const ETCD3GW = 'etcd3gw==2.8.0'
@@ -44,19 +44,19 @@ interface PythonTests {
 
 /** The tests mostly wait, so several run concurrently. Each uses its own keys. */
 const PROCESSES = 4
-const TESTS_MS = 5 * 60_000
+const TESTS_TIMEOUT_MS = 5 * 60_000
 const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
 
 async function runTests(checks: Checks, { packages, tests, leftOut = [] }: PythonTests): Promise<void> {
-  if (!(await isThere('python3', '--version'))) throw new Missing('python3 is not installed')
-  const folder = join(temporaryFolder(), 'packages')
-  await installPackages(folder, packages)
+  if (!(await isInstalled('python3', '--version'))) throw new MissingDependencyError('python3 is not installed')
+  const dir = join(temporaryFolder(), 'packages')
+  await installPackages(dir, packages)
   await using balsa = await startNode()
   const port = balsa.nodes[0]!.clientAddress.split(':').at(-1)!
   const parts = Array.from({ length: PROCESSES }, (_, part) =>
     run('python3', [RUNNER, port, tests, `${part}`, `${PROCESSES}`, ...leftOut], {
-      env: { PYTHONPATH: folder, PYTHONDONTWRITEBYTECODE: '1' },
-      timeoutMs: TESTS_MS,
+      env: { PYTHONPATH: dir, PYTHONDONTWRITEBYTECODE: '1' },
+      timeoutMs: TESTS_TIMEOUT_MS,
     }),
   )
   // Some tests print other output too.
@@ -69,7 +69,7 @@ async function runTests(checks: Checks, { packages, tests, leftOut = [] }: Pytho
 
 /** Installs PyPI packages into a directory. @param python the interpreter; defaults to the first on the PATH */
 export async function installPackages(
-  folder: string,
+  dir: string,
   packages: readonly string[],
   python?: string,
 ): Promise<void> {
@@ -80,10 +80,10 @@ export async function installPackages(
     ...(python === undefined ? [] : ['--python', python]),
   ]
   try {
-    await run('python3', [...pip, 'install', '--quiet', '--target', folder, ...packages], {
+    await run('python3', [...pip, 'install', '--quiet', '--target', dir, ...packages], {
       timeoutMs: INSTALL_MS,
     })
   } catch (error) {
-    throw new Missing(`cannot install ${packages[0]}: ${(error as Error).message}`)
+    throw new MissingDependencyError(`cannot install ${packages[0]}: ${(error as Error).message}`)
   }
 }

@@ -13,7 +13,7 @@ export interface Suite {
 }
 
 /** This machine lacks something that a suite needs. This is not a Balsa failure. */
-export class Missing extends Error {}
+export class MissingDependencyError extends Error {}
 
 /** A suite's results. */
 export class Checks {
@@ -53,9 +53,9 @@ export class Checks {
   }
 }
 
-export const ETCD_TIMES = Object.freeze({ heartbeatMs: 100, electionMs: 1000 })
+export const ETCD_TIMING = Object.freeze({ heartbeatMs: 100, electionMs: 1000 })
 
 /** Starts a fresh node in its own process, with etcd's timing. */
 export function startNode(): Promise<TestCluster> {
-  return TestCluster.start({ nodes: 1, ...ETCD_TIMES })
+  return TestCluster.start({ nodes: 1, ...ETCD_TIMING })
 }

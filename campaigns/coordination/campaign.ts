@@ -3,7 +3,7 @@ import { BalsaClient, BalsaError, type Change } from '../../src/index.ts'
 import { eraseAll } from '../../scripts/lib/erased.mjs'
 import { writeRecipes } from '../../test/support/recipes.ts'
 import { until } from '../../test/support/until.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { FaultyCluster } from './cluster.ts'
 import { expectedDeliveries } from './deliveries.ts'
 import { putJobs } from './jobs.ts'
@@ -13,8 +13,8 @@ import { Participants } from './participants.ts'
 import { QuietTimes } from './quiet-times.ts'
 import { Subscriber } from './subscriber.ts'
 import { now } from './tenures.ts'
-import { type Check, judge, longestWaits, type Seen } from './verdict.ts'
-import { FOLDERS, LARGE_KEYS, SMALL_KEYS, WATCHED, write } from './writers.ts'
+import { type Check, evaluate, longestWaits, type RunRecord } from './verdict.ts'
+import { DIRS, LARGE_KEYS, SMALL_KEYS, WATCHED, write } from './writers.ts'
 
 const WATCHES = 50
 const CLIENTS = 5
@@ -23,9 +23,9 @@ const WRITERS = 6
 const PARTICIPANTS = 5
 
 /** Everything must arrive within this time of the last fault. */
-const PATIENCE_MS = 30_000
+const SETTLE_TIMEOUT_MS = 30_000
 
-const LOOK_MS = 50
+const POLL_MS = 50
 const OBSERVE_MS = 200
 const PROGRESS_MS = 5000
 
@@ -35,11 +35,11 @@ export interface CampaignOptions {
   /** How long to inject faults. */
   readonly seconds: number
   readonly seed: number
-  readonly say: (line: string) => void
+  readonly print: (line: string) => void
 }
 
 /** Runs all workloads concurrently on a dedicated cluster, and checks the observations. */
-export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions): Promise<Check[]> {
+export async function runCampaign({ dir, seconds, seed, print }: CampaignOptions): Promise<Check[]> {
   await writeRecipes(dir)
   // Otherwise every participant would load the compiler at the same time.
   for (const folder of [import.meta.dirname, dir]) await eraseAll(folder, new AbortController().signal)
@@ -52,27 +52,27 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
   const { signal } = stop
 
   const writers = Array.from({ length: WRITERS }, (_, i) =>
-    write(clients[i % CLIENTS]!, Dice.of(seed, `writer ${i}`), signal),
+    write(clients[i % CLIENTS]!, Rng.of(seed, `writer ${i}`), signal),
   )
   await sleep(500)
   const { revision } = await client.read(['any'])
   const subscribers = Array.from({ length: WATCHES }, (_, i) => {
-    const dice = Dice.of(seed, `watch ${i}`)
-    const first = dice.chance(0.5) ? 1 + dice.below(revision) : undefined
-    return new Subscriber(clients[i % CLIENTS]!, dice, first)
+    const rng = Rng.of(seed, `watch ${i}`)
+    const first = rng.chance(0.5) ? 1 + rng.below(revision) : undefined
+    return new Subscriber(clients[i % CLIENTS]!, rng, first)
   })
-  const ranges = [{ prefix: WATCHED }, ...FOLDERS.map((folder) => ({ prefix: `${WATCHED}${folder}/` }))]
+  const ranges = [{ prefix: WATCHED }, ...DIRS.map((folder) => ({ prefix: `${WATCHED}${folder}/` }))]
   const mirrors = await Mirrors.open(client, ranges)
   using participants = new Participants(PARTICIPANTS, { seed, endpoints, recipes: dir })
   const jobs = putJobs(client, signal)
   const observations = observe(client, signal)
   const quiet = new QuietTimes()
   const look = setInterval(() => {
-    const { reign } = cluster
-    quiet.note(reign && `${reign}, ${participants.changes}`)
-  }, LOOK_MS)
+    const { leadership } = cluster
+    quiet.record(leadership && `${leadership}, ${participants.changes}`)
+  }, POLL_MS)
 
-  const began = now()
+  const startedAt = now()
   const delivered = (): number =>
     subscribers.reduce(
       (sum, { deliveries }) => deliveries.reduce((n, { changes }) => n + changes.length, sum),
@@ -80,24 +80,24 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
     )
   const ticker = setInterval(() => {
     const grants = participants.tenures.filter(({ token }) => token !== undefined).length
-    const trouble = cluster.troubles.join(', ') || 'no fault'
+    const trouble = cluster.activeFaults.join(', ') || 'no fault'
     const counts = `${delivered()} changes delivered, ${grants} grants, ${participants.done.size} jobs`
-    say(`${Math.round((now() - began) / 1000)} s: ${counts}; ${trouble}`)
+    print(`${Math.round((now() - startedAt) / 1000)} s: ${counts}; ${trouble}`)
     // This fails while the cluster is unavailable. The mirrors are compared at the end anyway.
     mirrors.compare().catch(() => {})
   }, PROGRESS_MS)
 
   /** Waits for a condition, and records a failure on timeout. */
   async function wait(what: string, holds: () => Promise<boolean> | boolean): Promise<void> {
-    await until(what, holds, { patienceMs: PATIENCE_MS }).catch((error: unknown) =>
+    await until(what, holds, { timeoutMs: SETTLE_TIMEOUT_MS }).catch((error: unknown) =>
       failures.push(String(error)),
     )
   }
 
   try {
     await wait('the participants', () => participants.areBusy)
-    const others = participants.disturb(Dice.of(seed, 'participants'), signal)
-    await cluster.disturb(seed, seconds * 1000).catch((error: unknown) => failures.push(String(error)))
+    const others = participants.injectFaults(Rng.of(seed, 'participants'), signal)
+    await cluster.injectFaults(seed, seconds * 1000).catch((error: unknown) => failures.push(String(error)))
     stop.abort()
     await Promise.all([others, ...writers])
     const put = await jobs
@@ -113,7 +113,7 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
     const { revision: last } = await client.read(['any'])
     for (const subscriber of subscribers) subscriber.hurry()
     for (const subscriber of subscribers) await until(subscriber.name, () => subscriber.has(last))
-    await wait('the mirrors', () => mirrors.have(last))
+    await wait('the mirrors', () => mirrors.haveReached(last))
     await mirrors.compare()
     const history = await historyOf(client, [...SMALL_KEYS, ...LARGE_KEYS])
     const watches = await Promise.all(
@@ -124,17 +124,17 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
       }),
     )
     const { tenures, stalls, registers, done, deaths } = participants
-    const seen: Seen = {
+    const seen: RunRecord = {
       ...{ watches, tenures, stalls, end, quiet: quiet.spans, observations: await observations },
       ...{ refusals: registers.refusals, lostWrites: registers.lostWrites() },
       jobs: { put, done, left: await client.count({ prefix: 'jobs/' }) },
       differences: mirrors.differences,
       failures: [...failures, ...deaths],
     }
-    summarize(seen, say)
-    const ofParticipants = `${participants.kills} participant kills, ${participants.pauses} participant pauses`
-    say(`${cluster.faults} node faults, ${ofParticipants}, ${mirrors.comparisons} mirror comparisons`)
-    return judge(seen)
+    summarize(seen, print)
+    const participantFaults = `${participants.kills} participant kills, ${participants.pauses} participant pauses`
+    print(`${cluster.faults} node faults, ${participantFaults}, ${mirrors.comparisons} mirror comparisons`)
+    return evaluate(seen)
   } finally {
     clearInterval(look)
     clearInterval(ticker)
@@ -168,7 +168,7 @@ async function historyOf(client: BalsaClient, keys: readonly string[]): Promise<
   return new Map(await Promise.all(histories))
 }
 
-function summarize(seen: Seen, say: (line: string) => void): void {
+function summarize(seen: RunRecord, print: (line: string) => void): void {
   const { watches, tenures, stalls, observations, refusals, jobs } = seen
   const changes = watches.flatMap(({ found }) => found.map((each) => each.changes.length))
   const grants = tenures.filter(({ token }) => token !== undefined).length
@@ -176,9 +176,9 @@ function summarize(seen: Seen, say: (line: string) => void): void {
   const [waited, inQuiet] = [always, seen.quiet].map((during) =>
     Math.max(0, ...longestWaits(seen, during).values()),
   )
-  say(`${changes.reduce((sum, count) => sum + count, 0)} changes delivered to ${watches.length} watches`)
-  say(`${grants} grants, ${refusals.length} stale accesses refused, ${observations.length} leader observations`)
-  say(`${jobs.put.length} jobs, begun ${tenures.length - grants} times`)
-  say(`longest time without a holder: ${waited} ms; during quiet periods: ${inQuiet} ms`)
-  say(`${[...stalls.values()].flat().length} participant stalls`)
+  print(`${changes.reduce((sum, count) => sum + count, 0)} changes delivered to ${watches.length} watches`)
+  print(`${grants} grants, ${refusals.length} stale accesses refused, ${observations.length} leader observations`)
+  print(`${jobs.put.length} jobs, begun ${tenures.length - grants} times`)
+  print(`longest time without a holder: ${waited} ms; during quiet periods: ${inQuiet} ms`)
+  print(`${[...stalls.values()].flat().length} participant stalls`)
 }

@@ -14,7 +14,7 @@ const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const NODES = 3
 
 /** How long to wait for the nodes to come back after the last fault. */
-const RETURN_MS = 20_000
+const RECOVERY_TIMEOUT_MS = 20_000
 
 /** A local `balsa cluster start`, with the node faults of `balsa chaos`. */
 export class FaultyCluster implements AsyncDisposable {
@@ -44,10 +44,10 @@ export class FaultyCluster implements AsyncDisposable {
       stdio: ['ignore', 'pipe', 'inherit'],
       env,
     })
-    let said = ''
-    child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()))
-    while (!said.includes('The cluster is ready')) {
-      if (child.exitCode !== null) throw new Error(`the cluster did not start:\n${said}`)
+    let output = ''
+    child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
+    while (!output.includes('The cluster is ready')) {
+      if (child.exitCode !== null) throw new Error(`the cluster did not start:\n${output}`)
       await once(child.stdout, 'data')
     }
     return new FaultyCluster(child, await LocalTarget.open(join(dir, 'cluster')))
@@ -63,22 +63,22 @@ export class FaultyCluster implements AsyncDisposable {
   }
 
   /** Descriptions of the active faults. */
-  get troubles(): readonly string[] {
-    return this.#injector.current
+  get activeFaults(): readonly string[] {
+    return this.#injector.activeFaults
   }
 
   /**
    * The leader and its term. Undefined while there is no leader or a node is paused, which clients may not have
    * noticed yet.
    */
-  get reign(): string | undefined {
+  get leadership(): string | undefined {
     const leader = this.#watcher.leader()
-    const isPaused = this.#injector.current.some((label) => label.endsWith('paused'))
+    const isPaused = this.#injector.activeFaults.some((label) => label.endsWith('paused'))
     return leader === undefined || isPaused ? undefined : `${leader.id} in term ${leader.term}`
   }
 
   /** Kills and pauses nodes according to a seed, then restores them all. Rejects if one exited unexpectedly. */
-  async disturb(seed: number, durationMs: number): Promise<void> {
+  async injectFaults(seed: number, durationMs: number): Promise<void> {
     const { nodes } = this.#target
     for (const step of randomSchedule({ seed, nodes, kinds: ['kill', 'pause'], durationMs })) {
       if ('waitMs' in step) await sleep(step.waitMs)
@@ -89,17 +89,17 @@ export class FaultyCluster implements AsyncDisposable {
         })
     }
     await this.#injector.run({ do: 'resume', node: 'all' })
-    await this.#running('a node exited unexpectedly', this.#injector.expectedToLive)
+    await this.#waitUntilRunning('a node exited unexpectedly', this.#injector.expectedAlive)
     await this.#injector.run({ do: 'start', node: 'all' })
-    await this.#running('a node did not come back', nodes)
+    await this.#waitUntilRunning('a node did not come back', nodes)
   }
 
   /** Waits until the nodes respond. */
-  async #running(problem: string, ids: readonly string[]): Promise<void> {
-    const isAway = (id: string): boolean => this.#watcher.view(id).role === 'unreachable'
-    await until('nodes to respond', () => !ids.some(isAway), {
-      patienceMs: RETURN_MS,
-      evidence: () => `: ${problem}: ${ids.filter(isAway).join(', ')}`,
+  async #waitUntilRunning(problem: string, ids: readonly string[]): Promise<void> {
+    const isUnreachable = (id: string): boolean => this.#watcher.view(id).role === 'unreachable'
+    await until('nodes to respond', () => !ids.some(isUnreachable), {
+      timeoutMs: RECOVERY_TIMEOUT_MS,
+      evidence: () => `: ${problem}: ${ids.filter(isUnreachable).join(', ')}`,
     })
   }
 

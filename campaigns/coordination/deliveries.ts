@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import type { Change } from '../../src/index.ts'
 import { describeChange } from '../sim/workload/expected-changes.ts'
 
-const LONGEST_WORDS = 300
+const MAX_TEXT_LENGTH = 300
 
 /** The changes of one revision that a watch delivered together, as text. */
 export interface Delivery {
@@ -11,7 +11,7 @@ export interface Delivery {
 }
 
 /** What a watch is expected to deliver. */
-export interface Wanted {
+export interface WatchSpec {
   readonly has: (key: string) => boolean
   readonly previous: boolean
   /** The first and the last revision. */
@@ -21,20 +21,20 @@ export interface Wanted {
 
 /** Formats one revision's changes in key order, since a transaction applies them atomically. */
 export function deliveryOf(changes: readonly Change[]): Delivery {
-  return { revision: changes[0]!.revision, changes: changes.map(shortWords).sort() }
+  return { revision: changes[0]!.revision, changes: changes.map(abbreviate).sort() }
 }
 
 /** Many of these are kept, so long text is replaced by its hash. */
-function shortWords(change: Change): string {
-  const words = describeChange(change)
-  if (words.length <= LONGEST_WORDS) return words
-  return `${words.slice(0, 40)}… (SHA-1 ${createHash('sha1').update(words).digest('hex')})`
+function abbreviate(change: Change): string {
+  const text = describeChange(change)
+  if (text.length <= MAX_TEXT_LENGTH) return text
+  return `${text.slice(0, 40)}… (SHA-1 ${createHash('sha1').update(text).digest('hex')})`
 }
 
 /** The deliveries that a watch should have made. `history` holds each key's changes, oldest first. */
 export function expectedDeliveries(
   history: ReadonlyMap<string, readonly Change[]>,
-  { has, previous, first, last }: Wanted,
+  { has, previous, first, last }: WatchSpec,
 ): Delivery[] {
   const byRevision = new Map<number, Change[]>()
   for (const [key, changes] of history) {
@@ -57,12 +57,12 @@ export function firstDifference(
   expected: readonly Delivery[],
 ): string | undefined {
   for (let i = 0; i < Math.max(found.length, expected.length); i++) {
-    const [got, wanted] = [inWords(found[i]), inWords(expected[i])]
+    const [got, wanted] = [formatDelivery(found[i]), formatDelivery(expected[i])]
     if (got !== wanted) return `delivery ${i + 1} of ${expected.length} was ${got}, instead of ${wanted}`
   }
   return undefined
 }
 
-function inWords(delivery: Delivery | undefined): string {
+function formatDelivery(delivery: Delivery | undefined): string {
   return delivery === undefined ? 'nothing' : `revision ${delivery.revision}: ${delivery.changes.join('; ')}`
 }

@@ -7,7 +7,7 @@ interface Flags {
   readonly seed: number
 }
 
-function whole(text: string): number {
+function parsePositiveInteger(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 1)
     throw new InvalidArgumentError('Must be a positive integer.')
@@ -18,12 +18,12 @@ const program = new Command('npm run campaign -- coordination')
   .description(
     'Runs watches, mirrors, locks, an election and a job queue while nodes and clients are killed and paused, ' + 'then compares what each of them observed.',
   )
-  .option('--seconds <seconds>', 'how long to inject faults', whole, 45)
-  .option('--seed <seed>', 'random seed for the faults', whole, 1)
+  .option('--seconds <seconds>', 'how long to inject faults', parsePositiveInteger, 45)
+  .option('--seed <seed>', 'random seed for the faults', parsePositiveInteger, 1)
 const { seconds, seed } = program.parse().opts<Flags>()
 
 const dir = temporaryFolder()
-const checks = await runCampaign({ dir, seconds, seed, say: (line) => console.log(line) })
+const checks = await runCampaign({ dir, seconds, seed, print: (line) => console.log(line) })
 const failed = checks.filter(({ problems }) => problems.length > 0)
 for (const { name, problems } of failed) {
   console.log(`failed: coordination, seed ${seed}: ${name}`)

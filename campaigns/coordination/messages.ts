@@ -5,7 +5,7 @@ export const TTL_MS = 3000
 export const LOCKS = 4
 
 /** A participant's startup configuration. */
-export interface Part {
+export interface ParticipantConfig {
   readonly name: string
   readonly seed: number
   readonly endpoints: readonly string[]
@@ -14,7 +14,7 @@ export interface Part {
 }
 
 /** An event from a participant. Times come from `now()`. */
-export type News =
+export type ParticipantEvent =
   /** It acquired a resource. `tenure` is the id that `left` refers to. */
   | {
       readonly type: 'has'
@@ -39,7 +39,7 @@ export type News =
     }
 
 /** The response to a register access: the value, or undefined if the token is stale. */
-export interface Answer {
+export interface RegisterResponse {
   readonly id: number
   readonly value: number | undefined
 }

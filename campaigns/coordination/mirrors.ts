@@ -18,7 +18,7 @@ export class Mirrors {
   }
 
   /** True if all mirrors have reached this revision. */
-  have(revision: number): boolean {
+  haveReached(revision: number): boolean {
     return this.#mirrors.every(([, mirror]) => mirror.revision >= revision)
   }
 
@@ -26,9 +26,9 @@ export class Mirrors {
   async compare(): Promise<void> {
     for (const [range, mirror] of this.#mirrors) {
       const { revision } = mirror
-      const shown = Array.from(mirror.values(), inWords).sort()
+      const shown = Array.from(mirror.values(), formatEntry).sort()
       const found: string[] = []
-      for await (const entry of this.#client.scan(range, { revision })) found.push(inWords(entry))
+      for await (const entry of this.#client.scan(range, { revision })) found.push(formatEntry(entry))
       this.comparisons++
       const [one, other] = [shown.join(', '), found.sort().join(', ')]
       if (one !== other) {
@@ -39,6 +39,6 @@ export class Mirrors {
   }
 }
 
-function inWords(entry: Entry): string {
+function formatEntry(entry: Entry): string {
   return `${Buffer.from(entry.key).toString()} = ${entry.text()} since ${entry.modRevision}`
 }

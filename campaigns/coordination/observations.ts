@@ -1,4 +1,4 @@
-import { type Span, type Stalls, sureSpan, type Tenure } from './tenures.ts'
+import { type Span, type Stalls, certainSpan, type Tenure } from './tenures.ts'
 
 /** One `leaderOf` result, with the time span of the call. */
 export interface Observation extends Span {
@@ -10,13 +10,13 @@ export interface Observation extends Span {
  * Finds stale results: a leader with a higher token existed before the call, or an earlier result had a higher token.
  * @param observations from one observer, in order
  */
-export function staleAnswers(
+export function staleResults(
   observations: readonly Observation[],
   tenures: readonly Tenure[],
   stalls: Stalls,
 ): string[] {
   const led = tenures
-    .filter((tenure) => sureSpan(tenure, stalls) !== undefined)
+    .filter((tenure) => certainSpan(tenure, stalls) !== undefined)
     .sort((a, b) => a.from - b.from)
   const problems: string[] = []
   let next = 0

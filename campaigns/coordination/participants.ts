@@ -3,15 +3,15 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
-import type { Dice } from '../sim/engine/dice.ts'
-import type { Answer, News, Part } from './messages.ts'
+import type { Rng } from '../sim/engine/dice.ts'
+import type { RegisterResponse, ParticipantEvent, ParticipantConfig } from './messages.ts'
 import { Registers } from './registers.ts'
 import { now, type Span, type Tenure } from './tenures.ts'
 
 const PROGRAM = fileURLToPath(new URL('participant.ts', import.meta.url))
 
 /** The time between faults, and the length of a pause. Some pauses outlast a lease. */
-const CALM_MS = [5000, 8000] as const
+const FAULT_INTERVAL_MS = [5000, 8000] as const
 const PAUSE_MS = [1000, 5000] as const
 
 interface Running {
@@ -27,7 +27,7 @@ export class Participants {
   readonly registers = new Registers()
   readonly stalls = new Map<string, Span[]>()
   readonly done = new Set<string>()
-  readonly #part: Omit<Part, 'name'>
+  readonly #config: Omit<ParticipantConfig, 'name'>
   readonly #running: Running[]
   /** Ended tenures. */
   readonly #tenures: Tenure[] = []
@@ -39,8 +39,8 @@ export class Participants {
   /** Participants that exited without being killed. */
   readonly deaths: string[] = []
 
-  constructor(count: number, part: Omit<Part, 'name'>) {
-    this.#part = part
+  constructor(count: number, part: Omit<ParticipantConfig, 'name'>) {
+    this.#config = part
     this.#running = Array.from({ length: count }, () => this.#start())
   }
 
@@ -57,13 +57,13 @@ export class Participants {
   }
 
   /** Kills or pauses one participant at a time until the signal is aborted. */
-  async disturb(dice: Dice, signal: AbortSignal): Promise<void> {
+  async injectFaults(rng: Rng, signal: AbortSignal): Promise<void> {
     const pass = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
     for (;;) {
-      await pass(dice.between(...CALM_MS))
+      await pass(rng.between(...FAULT_INTERVAL_MS))
       if (signal.aborted) return
-      const place = dice.below(this.#running.length)
-      if (dice.chance(0.5)) {
+      const place = rng.below(this.#running.length)
+      if (rng.chance(0.5)) {
         await this.#kill(this.#running[place]!)
         this.#running[place] = this.#start()
       } else {
@@ -71,7 +71,7 @@ export class Participants {
         this.pauses++
         this.changes++
         process.kill('SIGSTOP')
-        await pass(dice.between(...PAUSE_MS))
+        await pass(rng.between(...PAUSE_MS))
         process.kill('SIGCONT')
         this.changes++
       }
@@ -92,10 +92,10 @@ export class Participants {
 
   #start(): Running {
     const name = `participant ${++this.#started}`
-    const part: Part = { ...this.#part, name }
+    const part: ParticipantConfig = { ...this.#config, name }
     const process = fork(PROGRAM, [JSON.stringify(part)], { execArgv: RUN_TYPESCRIPT })
     const running = { name, process, tenures: new Map<number, Tenure>(), isBusy: false }
-    process.on('message', (news: News) => this.#hear(running, news))
+    process.on('message', (event: ParticipantEvent) => this.#onEvent(running, event))
     process.once('exit', (code, signal) => {
       if (code !== 0 && signal !== 'SIGKILL') this.deaths.push(`${name} exited with ${signal ?? code}`)
     })
@@ -113,33 +113,33 @@ export class Participants {
     for (const tenure of tenures.values()) this.#tenures.push({ ...tenure, until })
   }
 
-  #hear(running: Running, news: News): void {
+  #onEvent(running: Running, event: ParticipantEvent): void {
     const { name, process, tenures } = running
     running.isBusy = true
-    switch (news.type) {
+    switch (event.type) {
       case 'has': {
-        const { tenure, resource, token, at } = news
+        const { tenure, resource, token, at } = event
         tenures.set(tenure, { holder: name, resource, token, from: at, until: Infinity })
         return
       }
       case 'left': {
-        const tenure = tenures.get(news.tenure)
+        const tenure = tenures.get(event.tenure)
         if (tenure === undefined) return
-        tenures.delete(news.tenure)
-        this.#tenures.push({ ...tenure, until: news.at, taken: news.taken })
+        tenures.delete(event.tenure)
+        this.#tenures.push({ ...tenure, until: event.at, taken: event.taken })
         return
       }
       case 'done':
-        this.done.add(news.job)
+        this.done.add(event.job)
         return
       case 'stalled': {
         const stalls = this.stalls.get(name) ?? []
-        this.stalls.set(name, [...stalls, news])
+        this.stalls.set(name, [...stalls, event])
         return
       }
       case 'visit': {
-        const { id, register, token, value, at } = news
-        const answer: Answer = { id, value: this.registers.visit(register, token, value, at) }
+        const { id, register, token, value, at } = event
+        const answer: RegisterResponse = { id, value: this.registers.access(register, token, value, at) }
         if (process.connected) process.send(answer, () => {})
       }
     }

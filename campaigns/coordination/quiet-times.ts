@@ -7,7 +7,7 @@ export class QuietTimes {
   #since = now()
 
   /** Records the current state, which is polled often. Undefined means that a fault is active. */
-  note(state: string | undefined): void {
+  record(state: string | undefined): void {
     if (state === this.#state) return
     if (this.#state !== undefined) this.#ended.push({ from: this.#since, until: now() })
     this.#state = state

@@ -13,7 +13,7 @@ export class Registers {
   readonly refusals: Refusal[] = []
 
   /** Reads a register, or writes `value`. Returns the resulting value, or undefined if the token is stale. */
-  visit(register: string, token: number, value: number | undefined, at: number): number | undefined {
+  access(register: string, token: number, value: number | undefined, at: number): number | undefined {
     const found = this.#registers.get(register) ?? { value: 0, newest: 0, writes: 0 }
     this.#registers.set(register, found)
     if (token < found.newest) {

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient, Range, Watch } from '../../src/index.ts'
-import type { Dice } from '../sim/engine/dice.ts'
-import { type Delivery, deliveryOf, type Wanted } from './deliveries.ts'
-import { FOLDERS, SMALL_KEYS, WATCHED } from './writers.ts'
+import type { Rng } from '../sim/engine/dice.ts'
+import { type Delivery, deliveryOf, type WatchSpec } from './deliveries.ts'
+import { DIRS, SMALL_KEYS, WATCHED } from './writers.ts'
 
 /** How to consume: immediately, slowly, after a long sleep, or through a series of resumed watches. */
-const MANNERS = Object.freeze(['steady', 'slow', 'asleep', 'resuming'] as const)
+const MODES = Object.freeze(['steady', 'slow', 'asleep', 'resuming'] as const)
 
 const SLOW_MS = 30
 const ASLEEP_MS = 25_000
@@ -16,31 +16,31 @@ const RESUME_MS = [200, 6000] as const
 export class Subscriber {
   readonly deliveries: Delivery[] = []
   readonly #client: BalsaClient
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #range: Range
-  readonly #manner: (typeof MANNERS)[number]
+  readonly #mode: (typeof MODES)[number]
   readonly #previous: boolean
   readonly #hurry = new AbortController()
   readonly #done: Promise<void>
-  #isOver = false
+  #isEnded = false
   #watch!: Watch
   /** The first expected revision, or undefined until it is known. */
   #first: number | undefined
 
   /** @param first the first expected revision, or undefined to start from now */
-  constructor(client: BalsaClient, dice: Dice, first: number | undefined) {
+  constructor(client: BalsaClient, rng: Rng, first: number | undefined) {
     this.#client = client
-    this.#dice = dice
-    this.#range = drawRange(dice)
-    this.#manner = dice.pick(MANNERS)
-    this.#previous = dice.chance(0.4)
+    this.#rng = rng
+    this.#range = randomRange(rng)
+    this.#mode = rng.pick(MODES)
+    this.#previous = rng.chance(0.4)
     this.#first = first
     this.#done = this.#follow()
   }
 
   get name(): string {
     const previous = this.#previous ? ', with previous values' : ''
-    return `a ${this.#manner} watch of ${JSON.stringify(this.#range)} from ${this.#first}${previous}`
+    return `a ${this.#mode} watch of ${JSON.stringify(this.#range)} from ${this.#first}${previous}`
   }
 
   /** True if everything up to this revision was delivered. */
@@ -54,8 +54,8 @@ export class Subscriber {
   }
 
   /** Ends the watch. Resolves to what it should have delivered. */
-  async end(last: number): Promise<Wanted> {
-    this.#isOver = true
+  async end(last: number): Promise<WatchSpec> {
+    this.#isEnded = true
     this.#watch.close()
     await this.#done
     return { has: (key) => isIn(this.#range, key), previous: this.#previous, first: this.#first!, last }
@@ -68,31 +68,31 @@ export class Subscriber {
       this.#watch = watch
       await watch.begun
       this.#first ??= watch.revision + 1
-      if (this.#manner === 'resuming')
-        void this.#rest(this.#dice.between(...RESUME_MS)).then(() => {
+      if (this.#mode === 'resuming')
+        void this.#pause(this.#rng.between(...RESUME_MS)).then(() => {
           if (!this.#hurry.signal.aborted) watch.close()
         })
       for await (const changes of watch.byRevision()) {
         this.deliveries.push(deliveryOf(changes))
-        if (this.#manner === 'slow') await this.#rest(SLOW_MS)
-        if (this.#manner === 'asleep' && this.deliveries.length === 1) await this.#rest(ASLEEP_MS)
+        if (this.#mode === 'slow') await this.#pause(SLOW_MS)
+        if (this.#mode === 'asleep' && this.deliveries.length === 1) await this.#pause(ASLEEP_MS)
       }
       next = watch.revision + 1
-    } while (!this.#isOver)
+    } while (!this.#isEnded)
   }
 
-  async #rest(ms: number): Promise<void> {
+  async #pause(ms: number): Promise<void> {
     const { signal } = this.#hurry
     if (!signal.aborted) await sleep(ms, undefined, { signal }).catch(() => {})
   }
 }
 
-function drawRange(dice: Dice): Range {
-  const what = dice.below(10)
+function randomRange(rng: Rng): Range {
+  const what = rng.below(10)
   if (what < 2) return { prefix: WATCHED }
-  if (what < 5) return { prefix: `${WATCHED}${dice.pick(FOLDERS)}/` }
-  if (what < 8) return { key: dice.pick(SMALL_KEYS) }
-  const [from, to] = dice.shuffled(SMALL_KEYS).slice(0, 2).sort() as [string, string]
+  if (what < 5) return { prefix: `${WATCHED}${rng.pick(DIRS)}/` }
+  if (what < 8) return { key: rng.pick(SMALL_KEYS) }
+  const [from, to] = rng.shuffled(SMALL_KEYS).slice(0, 2).sort() as [string, string]
   return { from, to }
 }
 

@@ -29,7 +29,7 @@ const AFTER_STALL_MS = 100
  * The part of a tenure in which the holder's belief must have been correct. A stalled process learns too late that
  * its tenure has ended, so nothing after a stall counts. Undefined if it stalled just before the tenure started.
  */
-export function sureSpan(tenure: Tenure, stalls: Stalls): Span | undefined {
+export function certainSpan(tenure: Tenure, stalls: Stalls): Span | undefined {
   let { until } = tenure
   for (const stall of stalls.get(tenure.holder) ?? []) {
     if (stall.from > tenure.from) until = Math.min(until, stall.from)
@@ -43,7 +43,7 @@ export function conflicts(tenures: readonly Tenure[], stalls: Stalls): string[] 
   const problems: string[] = []
   const last = new Map<string, Tenure>()
   const sure = tenures
-    .map((tenure) => ({ ...tenure, span: sureSpan(tenure, stalls) }))
+    .map((tenure) => ({ ...tenure, span: certainSpan(tenure, stalls) }))
     .filter(({ span }) => span !== undefined)
     .sort((a, b) => a.from - b.from)
   for (const { span, ...rest } of sure) {
@@ -51,23 +51,23 @@ export function conflicts(tenures: readonly Tenure[], stalls: Stalls): string[] 
     const before = last.get(tenure.resource)
     if (before !== undefined && tenure.from < before.until) {
       const ms = Math.min(before.until, tenure.until) - tenure.from
-      problems.push(`${inWords(before)} and ${inWords(tenure)} both had ${tenure.resource} for ${ms} ms`)
+      problems.push(`${formatHolder(before)} and ${formatHolder(tenure)} both had ${tenure.resource} for ${ms} ms`)
     }
     if (before?.token !== undefined && tenure.token! <= before.token)
-      problems.push(`${inWords(tenure)} had ${tenure.resource} after ${inWords(before)}`)
+      problems.push(`${formatHolder(tenure)} had ${tenure.resource} after ${formatHolder(before)}`)
     if (before === undefined || tenure.until > before.until) last.set(tenure.resource, tenure)
   }
   return problems
 }
 
 /** Finds processes that lost a resource they relied on without having stalled. */
-export function thefts(tenures: readonly Tenure[], stalls: Stalls): string[] {
+export function unexpectedLosses(tenures: readonly Tenure[], stalls: Stalls): string[] {
   return tenures
-    .filter((tenure) => tenure.taken && sureSpan(tenure, stalls)?.until === tenure.until)
-    .map((tenure) => `${tenure.resource} was taken from ${inWords(tenure)}`)
+    .filter((tenure) => tenure.taken && certainSpan(tenure, stalls)?.until === tenure.until)
+    .map((tenure) => `${tenure.resource} was taken from ${formatHolder(tenure)}`)
 }
 
-function inWords({ holder, token }: Tenure): string {
+function formatHolder({ holder, token }: Tenure): string {
   return token === undefined ? holder : `${holder} (token ${token})`
 }
 

@@ -1,6 +1,6 @@
 import { type Delivery, firstDifference } from './deliveries.ts'
 import { TTL_MS } from './messages.ts'
-import { type Observation, staleAnswers } from './observations.ts'
+import { type Observation, staleResults } from './observations.ts'
 import type { Refusal } from './registers.ts'
 import {
   conflicts,
@@ -8,13 +8,13 @@ import {
   longestOverlap,
   type Span,
   type Stalls,
-  sureSpan,
+  certainSpan,
   type Tenure,
-  thefts,
+  unexpectedLosses,
 } from './tenures.ts'
 
 /** The maximum delay in expiring a lease. */
-const LATE_MS = 500
+const MAX_EXPIRY_DELAY_MS = 500
 
 /**
  * After a lease expires, the next waiter needs this many calls to learn that it holds the lock. Each is allowed at
@@ -24,7 +24,7 @@ const CALLS = 4
 const CALL_MS = 250
 
 /** Everything observed in a run. */
-export interface Seen {
+export interface RunRecord {
   readonly watches: readonly {
     readonly name: string
     readonly found: readonly Delivery[]
@@ -59,7 +59,7 @@ export interface Check {
   readonly problems: readonly string[]
 }
 
-export function judge(seen: Seen): Check[] {
+export function evaluate(seen: RunRecord): Check[] {
   const { tenures, stalls, watches, jobs } = seen
   const isJob = ({ resource }: Tenure): boolean => resource.startsWith('job ')
   const ofElection = tenures.filter(({ resource }) => resource === 'election')
@@ -79,10 +79,10 @@ export function judge(seen: Seen): Check[] {
         stalls,
       ),
     },
-    { name: 'leases stay alive while they are renewed', problems: thefts(tenures, stalls) },
+    { name: 'leases stay alive while they are renewed', problems: unexpectedLosses(tenures, stalls) },
     { name: 'tokens protect registers', problems: [...seen.lostWrites, ...wrongRefusals(seen)] },
     { name: 'locks and the election recover when a holder dies', problems: longWaits(seen) },
-    { name: 'leaderOf is up to date', problems: staleAnswers(seen.observations, ofElection, stalls) },
+    { name: 'leaderOf is up to date', problems: staleResults(seen.observations, ofElection, stalls) },
     { name: 'each job is done', problems: lostJobs },
     { name: 'each job has one worker at a time', problems: conflicts(tenures.filter(isJob), stalls) },
     { name: 'no process exits unexpectedly, and no wait times out', problems: seen.failures },
@@ -94,7 +94,7 @@ export function judge(seen: Seen): Check[] {
  * @param during count only the time within these periods
  */
 export function longestWaits(
-  { tenures, end }: Pick<Seen, 'tenures' | 'end'>,
+  { tenures, end }: Pick<RunRecord, 'tenures' | 'end'>,
   during: readonly Span[],
 ): Map<string, number> {
   const byResource = new Map<string, Tenure[]>()
@@ -109,20 +109,20 @@ export function longestWaits(
 }
 
 /** Everything is slower on a busy machine. The observer's calls, which need no lease, show by how much. */
-function longWaits(seen: Seen): string[] {
+function longWaits(seen: RunRecord): string[] {
   const callMs = Math.max(CALL_MS, longestOverlap(seen.observations, seen.quiet))
-  const bound = TTL_MS + LATE_MS + CALLS * callMs
+  const bound = TTL_MS + MAX_EXPIRY_DELAY_MS + CALLS * callMs
   return [...longestWaits(seen, seen.quiet)]
     .filter(([, ms]) => ms > bound)
     .map(([resource, ms]) => `${resource} had no holder for ${ms} ms during a quiet period`)
 }
 
 /** Registers may refuse a process that has lost its lock, but not one that holds it. */
-function wrongRefusals({ refusals, tenures, stalls }: Seen): string[] {
+function wrongRefusals({ refusals, tenures, stalls }: RunRecord): string[] {
   return refusals
     .filter(({ register, token, at }) => {
       const tenure = tenures.find((each) => each.resource === register && each.token === token)
-      const span = tenure && sureSpan(tenure, stalls)
+      const span = tenure && certainSpan(tenure, stalls)
       return span !== undefined && at >= span.from && at < span.until
     })
     .map(({ register, token }) => `${register} refused token ${token}, although its holder had the lock`)

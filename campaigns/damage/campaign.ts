@@ -2,7 +2,7 @@ import { copyFileSync, linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import * as path from 'node:path'
 import { StopError } from '../../src/errors.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { contentOf, type Content } from './content.ts'
 import { corrupt, FILE_CLASSES, type Corruption } from './corruption.ts'
 import { makeImage, type Image } from './images.ts'
@@ -63,7 +63,7 @@ async function runCase(
   directory: string,
 ): Promise<Outcome> {
   copyImage(image.directory, directory)
-  const corruption = corrupt(directory, image, fileClass, Dice.of(seed, `case ${number}`))
+  const corruption = corrupt(directory, image, fileClass, Rng.of(seed, `case ${number}`))
   try {
     const found = await contentOf(directory)
     const differs = (Object.keys(expected) as (keyof Content)[]).filter(

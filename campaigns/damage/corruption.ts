@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import * as path from 'node:path'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 import type { Image } from './images.ts'
 
 /** File classes, each with a function that lists its files in a data directory. */
@@ -35,7 +35,7 @@ interface Target {
 }
 
 /** Damages the file and returns a description, or undefined if this kind does not apply to the file. */
-type Kind = (target: Target, dice: Dice) => string | undefined
+type Kind = (target: Target, rng: Rng) => string | undefined
 
 const KINDS: readonly Kind[] = Object.freeze([
   flipBit,
@@ -53,14 +53,14 @@ const KINDS: readonly Kind[] = Object.freeze([
 ])
 
 /** Damages a file of this class in a copy of the image. */
-export function corrupt(directory: string, image: Image, fileClass: string, dice: Dice): Corruption {
+export function corrupt(directory: string, image: Image, fileClass: string, rng: Rng): Corruption {
   const siblings = FILE_CLASSES[fileClass]!(directory)
-  const file = dice.pick(siblings)
+  const file = rng.pick(siblings)
   const location = path.join(directory, file)
   for (;;) {
     // Read it again; a kind that does not apply leaves it unchanged.
     const target = { file, location, bytes: readFileSync(location), image, siblings }
-    const what = dice.pick(KINDS)(target, dice)
+    const what = rng.pick(KINDS)(target, rng)
     if (what !== undefined) return { fileClass, file, what }
   }
 }
@@ -79,31 +79,31 @@ function replace({ location }: Target, bytes: Uint8Array): void {
   writeFileSync(location, bytes)
 }
 
-function flipBit(target: Target, dice: Dice): string | undefined {
+function flipBit(target: Target, rng: Rng): string | undefined {
   const { bytes } = target
   if (bytes.length === 0) return undefined
-  const at = dice.below(bytes.length)
-  bytes[at]! ^= 1 << dice.below(8)
+  const at = rng.below(bytes.length)
+  bytes[at]! ^= 1 << rng.below(8)
   replace(target, bytes)
   return `a bit flipped in byte ${at} of ${bytes.length}`
 }
 
-function overwriteBytes(target: Target, dice: Dice): string | undefined {
+function overwriteBytes(target: Target, rng: Rng): string | undefined {
   const { bytes } = target
   if (bytes.length === 0) return undefined
-  const at = dice.below(bytes.length)
-  const count = Math.min(bytes.length - at, 1 + dice.below(64))
+  const at = rng.below(bytes.length)
+  const count = Math.min(bytes.length - at, 1 + rng.below(64))
   const before = Buffer.from(bytes.subarray(at, at + count))
-  for (let i = at; i < at + count; i++) bytes[i] = dice.below(256)
+  for (let i = at; i < at + count; i++) bytes[i] = rng.below(256)
   if (before.equals(bytes.subarray(at, at + count))) return undefined
   replace(target, bytes)
   return `${count} bytes overwritten from byte ${at} of ${bytes.length}`
 }
 
-function truncate(target: Target, dice: Dice): string | undefined {
+function truncate(target: Target, rng: Rng): string | undefined {
   const { bytes } = target
   if (bytes.length === 0) return undefined
-  const length = dice.below(bytes.length)
+  const length = rng.below(bytes.length)
   replace(target, bytes.subarray(0, length))
   return `cut to ${length} of ${bytes.length} bytes`
 }
@@ -119,10 +119,10 @@ function remove(target: Target): string {
   return 'deleted'
 }
 
-function zeroBlock(target: Target, dice: Dice): string | undefined {
+function zeroBlock(target: Target, rng: Rng): string | undefined {
   const { bytes } = target
-  const size = dice.pick([512, 4096, 32 * 1024])
-  const at = size * dice.below(Math.max(1, Math.ceil(bytes.length / size)))
+  const size = rng.pick([512, 4096, 32 * 1024])
+  const at = size * rng.below(Math.max(1, Math.ceil(bytes.length / size)))
   const block = bytes.subarray(at, at + size)
   if (block.every((byte) => byte === 0)) return undefined
   block.fill(0)
@@ -130,37 +130,37 @@ function zeroBlock(target: Target, dice: Dice): string | undefined {
   return `${block.length} bytes zeroed from byte ${at} of ${bytes.length}`
 }
 
-function swapWithOlder(target: Target, dice: Dice): string | undefined {
+function swapWithOlder(target: Target, rng: Rng): string | undefined {
   const copies = target.image.older.filter((older) => existsSync(path.join(older, target.file)))
   if (copies.length === 0) return undefined
-  const older = dice.pick(copies)
+  const older = rng.pick(copies)
   const bytes = readFileSync(path.join(older, target.file))
   if (bytes.equals(target.bytes)) return undefined
   replace(target, bytes)
   return `replaced by its copy in ${path.basename(older)} (${bytes.length} for ${target.bytes.length} bytes)`
 }
 
-function swapWithSibling(target: Target, dice: Dice): string | undefined {
+function swapWithSibling(target: Target, rng: Rng): string | undefined {
   const others = target.siblings.filter((file) => file !== target.file)
   if (others.length === 0) return undefined
-  const other = dice.pick(others)
+  const other = rng.pick(others)
   const bytes = readFileSync(path.join(target.image.directory, other))
   if (bytes.equals(target.bytes)) return undefined
   replace(target, bytes)
   return `replaced by ${other}`
 }
 
-function append(target: Target, dice: Dice): string {
-  const tail = Buffer.from(Array.from({ length: 1 + dice.below(200) }, () => dice.below(256)))
+function append(target: Target, rng: Rng): string {
+  const tail = Buffer.from(Array.from({ length: 1 + rng.below(200) }, () => rng.below(256)))
   replace(target, Buffer.concat([target.bytes, tail]))
   return `${tail.length} bytes appended`
 }
 
-function dropMiddle(target: Target, dice: Dice): string | undefined {
+function dropMiddle(target: Target, rng: Rng): string | undefined {
   const { bytes } = target
   if (bytes.length < 2) return undefined
-  const at = dice.below(bytes.length - 1)
-  const count = 1 + dice.below(Math.min(bytes.length - at - 1, 5000))
+  const at = rng.below(bytes.length - 1)
+  const count = 1 + rng.below(Math.min(bytes.length - at - 1, 5000))
   replace(target, Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + count)]))
   return `${count} bytes removed from byte ${at} of ${bytes.length}`
 }

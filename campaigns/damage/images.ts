@@ -6,7 +6,7 @@ import { readLiveFiles } from '../../src/storage/leveldb/files.ts'
 import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/command.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import type { Operation } from '../../src/wire/types.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { load, replay } from './content.ts'
 
 /** A data directory as left by a crash, with earlier copies of it. */
@@ -30,14 +30,14 @@ const NO_SESSION = { session: 0, sequence: 0, firstUnacked: 0 }
 export async function makeImage(parent: string, seed: number, starts = STARTS): Promise<Image> {
   const work = path.join(parent, 'work')
   const older: string[] = []
-  const dice = Dice.of(seed, 'content')
+  const rng = Rng.of(seed, 'content')
   let last: LogPosition = LOG_START
   for (let start = 1; start <= starts; start++) {
     const loaded = await load(work)
-    await loaded.directory.starts.begin(loaded.directory.logStore.batchNumber)
+    await loaded.directory.starts.recordStart(loaded.directory.logStore.batchNumber)
     await replay(loaded)
     for (let batch = 1; batch <= BATCHES; batch++) {
-      last = await append(loaded, last, start, dice)
+      last = await append(loaded, last, start, rng)
       if (batch % 5 === 0) await checkpoint(loaded)
       if (start > starts - 2 && batch % 4 === 0)
         older.push(copy(work, path.join(parent, `image-${older.length}`)))
@@ -47,7 +47,7 @@ export async function makeImage(parent: string, seed: number, starts = STARTS): 
     await loaded.directory.close()
   }
   const directory = older.pop()!
-  for (const database of ['log', 'state-1']) await tidyUp(path.join(directory, database))
+  for (const database of ['log', 'state-1']) await removeObsoleteTables(path.join(directory, database))
   return { directory, older }
 }
 
@@ -56,11 +56,11 @@ export async function append(
   loaded: LoadedReplica,
   last: LogPosition,
   term: number,
-  dice: Dice,
+  rng: Rng,
 ): Promise<LogPosition> {
   const { directory, machine } = loaded
-  const entries = sealEntries(last, term, proposals(last, machine.revision, dice))
-  const hardState = { currentTerm: term, votedFor: dice.pick(['n1', 'n2']) }
+  const entries = sealEntries(last, term, proposals(last, machine.revision, rng))
+  const hardState = { currentTerm: term, votedFor: rng.pick(['n1', 'n2']) }
   await directory.logStore.append([{ id: last.index, hardState, entries, reset: undefined }])
   for (const entry of entries) machine.applyPart(entry)
   return machine.applied
@@ -75,7 +75,7 @@ async function checkpoint({ directory, machine }: LoadedReplica): Promise<void> 
   machine.checkpointWritten()
 }
 
-function proposals(last: LogPosition, revision: number, dice: Dice): Proposal[] {
+function proposals(last: LogPosition, revision: number, rng: Rng): Proposal[] {
   return Array.from({ length: ENTRIES }, (_, i) => {
     if (i === 0) return { kind: EntryKind.Session, data: encodeSessionChange({ type: 'open', ttlMs: 0 }) }
     if (i === 1) return { kind: EntryKind.Time, data: encodeTimeStamp(last.index) }
@@ -84,21 +84,21 @@ function proposals(last: LogPosition, revision: number, dice: Dice): Proposal[] 
       return { kind: EntryKind.Command, data: encodeCommand({ ...NO_SESSION, operation }) }
     }
     const session = i % 3 === 0 ? last.index + 1 : 0
-    const command = { session, sequence: session === 0 ? 0 : i, firstUnacked: 0, operation: operation(dice) }
+    const command = { session, sequence: session === 0 ? 0 : i, firstUnacked: 0, operation: operation(rng) }
     return { kind: EntryKind.Command, data: encodeCommand(command) }
   })
 }
 
-function operation(dice: Dice): Operation {
-  const key = Buffer.from(`key/${dice.below(400)}`)
-  if (dice.chance(0.15)) return { type: 'delete', key }
+function operation(rng: Rng): Operation {
+  const key = Buffer.from(`key/${rng.below(400)}`)
+  if (rng.chance(0.15)) return { type: 'delete', key }
   // Half of it is compressible, so that both kinds of blocks occur.
-  const value = Buffer.from(Array.from({ length: dice.below(300) }, (_, i) => (i % 2 ? 46 : dice.below(256))))
+  const value = Buffer.from(Array.from({ length: rng.below(300) }, (_, i) => (i % 2 ? 46 : rng.below(256))))
   return { type: 'put', key, value }
 }
 
 /** Removes obsolete tables, since damaging them would prove nothing. */
-async function tidyUp(directory: string): Promise<void> {
+async function removeObsoleteTables(directory: string): Promise<void> {
   const { tables } = await readLiveFiles(directory, () => {})
   for (const file of readdirSync(directory)) {
     const number = /^(\d+)\.ldb$/.exec(file)?.[1]

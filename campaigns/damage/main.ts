@@ -9,7 +9,7 @@ interface Flags {
   readonly verbose?: boolean
 }
 
-function whole(text: string): number {
+function parseInteger(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
     throw new InvalidArgumentError('Must be a non-negative integer.')
@@ -20,19 +20,19 @@ const program = new Command('npm run campaign -- damage')
   .description(
     'Randomly damages files in a data directory, and checks that a node either refuses it or reads the original content.',
   )
-  .option('--count <count>', 'number of corruptions', whole, 630)
-  .option('--seed <seed>', 'random seed, to replay a run', whole, 1)
-  .option('--only <number>', 'run only this corruption', whole)
+  .option('--count <count>', 'number of corruptions', parseInteger, 630)
+  .option('--seed <seed>', 'random seed, to replay a run', parseInteger, 1)
+  .option('--only <number>', 'run only this corruption', parseInteger)
   .option('--verbose', 'print every outcome')
 const { count, seed, only, verbose } = program.parse().opts<Flags>()
 
-function tell({ number, fileClass, file, what, verdict, detail }: Outcome): void {
+function printOutcome({ number, fileClass, file, what, verdict, detail }: Outcome): void {
   if (verdict !== 'missed' && !verbose && only === undefined) return
   console.log(`${number} ${verdict}: ${fileClass}, ${file} ${what}\n    ${detail}`)
 }
 
 console.log(`seed ${seed}; replay one with \`npm run campaign -- damage --seed ${seed} --only NUMBER\``)
-const outcomes = await runCampaign({ seed, count, only, onOutcome: tell })
+const outcomes = await runCampaign({ seed, count, only, onOutcome: printOutcome })
 console.log(table(outcomes))
 console.log(lastLine(outcomes))
 process.exitCode = outcomes.some(({ verdict }) => verdict === 'missed') ? 1 : 0

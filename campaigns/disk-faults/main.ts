@@ -11,16 +11,16 @@ import { fullDisk, lowSpace } from './full-disk.ts'
 import { ERRORS, STEPS, type Phase, type Step } from './steps.ts'
 
 /** How long a node may take to detect the fault, log it and exit. */
-const PATIENCE_MS = 20_000
+const EXIT_TIMEOUT_MS = 20_000
 
 /** Nodes mostly wait for elections, and tracers for nodes. */
-const AT_A_TIME = 3
+const CONCURRENCY = 3
 
 /** Leaves the checkpoint at a clean stop as the only one. */
-const NEVER = { '--checkpoint-interval-ms': '3600000' }
+const NO_CHECKPOINTS = { '--checkpoint-interval-ms': '3600000' }
 
 const EXIT_CODES: Readonly<Record<InjectedError, number>> = Object.freeze({ EIO: 5, ENOSPC: 6 })
-const WORDS = Object.freeze({ EIO: /Input\/output error|EIO/, ENOSPC: /no space left on device\. Free up/ })
+const ERROR_PATTERNS = Object.freeze({ EIO: /Input\/output error|EIO/, ENOSPC: /no space left on device\. Free up/ })
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
@@ -40,8 +40,8 @@ const SHORT_LOG = {
 }
 
 async function check(name: string, run: () => Promise<void>): Promise<void> {
-  const began = performance.now()
-  const took = (): string => `${((performance.now() - began) / 1000).toFixed(1)} s`
+  const startedAt = performance.now()
+  const took = (): string => `${((performance.now() - startedAt) / 1000).toFixed(1)} s`
   try {
     await run()
     counts.passed++
@@ -63,8 +63,8 @@ const program = new Command('npm run campaign -- disk-faults')
   .option('--both', 'try each step with both EIO and ENOSPC')
   .parse()
 const { both } = program.opts<{ both?: boolean }>()
-const words = program.args.join(' ')
-const steps = STEPS.filter(({ name, phase }) => `${phase}: ${name}`.includes(words))
+const filter = program.args.join(' ')
+const steps = STEPS.filter(({ name, phase }) => `${phase}: ${name}`.includes(filter))
 const obstacle = injectionObstacle()
 if (obstacle !== undefined) skip('injected EIO and ENOSPC', obstacle)
 else {
@@ -72,9 +72,9 @@ else {
     const errors = both ? ERRORS : [ERRORS[i % ERRORS.length]!]
     return errors.map((error) => ({ step, error }))
   })
-  await Promise.all(Array.from({ length: AT_A_TIME }, () => work(planned)))
+  await Promise.all(Array.from({ length: CONCURRENCY }, () => work(planned)))
 }
-if (words === '' || words === 'full') {
+if (filter === '' || filter === 'full') {
   const noMount = smallDiskObstacle()
   if (noMount !== undefined) skip("a full disk", noMount)
   else {
@@ -95,7 +95,7 @@ async function work(planned: { step: Step; error: InjectedError }[]): Promise<vo
 
 /** A single-node cluster: acknowledged writes exist only on its own disk. */
 async function failsAlone(step: Step, error: InjectedError): Promise<void> {
-  const flags = step.phase === 'clean stop' ? NEVER : { '--checkpoint-interval-ms': '100' }
+  const flags = step.phase === 'clean stop' ? NO_CHECKPOINTS : { '--checkpoint-interval-ms': '100' }
   await using cluster = await TestCluster.create({ nodes: 1, electionMs: 300, flags })
   const [node] = cluster.nodes as [TestNode]
   const client = cluster.client({ timeoutMs: 30_000 })
@@ -173,21 +173,21 @@ async function withFault(
     node.start({}, injected({ call, error, nth, paths: step.paths(node.dataDir), output }))
     const ended = node.ended
     await meanwhile()
-    const end = await within(PATIENCE_MS, ended)
-    const struck = (await readFile(output, 'utf8')).split('\n').find((line) => line.includes('INJECTED'))
+    const end = await withTimeout(EXIT_TIMEOUT_MS, ended)
+    const triggered = (await readFile(output, 'utf8')).split('\n').find((line) => line.includes('INJECTED'))
     if (end === undefined) {
-      assert.fail(struck === undefined ? 'the fault never triggered' : `the node kept running after ${struck}`)
+      assert.fail(triggered === undefined ? 'the fault never triggered' : `the node kept running after ${triggered}`)
     }
-    assert.ok(struck !== undefined, `the node exited with ${JSON.stringify(end)} before the fault triggered`)
+    assert.ok(triggered !== undefined, `the node exited with ${JSON.stringify(end)} before the fault triggered`)
     const log = node.log.slice(-4000)
-    assert.deepEqual(end, { code: EXIT_CODES[error], signal: null }, `${struck}\n${log}`)
-    assert.match(log, WORDS[error])
+    assert.deepEqual(end, { code: EXIT_CODES[error], signal: null }, `${triggered}\n${log}`)
+    assert.match(log, ERROR_PATTERNS[error])
   } finally {
     if (node.running) await node.kill()
   }
 }
 
-async function within<T>(milliseconds: number, promise: Promise<T>): Promise<T | undefined> {
+async function withTimeout<T>(milliseconds: number, promise: Promise<T>): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<undefined>((resolve) => {
     timer = setTimeout(() => resolve(undefined), milliseconds)

@@ -31,7 +31,7 @@ const table = (database: string) => files(database, (number) => `${number}.ldb`)
 const manifest = (database: string) => files(database, (number) => `MANIFEST-${number}`)
 const newCurrent = (database: string) => files(database, (number) => `${number}.dbtmp`)
 const file = (name: string) => (at: string) => [join(at, name)]
-const folder = (at: string): readonly string[] => [at]
+const dir = (at: string): readonly string[] => [at]
 
 function step(phase: Phase, name: string, call: string, paths: Step['paths'], nth = 1): Step {
   return Object.freeze({ name, phase, call, nth, paths })
@@ -65,8 +65,8 @@ export const STEPS: readonly Step[] = Object.freeze([
   step('first start', 'address file, written', 'write,pwrite64', file('address.tmp')),
   step('first start', 'address file, synced', 'fsync', file('address.tmp')),
   step('first start', 'address file, renamed into place', 'rename', file('address.tmp')),
-  step('first start', 'data directory, synced', 'fsync', folder),
-  step('first start', 'data directory, synced again', 'fsync', folder, 4),
+  step('first start', 'data directory, synced', 'fsync', dir),
+  step('first start', 'data directory, synced again', 'fsync', dir, 4),
   step('first start', 'term and vote: log, written', 'write', wal('log'), 2),
   step('first start', 'term and vote: log, synced', 'fdatasync', wal('log'), 2),
   step('first start', 'term and vote: mark, written', 'pwrite64', file('mark'), 3),

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { ResourceExhaustedError, type BalsaClient, type NodeDisk } from '../../src/index.ts'
 import { SmallDisk } from '../../test/cluster/support/small-disk.ts'
 import { TestCluster, type TestNode } from '../../test/support/cluster.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 
 export interface Flags {
   readonly gigabytes: number
@@ -74,7 +74,7 @@ class Run {
   readonly #node: TestNode
   readonly #start: () => void
   readonly #client: BalsaClient
-  readonly #dice: Dice
+  readonly #rng: Rng
   /** Each key's possible values: the last acknowledged one, and later ones with an unknown outcome. */
   readonly #expected = new Map<string, Buffer[]>()
   readonly #busy = new Set<string>()
@@ -86,14 +86,14 @@ class Run {
     this.#node = cluster.nodes[0]!
     this.#start = start
     this.#client = cluster.client({ timeoutMs: 60_000 })
-    this.#dice = Dice.of(flags.seed, 'disk space')
+    this.#rng = Rng.of(flags.seed, 'disk space')
   }
 
   /** Writes to a few keys, and kills the node occasionally. */
   async load(): Promise<void> {
     await this.#serve()
-    const began = performance.now()
-    const seconds = (): number => (performance.now() - began) / 1000
+    const startedAt = performance.now()
+    const seconds = (): number => (performance.now() - startedAt) / 1000
     const total = this.#flags.gigabytes * 1e9
     const writers = Array.from({ length: IN_FLIGHT }, async () => {
       while (this.#written < total && this.problems.length === 0) await this.#write()
@@ -113,9 +113,9 @@ class Run {
       worst = Math.max(worst, ratio(found, UNDER_LOAD))
       if (seconds() * 1000 - said > PROGRESS_MS) {
         said = seconds() * 1000
-        console.error(`${gigabytes(this.#written)} in ${seconds().toFixed(0)} s: ${inWords(found)}`)
+        console.error(`${gigabytes(this.#written)} in ${seconds().toFixed(0)} s: ${formatDisk(found)}`)
       }
-      if (ratio(found, UNDER_LOAD) > UNDER_LOAD.times) this.problems.push(`under load: ${inWords(found)}`)
+      if (ratio(found, UNDER_LOAD) > UNDER_LOAD.times) this.problems.push(`under load: ${formatDisk(found)}`)
     }
     await ended
     const rate = (this.#written / 1e6 / seconds()).toFixed(0)
@@ -130,26 +130,26 @@ class Run {
 
   /** Starts the node. Resolves to the time it took to serve its first read. */
   async #serve(): Promise<number> {
-    const began = performance.now()
+    const startedAt = performance.now()
     this.#start()
     await this.#client.get('large/0')
-    return performance.now() - began
+    return performance.now() - startedAt
   }
 
   /** Waits until the space is reclaimed, and checks that nothing was lost. */
   async rest(): Promise<void> {
-    const began = performance.now()
+    const startedAt = performance.now()
     let found = await this.#disk()
     while (found === undefined || ratio(found, AT_REST) > AT_REST.times) {
-      if (performance.now() - began > REST_MS) {
-        this.problems.push(`after a minute at rest: ${found ? inWords(found) : 'no response'}`)
+      if (performance.now() - startedAt > REST_MS) {
+        this.problems.push(`after a minute at rest: ${found ? formatDisk(found) : 'no response'}`)
         break
       }
       await new Promise((resolve) => setTimeout(resolve, SAMPLE_MS))
       found = await this.#disk()
     }
-    const seconds = ((performance.now() - began) / 1000).toFixed(1)
-    console.log(`at rest, after ${seconds} s: ${found ? inWords(found) : 'no response'}`)
+    const seconds = ((performance.now() - startedAt) / 1000).toFixed(1)
+    console.log(`at rest, after ${seconds} s: ${found ? formatDisk(found) : 'no response'}`)
     let wrong = 0
     for (const [key, values] of this.#expected) {
       const value = (await this.#client.get(key))?.value
@@ -175,7 +175,7 @@ class Run {
       this.problems.push(`the disk is not full after ${keys.length} MB: ${String(refusal)}`)
       return
     }
-    const began = performance.now()
+    const startedAt = performance.now()
     for (const key of keys) await this.#client.delete(key)
     const [status] = await this.#cluster.statuses()
     await this.#client.compact(status!.revision!)
@@ -184,16 +184,16 @@ class Run {
         () => undefined,
         (cause: unknown) => cause as Error,
       )
-      const seconds = ((performance.now() - began) / 1000).toFixed(1)
+      const seconds = ((performance.now() - startedAt) / 1000).toFixed(1)
       if (error === undefined) {
         console.log(
           `full after ${keys.length} MB more; writes resumed ${seconds} s after deletes and a compaction`,
         )
         return
       }
-      if (performance.now() - began > REST_MS) {
+      if (performance.now() - startedAt > REST_MS) {
         const found = await this.#disk()
-        this.problems.push(`still full after ${seconds} s: ${error.message}; ${found ? inWords(found) : ''}`)
+        this.problems.push(`still full after ${seconds} s: ${error.message}; ${found ? formatDisk(found) : ''}`)
         return
       }
       await new Promise((resolve) => setTimeout(resolve, SAMPLE_MS))
@@ -201,9 +201,9 @@ class Run {
   }
 
   async #write(): Promise<void> {
-    const dice = this.#dice
-    const { name, keys, bytes } = dice.weighted(KINDS, ({ share }) => share)
-    const key = `${name}/${dice.below(keys)}`
+    const rng = this.#rng
+    const { name, keys, bytes } = rng.weighted(KINDS, ({ share }) => share)
+    const key = `${name}/${rng.below(keys)}`
     if (this.#busy.has(key)) return new Promise((resolve) => setImmediate(resolve))
     this.#busy.add(key)
     const value = Buffer.alloc(bytes, randomBytes(16))
@@ -233,7 +233,7 @@ function ratio({ stateBytes, stateSpace }: NodeDisk, { moreBytes }: { readonly m
   return Math.max(0, stateBytes - moreBytes) / (liveBytes + historyBytes)
 }
 
-function inWords({ stateBytes, logBytes, freeBytes, stateSpace }: NodeDisk): string {
+function formatDisk({ stateBytes, logBytes, freeBytes, stateSpace }: NodeDisk): string {
   const { liveBytes, historyBytes, reclaimableBytes } = stateSpace!
   const [state, live, history, reclaimable, log, free] = [
     stateBytes,

@@ -2,13 +2,13 @@ import { Command, InvalidArgumentError } from 'commander'
 import { smallDiskObstacle } from '../../test/cluster/support/small-disk.ts'
 import { measure, type Flags } from './campaign.ts'
 
-function number(text: string): number {
+function parsePositive(text: string): number {
   const value = Number(text)
   if (!(value > 0)) throw new InvalidArgumentError('Must be a positive number.')
   return value
 }
 
-function count(text: string): number {
+function parseCount(text: string): number {
   const value = Number(text)
   if (!Number.isSafeInteger(value) || value < 0)
     throw new InvalidArgumentError('Must be a non-negative integer.')
@@ -19,10 +19,10 @@ const program = new Command('npm run campaign -- disk-space')
   .description(
     "Writes far more data to a few keys than a real node's disk can hold, killing the node occasionally. Space " + 'must be reclaimed under load, at rest, and after a nearly full disk caused writes to be refused.',
   )
-  .option('--gigabytes <n>', 'amount of data to write', number, 2)
-  .option('--kills <count>', 'number of times to kill the node (kill -9)', count, 2)
-  .option('--disk-mib <n>', 'size of the in-memory disk', count, 1024)
-  .option('--seed <seed>', 'random seed for keys, value sizes and kill times', count, 1)
+  .option('--gigabytes <n>', 'amount of data to write', parsePositive, 2)
+  .option('--kills <count>', 'number of times to kill the node (kill -9)', parseCount, 2)
+  .option('--disk-mib <n>', 'size of the in-memory disk', parseCount, 1024)
+  .option('--seed <seed>', 'random seed for keys, value sizes and kill times', parseCount, 1)
   .action(async (flags: Flags) => {
     const obstacle = smallDiskObstacle()
     if (obstacle !== undefined) {

@@ -1,7 +1,7 @@
 import { Flag, FrameType, PREFACE, Setting } from '../../src/rpc/http2/frames.ts'
 import { encodeHeaders, type Field } from '../../src/rpc/http2/hpack.ts'
 import { frame, settings, uint32 } from '../../test/rpc/http2/support.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
 /** One side of a connection, as the bytes that it sends. */
 export interface Conversation {
@@ -30,51 +30,51 @@ function fields(...hex: string[]): Buffer[] {
 const EMPTIED = Buffer.from('203fe11f', 'hex')
 
 /** Generates what a client sends to a server, or what a server sends to a client that has opened streams 1 to 9. */
-export class Speaker {
-  readonly #dice: Dice
+export class ConversationGenerator {
+  readonly #rng: Rng
   readonly #isClient: boolean
   readonly #paths: readonly string[]
   readonly #open: number[] = []
   #next = 1
   /** The number of entries in the dynamic table. */
-  #kept = 0
+  #tableEntries = 0
 
-  constructor(dice: Dice, side: 'client' | 'server', paths: readonly string[] = ['/service/method']) {
-    this.#dice = dice
+  constructor(rng: Rng, side: 'client' | 'server', paths: readonly string[] = ['/service/method']) {
+    this.#rng = rng
     this.#isClient = side === 'client'
     this.#paths = paths
     if (side === 'server') this.#open.push(1, 3, 5, 7, 9)
   }
 
   /** Generates a conversation. Most contain protocol errors, from a few to many. */
-  speak(): Conversation {
-    const dice = this.#dice
-    const window = dice.pick([0, 5, 65_535, 2 ** 30])
+  generate(): Conversation {
+    const rng = this.#rng
+    const window = rng.pick([0, 5, 65_535, 2 ** 30])
     const frames = [frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, window]))]
-    for (let left = dice.below(60); left > 0; left--) frames.push(this.#frame())
-    const mistakes = dice.pick([0, 0.02, 0.1, 0.5])
+    for (let left = rng.below(60); left > 0; left--) frames.push(this.#frame())
+    const mistakes = rng.pick([0, 0.02, 0.1, 0.5])
     let isCorrect = true
     const sent = frames.flatMap((each) => {
-      if (!dice.chance(mistakes)) return [each]
+      if (!rng.chance(mistakes)) return [each]
       isCorrect = false
-      return this.#mistaken(each)
+      return this.#corrupt(each)
     })
     return { bytes: Buffer.concat(this.#isClient ? [PREFACE, ...sent] : sent), isCorrect }
   }
 
   #frame(): Buffer {
-    const dice = this.#dice
-    const id = this.#open.length > 0 ? dice.pick(this.#open) : 0
-    const kind = dice.below(10)
+    const rng = this.#rng
+    const id = this.#open.length > 0 ? rng.pick(this.#open) : 0
+    const kind = rng.below(10)
     if (this.#isClient && (id === 0 || kind < 3)) return this.#request()
-    if (id === 0 || kind === 3) return this.#aside()
+    if (id === 0 || kind === 3) return this.#controlFrame()
     if (kind === 4) return this.#trailers(id)
     if (kind === 5) {
       this.#forget(id)
       return frame(FrameType.RstStream, 0, id, uint32(8))
     }
-    if (kind === 6) return frame(FrameType.WindowUpdate, 0, id, uint32(1 + dice.below(70_000)))
-    const ended = dice.chance(0.3)
+    if (kind === 6) return frame(FrameType.WindowUpdate, 0, id, uint32(1 + rng.below(70_000)))
+    const ended = rng.chance(0.3)
     if (ended) this.#forget(id)
     return this.#data(id, ended)
   }
@@ -82,19 +82,19 @@ export class Speaker {
   #request(): Buffer {
     const id = this.#next
     this.#next += 2
-    const ended = this.#dice.chance(0.2)
+    const ended = this.#rng.chance(0.2)
     if (!ended) this.#open.push(id)
     const fields: Field[] = [
       [':method', 'POST'],
       [':scheme', 'http'],
-      [':path', this.#dice.pick(this.#paths)],
+      [':path', this.#rng.pick(this.#paths)],
       ['content-type', 'application/grpc'],
     ]
     return this.#headers(id, encodeHeaders(fields), ended)
   }
 
   #trailers(id: number): Buffer {
-    const isResponse = !this.#isClient && this.#dice.chance(0.5)
+    const isResponse = !this.#isClient && this.#rng.chance(0.5)
     if (!isResponse) this.#forget(id)
     const fields: Field[] = isResponse ? [[':status', '200']] : [['grpc-status', '0']]
     return this.#headers(id, encodeHeaders(fields), !isResponse)
@@ -102,16 +102,16 @@ export class Speaker {
 
   /** A header block in any number of frames. */
   #headers(id: number, fields: Buffer, ended: boolean): Buffer {
-    const dice = this.#dice
+    const rng = this.#rng
     const parts = [fields]
-    if (dice.chance(0.05)) {
+    if (rng.chance(0.05)) {
       parts.unshift(EMPTIED)
-      this.#kept = 0
+      this.#tableEntries = 0
     }
-    for (let left = dice.below(4); left > 0; left--) {
-      const kind = dice.below(3)
-      if (kind === 0) this.#kept++
-      parts.push(dice.pick(kind === 0 ? KEPT : kind === 1 && this.#kept >= 3 ? KNOWN : OTHERS))
+    for (let left = rng.below(4); left > 0; left--) {
+      const kind = rng.below(3)
+      if (kind === 0) this.#tableEntries++
+      parts.push(rng.pick(kind === 0 ? KEPT : kind === 1 && this.#tableEntries >= 3 ? KNOWN : OTHERS))
     }
     const frames = parts.map((part, at) => {
       const flags = at === parts.length - 1 ? Flag.EndHeaders : 0
@@ -123,32 +123,32 @@ export class Speaker {
 
   /** A gRPC message, part of one, or several. */
   #data(id: number, ended: boolean): Buffer {
-    const dice = this.#dice
-    const length = dice.pick([0, 1, 5, 100, 3000])
+    const rng = this.#rng
+    const length = rng.pick([0, 1, 5, 100, 3000])
     const message = Buffer.concat([
-      Buffer.of(dice.chance(0.1) ? 1 : 0),
+      Buffer.of(rng.chance(0.1) ? 1 : 0),
       uint32(length),
       Buffer.alloc(length, 'abc'),
     ])
-    const payload = dice.chance(0.3) ? message.subarray(dice.below(message.length)) : message
+    const payload = rng.chance(0.3) ? message.subarray(rng.below(message.length)) : message
     const flags = ended ? Flag.EndStream : 0
-    if (dice.chance(0.8)) return frame(FrameType.Data, flags, id, payload)
-    const padding = dice.below(20)
+    if (rng.chance(0.8)) return frame(FrameType.Data, flags, id, payload)
+    const padding = rng.below(20)
     const padded = Buffer.concat([Buffer.of(padding), payload, Buffer.alloc(padding)])
     return frame(FrameType.Data, flags | Flag.Padded, id, padded)
   }
 
   /** A connection-level or no-op frame. */
-  #aside(): Buffer {
-    const dice = this.#dice
-    return dice.pick([
-      () => frame(FrameType.Ping, dice.below(2), 0, Buffer.alloc(8, dice.below(256))),
-      () => frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, dice.below(100_000)])),
-      () => frame(FrameType.Settings, 0, 0, settings([Setting.MaxConcurrentStreams, dice.below(5)])),
+  #controlFrame(): Buffer {
+    const rng = this.#rng
+    return rng.pick([
+      () => frame(FrameType.Ping, rng.below(2), 0, Buffer.alloc(8, rng.below(256))),
+      () => frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, rng.below(100_000)])),
+      () => frame(FrameType.Settings, 0, 0, settings([Setting.MaxConcurrentStreams, rng.below(5)])),
       () => frame(FrameType.Settings, Flag.Ack, 0),
-      () => frame(FrameType.WindowUpdate, 0, 0, uint32(1 + dice.below(100_000))),
-      () => frame(FrameType.Priority, 0, 1 + dice.below(20), Buffer.alloc(5)),
-      () => frame(10 + dice.below(200), dice.below(256), dice.below(20), Buffer.alloc(dice.below(50))),
+      () => frame(FrameType.WindowUpdate, 0, 0, uint32(1 + rng.below(100_000))),
+      () => frame(FrameType.Priority, 0, 1 + rng.below(20), Buffer.alloc(5)),
+      () => frame(10 + rng.below(200), rng.below(256), rng.below(20), Buffer.alloc(rng.below(50))),
     ])()
   }
 
@@ -156,39 +156,39 @@ export class Speaker {
     this.#open.splice(this.#open.indexOf(id), 1)
   }
 
-  #mistaken(right: Buffer): Buffer[] {
-    const dice = this.#dice
+  #corrupt(right: Buffer): Buffer[] {
+    const rng = this.#rng
     const wrong = Buffer.from(right)
-    switch (dice.below(8)) {
+    switch (rng.below(8)) {
       case 0:
         return []
       case 1:
         return [right, right]
       case 2:
-        return [right.subarray(0, dice.below(right.length))]
+        return [right.subarray(0, rng.below(right.length))]
       case 3:
-        return [Buffer.from(Array.from({ length: dice.below(40) }, () => dice.below(256))), right]
+        return [Buffer.from(Array.from({ length: rng.below(40) }, () => rng.below(256))), right]
       case 4: // another type
-        wrong[3] = dice.below(11)
+        wrong[3] = rng.below(11)
         return [wrong]
       case 5: // other flags
-        wrong[4] = dice.below(256)
+        wrong[4] = rng.below(256)
         return [wrong]
       case 6: // another stream
-        wrong[8] = dice.below(20)
+        wrong[8] = rng.below(20)
         return [wrong]
     }
-    wrong[dice.below(wrong.length)] = dice.below(256)
+    wrong[rng.below(wrong.length)] = rng.below(256)
     return [wrong]
   }
 }
 
 /** Splits bytes into chunks of random length. */
-export function cut(bytes: Buffer, dice: Dice): Buffer[] {
-  const most = dice.pick([1, 10, 100, 5000])
+export function splitRandomly(bytes: Buffer, rng: Rng): Buffer[] {
+  const most = rng.pick([1, 10, 100, 5000])
   const pieces: Buffer[] = []
   for (let at = 0; at < bytes.length;) {
-    const end = at + 1 + dice.below(most)
+    const end = at + 1 + rng.below(most)
     pieces.push(bytes.subarray(at, end))
     at = end
   }

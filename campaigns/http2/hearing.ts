@@ -8,22 +8,22 @@ import {
   Accepted,
   codeName,
   framesOf,
-  Heard,
+  StreamRecorder,
   MemorySocket,
   REQUEST,
   turn,
 } from '../../test/rpc/http2/support.ts'
-import { Dice } from '../sim/engine/dice.ts'
-import { cut, Speaker } from './conversation.ts'
+import { Rng } from '../sim/engine/dice.ts'
+import { splitRandomly, ConversationGenerator } from './conversation.ts'
 
 /** The outcome of a conversation, as seen by the receiver. */
 interface Outcome {
   readonly streams: readonly (readonly string[])[]
   /** Why the connection ended, if it has. */
-  readonly goodbye: string | undefined
+  readonly closeReason: string | undefined
 }
 
-interface Hearing {
+interface ReplayOptions {
   readonly seed: number
   readonly windowBytes: number
   /** Whether time passes between chunks. */
@@ -40,82 +40,82 @@ const NO_BYTES = new Uint8Array(0)
  * if the connection throws, closes without GOAWAY, leaks something, or behaves differently depending on chunk
  * boundaries.
  */
-export async function converse(seed: number): Promise<void> {
-  const dice = new Dice(seed)
-  const side = dice.pick(['client', 'server'] as const)
-  const windowBytes = dice.pick(WINDOWS)
-  const { bytes, isCorrect } = new Speaker(dice, side).speak()
-  const hear = side === 'client' ? heardByServer : heardByClient
+export async function checkConversation(seed: number): Promise<void> {
+  const rng = new Rng(seed)
+  const side = rng.pick(['client', 'server'] as const)
+  const windowBytes = rng.pick(WINDOWS)
+  const { bytes, isCorrect } = new ConversationGenerator(rng, side).generate()
+  const hear = side === 'client' ? replayToServer : replayToClient
   const whole = await hear([bytes], { seed, windowBytes, slowly: false })
-  if (isCorrect && windowBytes === WINDOWS[0]) assert.equal(whole.goodbye, undefined)
-  assert.deepEqual(await hear(cut(bytes, dice), { seed, windowBytes, slowly: false }), whole)
-  await hear(cut(bytes, dice), { seed, windowBytes, slowly: true })
+  if (isCorrect && windowBytes === WINDOWS[0]) assert.equal(whole.closeReason, undefined)
+  assert.deepEqual(await hear(splitRandomly(bytes, rng), { seed, windowBytes, slowly: false }), whole)
+  await hear(splitRandomly(bytes, rng), { seed, windowBytes, slowly: true })
 }
 
-async function heardByServer(pieces: readonly Buffer[], how: Hearing): Promise<Outcome> {
+async function replayToServer(chunks: readonly Buffer[], how: ReplayOptions): Promise<Outcome> {
   const { seed, slowly, windowBytes } = how
   const node = new NodeBacklog()
   const options: ConnectionOptions = { limits: LIMITS, windowBytes, backlog: new Backlog(node) }
   const accepted = new Accepted(options, (heard) => react(heard.stream, seed))
-  await feed(accepted, pieces, slowly)
-  const { goodbye } = accepted
+  await feed(accepted, chunks, slowly)
+  const { goodbye: closeReason } = accepted
   assertFrames(accepted.socket.written)
-  if (accepted.isClosed && !haveGoAway(pieces)) assert.match(goodbye ?? '', /^[A-Z]\w+: ./)
+  if (accepted.isClosed && !haveGoAway(chunks)) assert.match(closeReason ?? '', /^[A-Z]\w+: ./)
   accepted.connection.destroy()
   await turn()
   assert.equal(node.bytes, 0, 'no bytes remain buffered')
-  return { streams: accepted.streams.map(({ events }) => events), goodbye }
+  return { streams: accepted.streams.map(({ events }) => events), closeReason }
 }
 
-async function heardByClient(pieces: readonly Buffer[], how: Hearing): Promise<Outcome> {
+async function replayToClient(chunks: readonly Buffer[], how: ReplayOptions): Promise<Outcome> {
   const { seed, slowly, windowBytes } = how
   const socket = new MemorySocket()
   const connection = Connection.dial({ closed: () => {} }, { limits: LIMITS, windowBytes })
   const streams = [1, 2, 3, 4, 5].map(() => {
-    const heard = new Heard()
+    const heard = new StreamRecorder()
     return { heard, stream: connection.request(REQUEST, false, heard) }
   })
   connection.attach(socket)
   for (const { stream } of streams) react(stream, seed)
   await turn()
-  await feed({ connection, socket }, pieces, slowly)
+  await feed({ connection, socket }, chunks, slowly)
   const written = socket.written.subarray(PREFACE.length)
   assertFrames(written)
   const last = framesOf(written).find(({ type }) => type === FrameType.GoAway)
-  if (connection.isClosed && !haveGoAway(pieces)) assert.ok(last !== undefined && last.payload.length > 8)
+  if (connection.isClosed && !haveGoAway(chunks)) assert.ok(last !== undefined && last.payload.length > 8)
   connection.destroy()
   await turn()
-  const goodbye = last && `${codeName(last.payload.readUInt32BE(4))}: ${last.payload.toString('utf8', 8)}`
-  return { streams: streams.map(({ heard }) => heard.events), goodbye }
+  const closeReason = last && `${codeName(last.payload.readUInt32BE(4))}: ${last.payload.toString('utf8', 8)}`
+  return { streams: streams.map(({ heard }) => heard.events), closeReason }
 }
 
 /** Acts on a stream in a way that depends only on its id and the seed. */
 function react(stream: Http2Stream, seed: number): void {
-  const dice = new Dice(seed + stream.id)
-  const says = dice.below(5)
+  const rng = new Rng(seed + stream.id)
+  const says = rng.below(5)
   if (says === 0) stream.headers(REQUEST, true)
   else if (says === 1) {
     stream.headers(REQUEST, false)
-    stream.data(NO_BYTES, new Uint8Array(1 + dice.below(200_000)))
+    stream.data(NO_BYTES, new Uint8Array(1 + rng.below(200_000)))
     stream.headers(REQUEST, true)
   } else if (says === 2) {
     stream.pause()
-    if (dice.chance(0.5)) stream.resume()
+    if (rng.chance(0.5)) stream.resume()
   } else if (says === 3) {
-    for (let left = dice.below(20); left > 0; left--)
-      stream.data(NO_BYTES, new Uint8Array(1 + dice.below(20_000)))
+    for (let left = rng.below(20); left > 0; left--)
+      stream.data(NO_BYTES, new Uint8Array(1 + rng.below(20_000)))
     stream.end()
-  } else if (dice.chance(0.3)) stream.reset(ErrorCode.Cancel)
+  } else if (rng.chance(0.3)) stream.reset(ErrorCode.Cancel)
 }
 
 /** @param slowly whether time passes between chunks and the peer sometimes applies backpressure */
 async function feed(
   { connection, socket }: { readonly connection: Connection; readonly socket: MemorySocket },
-  pieces: readonly Buffer[],
+  chunks: readonly Buffer[],
   slowly: boolean,
 ): Promise<void> {
-  const every = Math.ceil(pieces.length / 50)
-  for (const [at, piece] of pieces.entries()) {
+  const every = Math.ceil(chunks.length / 50)
+  for (const [at, piece] of chunks.entries()) {
     connection.receive(piece)
     if (!slowly || at % every > 0) continue
     if (piece[0]! % 3 === 0) socket.stuck = true
@@ -128,8 +128,8 @@ async function feed(
 }
 
 /** Whether the peer sent GOAWAY. The connection may be closed for anything that it sends afterward. */
-function haveGoAway(pieces: readonly Buffer[]): boolean {
-  return /\x07.\0\0\0\0/s.test(Buffer.concat(pieces).toString('latin1'))
+function haveGoAway(chunks: readonly Buffer[]): boolean {
+  return /\x07.\0\0\0\0/s.test(Buffer.concat(chunks).toString('latin1'))
 }
 
 function assertFrames(bytes: Buffer): void {

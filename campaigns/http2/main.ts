@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError } from 'commander'
 import { inspect } from 'node:util'
-import { converse } from './hearing.ts'
-import { Served } from './serving.ts'
+import { checkConversation } from './hearing.ts'
+import { FuzzServer } from './serving.ts'
 
 interface Flags {
   readonly seconds: number
@@ -9,7 +9,7 @@ interface Flags {
   readonly only?: boolean
 }
 
-function whole(text: string): number {
+function parseInteger(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
     throw new InvalidArgumentError('Must be a non-negative integer.')
@@ -18,8 +18,8 @@ function whole(text: string): number {
 
 const program = new Command('npm run campaign -- http2')
   .description('Generates random HTTP/2 conversations, most with protocol errors, and feeds them to a connection.')
-  .option('--seconds <seconds>', 'how long to run', whole, 60)
-  .option('--seed <seed>', 'first seed', whole, 1)
+  .option('--seconds <seconds>', 'how long to run', parseInteger, 60)
+  .option('--seed <seed>', 'first seed', parseInteger, 1)
   .option('--only', 'run only this seed')
 const { seconds, seed: first, only } = program.parse().opts<Flags>()
 
@@ -34,14 +34,14 @@ function fail(error: unknown): void {
 // No input to a connection may crash the process.
 process.on('uncaughtException', fail)
 
-const served = await Served.start()
+const server = await FuzzServer.start()
 const end = performance.now() + seconds * 1000
 for (; failed < 10 && performance.now() < end; current++) {
-  await converse(current).catch(fail)
-  await served.hear(current).catch(fail)
+  await checkConversation(current).catch(fail)
+  await server.replay(current).catch(fail)
   if (only) break
 }
-served.stop()
+server.stop()
 const count = current - first + (only ? 1 : 0)
 console.log(
   `seeds ${first} to ${first + count - 1}; replay one with \`npm run campaign -- http2 --only --seed SEED\``,

@@ -10,8 +10,8 @@ import { exchangeMethod, kvMethods } from '../../src/wire/services.ts'
 import { Echo, echoService } from '../../test/rpc/echo-service.ts'
 import { testServer } from '../../test/rpc/support.ts'
 import { until } from '../../test/support/until.ts'
-import { Dice } from '../sim/engine/dice.ts'
-import { cut, Speaker } from './conversation.ts'
+import { Rng } from '../sim/engine/dice.ts'
+import { splitRandomly, ConversationGenerator } from './conversation.ts'
 
 const PATHS = [
   ...[kvMethods.Put.path, exchangeMethod.path, '/no/method'],
@@ -19,23 +19,23 @@ const PATHS = [
 ]
 
 /** How long the server may take to close a connection after its client has ended it. */
-const PATIENCE_MS = 10_000
+const CLOSE_TIMEOUT_MS = 10_000
 
 /** A listening gRPC server that receives arbitrary input. */
-export class Served {
+export class FuzzServer {
   readonly #backlog = new NodeBacklog()
   readonly #connections = new OpenConnections(
-    { most: 100, spare: 10, refusal: 'full' },
+    { max: 100, spare: 10, refusal: 'full' },
     { clock: systemClock(), logger: { warn: () => {} } },
   )
   readonly #server = testServer({ backlog: this.#backlog, connections: this.#connections })
   #port = 0
 
   /** Starts listening. */
-  static async start(): Promise<Served> {
-    const served = new Served()
-    served.#server.answerCalls(new Map([[kvMethods.Put.path, answer]]))
-    served.#server.answerStreams(new Map([[exchangeMethod.path, echo]]))
+  static async start(): Promise<FuzzServer> {
+    const served = new FuzzServer()
+    served.#server.addUnaryHandlers(new Map([[kvMethods.Put.path, respond]]))
+    served.#server.addStreamHandlers(new Map([[exchangeMethod.path, echo]]))
     served.#server.addService(echoService, new Echo().methods)
     served.#port = await served.#server.listen('127.0.0.1', 0)
     return served
@@ -46,37 +46,37 @@ export class Served {
   }
 
   /** Sends it a seed's conversation. Throws if it does not close the connection, or leaks any of its state. */
-  async hear(seed: number): Promise<void> {
-    const dice = new Dice(seed)
-    const { bytes } = new Speaker(dice, 'client', PATHS).speak()
+  async replay(seed: number): Promise<void> {
+    const rng = new Rng(seed)
+    const { bytes } = new ConversationGenerator(rng, 'client', PATHS).generate()
     const socket = connect(this.#port, '127.0.0.1')
     socket.on('error', () => {})
     socket.resume()
     const closed = new Promise((resolve) => socket.once('close', resolve))
-    const pieces = dice.chance(0.5) ? [bytes] : cut(bytes, dice).slice(0, 50)
+    const pieces = rng.chance(0.5) ? [bytes] : splitRandomly(bytes, rng).slice(0, 50)
     for (const piece of pieces) {
       socket.write(piece)
       await new Promise(setImmediate)
     }
-    if (dice.chance(0.2)) socket.destroy()
+    if (rng.chance(0.2)) socket.destroy()
     else socket.end()
-    const stuck = setTimeout(PATIENCE_MS, 'stuck', { ref: false })
+    const stuck = setTimeout(CLOSE_TIMEOUT_MS, 'stuck', { ref: false })
     assert.notEqual(await Promise.race([closed, stuck]), 'stuck', 'the connection stays open')
     await until('all connections to close', () => this.#connections.count === 0, {
-      patienceMs: PATIENCE_MS,
+      timeoutMs: CLOSE_TIMEOUT_MS,
     })
     assert.equal(this.#backlog.bytes, 0, 'leaked bytes')
   }
 }
 
-function answer(call: UnaryCall): void {
-  if (call.request.length === 1) call.whenCancelled(() => call.answer(call.request))
-  else if (call.request.length === 5) setImmediate(() => call.answer(Buffer.alloc(100_000)))
-  else call.answer(call.request)
+function respond(call: UnaryCall): void {
+  if (call.request.length === 1) call.onCancel(() => call.respond(call.request))
+  else if (call.request.length === 5) setImmediate(() => call.respond(Buffer.alloc(100_000)))
+  else call.respond(call.request)
 }
 
 function echo(stream: IncomingStream): void {
-  stream.hear({
+  stream.listen({
     message(bytes) {
       if (bytes.length === 5) stream.pause()
       if (bytes.length === 5) setImmediate(() => stream.resume())

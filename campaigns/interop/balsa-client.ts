@@ -25,10 +25,10 @@ export const balsaCases: readonly Case[] = Object.freeze([
   onChannel('an error with a special message', specialMessage),
   onChannel('an unknown method', missingMethod),
   onChannel('a deadline', deadline),
-  onChannel('a canceled call, and another one on the same connection', cancelledCall),
+  onChannel('a canceled call, and another one on the same connection', canceledCall),
   { name: 'ping-pong', run: pingPong },
   { name: 'a stream that ends with an error', run: failedStream },
-  { name: 'a canceled stream', run: cancelledStream },
+  { name: 'a canceled stream', run: canceledStream },
   { name: 'a stream of 16 MiB, paused occasionally', run: pausedStream },
 ])
 
@@ -59,7 +59,7 @@ function callWithin<Q>(
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
     channel.call(method.path, method.requestSerialize(request), timeoutMs, {
-      answered: (bytes) => resolve(method.responseDeserialize(Buffer.from(bytes))),
+      succeeded: (bytes) => resolve(method.responseDeserialize(Buffer.from(bytes))),
       failed: ({ code, details }) => reject(Object.assign(new Error(details), { code })),
     })
   })
@@ -100,22 +100,22 @@ async function deadline(channel: Channel): Promise<void> {
   assert.ok(codes.includes((error as { code?: unknown }).code), String(error))
 }
 
-async function cancelledCall(channel: Channel): Promise<void> {
+async function canceledCall(channel: Channel): Promise<void> {
   const request = { responseParameters: [{ size: 1, intervalUs: 300_000 }] }
-  const heard: string[] = []
+  const waitForResponses: string[] = []
   const stream = channel.call(output.path, output.requestSerialize(request), Infinity, {
-    answered: () => heard.push('answered'),
-    failed: () => heard.push('failed'),
+    succeeded: () => waitForResponses.push('answered'),
+    failed: () => waitForResponses.push('failed'),
   })
   await largeCall(channel)
   stream.abort()
   await new Promise((resolve) => setTimeout(resolve, 400))
   await largeCall(channel)
-  assert.deepEqual(heard, [])
+  assert.deepEqual(waitForResponses, [])
 }
 
 /** A `FullDuplexCall` stream: what it received, and how it ended. */
-class Conversation {
+class DuplexCall {
   readonly stream: MessageStream
   readonly sizes: number[] = []
   #end: { readonly status: StreamStatus | undefined } | undefined
@@ -144,7 +144,7 @@ class Conversation {
   }
 
   /** Waits for `count` responses. */
-  async heard(count: number): Promise<void> {
+  async waitForResponses(count: number): Promise<void> {
     while (this.sizes.length < count) {
       assert.equal(this.#end, undefined, 'the stream has ended')
       await this.#change()
@@ -163,11 +163,11 @@ class Conversation {
 }
 
 async function pingPong(address: string): Promise<void> {
-  const conversation = new Conversation(address)
+  const conversation = new DuplexCall(address)
   for (const [i, size] of REQUEST_SIZES.entries()) {
     const responseParameters = [{ size: RESPONSE_SIZES[i]! }]
     conversation.send({ payload: { body: new Uint8Array(size) }, responseParameters })
-    await conversation.heard(i + 1)
+    await conversation.waitForResponses(i + 1)
   }
   conversation.stream.end()
   assert.equal(await conversation.ended(), undefined)
@@ -175,29 +175,29 @@ async function pingPong(address: string): Promise<void> {
 }
 
 async function failedStream(address: string): Promise<void> {
-  const conversation = new Conversation(address)
+  const conversation = new DuplexCall(address)
   conversation.send({ responseParameters: [{ size: 5 }] })
   conversation.send({ responseStatus: { code: status.DATA_LOSS, message: SPECIAL_MESSAGE } })
   assert.deepEqual(await conversation.ended(), { code: status.DATA_LOSS, details: SPECIAL_MESSAGE })
   assert.deepEqual(conversation.sizes, [5])
 }
 
-async function cancelledStream(address: string): Promise<void> {
-  const conversation = new Conversation(address)
+async function canceledStream(address: string): Promise<void> {
+  const conversation = new DuplexCall(address)
   conversation.send({ responseParameters: [{ size: 1 }, { size: 1, intervalUs: 100_000 }] })
-  await conversation.heard(1)
+  await conversation.waitForResponses(1)
   conversation.stream.abort()
   await new Promise((resolve) => setTimeout(resolve, 200))
   assert.deepEqual(conversation.sizes, [1])
 }
 
 async function pausedStream(address: string): Promise<void> {
-  const conversation = new Conversation(address)
+  const conversation = new DuplexCall(address)
   const sizes = Array.from({ length: 64 }, () => 256 * 1024)
   conversation.send({ responseParameters: sizes.map((size) => ({ size })) })
   conversation.stream.end()
   for (const count of [1, 20, 40]) {
-    await conversation.heard(count)
+    await conversation.waitForResponses(count)
     conversation.stream.pause()
     await new Promise((resolve) => setTimeout(resolve, 50))
     conversation.stream.resume()

@@ -53,7 +53,7 @@ export const grpcJsCases: readonly Case[] = Object.freeze([
   on('ping-pong', pingPong),
   on('all requests first, then all responses', halfDuplex),
   on('a deadline', deadline),
-  on('a canceled stream', cancelledStream),
+  on('a canceled stream', canceledStream),
   on('an error with a special message', specialMessage),
   on('metadata in headers and trailers', echoedMetadata),
   on('500 concurrent calls', manyCalls),
@@ -145,7 +145,7 @@ async function deadline(client: TestClient): Promise<void> {
   assert.equal((await errorOf(stream)).code, status.DEADLINE_EXCEEDED)
 }
 
-async function cancelledStream(client: TestClient): Promise<void> {
+async function canceledStream(client: TestClient): Promise<void> {
   const stream = client.fullDuplexCall()
   stream.write({ responseParameters: [{ size: 1 }, { size: 1, intervalUs: 500_000 }] })
   await once(stream, 'data')

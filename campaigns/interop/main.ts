@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { Command } from 'commander'
-import { isThere, run } from '../../test/support/programs.ts'
+import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { balsaCases } from './balsa-client.ts'
 import type { Case } from './cases.ts'
@@ -17,7 +17,7 @@ const { only = '' } = new Command('npm run campaign -- interop')
   .parse()
   .opts<{ readonly only?: string }>()
 
-const PATIENCE_MS = 60_000
+const CASE_TIMEOUT_MS = 60_000
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
@@ -36,18 +36,18 @@ function skipped(what: string, count: number, why: string): void {
   console.log(`######## SKIPPED: ${what}: ${why} ########`)
 }
 
-async function tryAll(who: string, cases: readonly Case[], address: string): Promise<void> {
+async function runCases(who: string, cases: readonly Case[], address: string): Promise<void> {
   for (const { name, run } of cases) {
     const whole = `${who}: ${name}`
     if (!whole.includes(only)) continue
-    const began = performance.now()
+    const startedAt = performance.now()
     let timer: NodeJS.Timeout | undefined
     const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`timed out after ${PATIENCE_MS / 1000} s`)), PATIENCE_MS)
+      timer = setTimeout(() => reject(new Error(`timed out after ${CASE_TIMEOUT_MS / 1000} s`)), CASE_TIMEOUT_MS)
     })
     try {
       await Promise.race([run(address), late])
-      passed(whole, performance.now() - began)
+      passed(whole, performance.now() - startedAt)
     } catch (error) {
       failed(whole, error)
     } finally {
@@ -56,38 +56,38 @@ async function tryAll(who: string, cases: readonly Case[], address: string): Pro
   }
 }
 
-async function withGo(folder: string, address: string): Promise<void> {
-  const count = goCases(folder).length + h2specCases(folder).length + balsaCases.length
-  if (!(await isThere('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'Go is not installed')
-  await installGoPrograms(folder)
-  await tryAll('grpc-go calls Balsa', goCases(folder), address)
-  await tryAll('h2spec', h2specCases(folder), address)
-  await withGoServer(join(folder, 'server'), (server) => tryAll('Balsa calls grpc-go', balsaCases, server))
+async function withGo(dir: string, address: string): Promise<void> {
+  const count = goCases(dir).length + h2specCases(dir).length + balsaCases.length
+  if (!(await isInstalled('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'Go is not installed')
+  await installGoPrograms(dir)
+  await runCases('grpc-go calls Balsa', goCases(dir), address)
+  await runCases('h2spec', h2specCases(dir), address)
+  await withGoServer(join(dir, 'server'), (server) => runCases('Balsa calls grpc-go', balsaCases, server))
 }
 
-async function withPython(folder: string, address: string): Promise<void> {
-  const python = await installGrpcio(join(folder, 'python'))
-  if (python !== undefined) await tryAll('grpcio calls Balsa', pythonCases(python), address)
+async function withPython(dir: string, address: string): Promise<void> {
+  const python = await installGrpcio(join(dir, 'python'))
+  if (python !== undefined) await runCases('grpcio calls Balsa', pythonCases(python), address)
   else skipped('gRPC in Python', pythonCases('').length, 'python3 cannot create a virtual environment')
 }
 
 async function withCurl(address: string): Promise<void> {
   const version = await run('curl', ['--version']).catch(() => '')
-  if (version.includes('HTTP2')) await tryAll('curl', curlCases, address)
+  if (version.includes('HTTP2')) await runCases('curl', curlCases, address)
   else skipped('curl', curlCases.length, 'no curl with HTTP/2 support found')
 }
 
-const folder = temporaryFolder()
+const dir = temporaryFolder()
 const server = await startTestServer()
 const grpcJs = await startGrpcJsServer()
 const address = `127.0.0.1:${server.port}`
 try {
-  await tryAll('grpc-js calls Balsa', grpcJsCases, address)
-  await tryAll('Balsa calls grpc-js', balsaCases, `127.0.0.1:${grpcJs.port}`)
-  await tryAll('Balsa calls Balsa', balsaCases, address)
+  await runCases('grpc-js calls Balsa', grpcJsCases, address)
+  await runCases('Balsa calls grpc-js', balsaCases, `127.0.0.1:${grpcJs.port}`)
+  await runCases('Balsa calls Balsa', balsaCases, address)
   await withCurl(address)
-  await withPython(folder, address).catch((error: unknown) => failed('gRPC in Python', error))
-  await withGo(folder, address).catch((error: unknown) => failed('gRPC in Go', error))
+  await withPython(dir, address).catch((error: unknown) => failed('gRPC in Python', error))
+  await withGo(dir, address).catch((error: unknown) => failed('gRPC in Go', error))
 } finally {
   server.stop()
   grpcJs.stop()

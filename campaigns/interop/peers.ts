@@ -42,25 +42,25 @@ const PYTHON = [
 const H2SPEC_TESTS = 145
 
 /** The cases of the Go client in `dir`. */
-export function goCases(folder: string): readonly Case[] {
+export function goCases(dir: string): readonly Case[] {
   return GO.map((name) => ({
     name,
     async run(address) {
       const [host, port] = split(address)
-      const client = join(folder, 'client')
+      const client = join(dir, 'client')
       await run(client, ['-server_host', host, '-server_port', port, '-test_case', name])
     },
   }))
 }
 
 /** Runs all tests of the h2spec binary in `dir` as one case. */
-export function h2specCases(folder: string): readonly Case[] {
+export function h2specCases(dir: string): readonly Case[] {
   return [
     {
       name: `${H2SPEC_TESTS} HTTP/2 tests`,
       async run(address) {
         const [host, port] = split(address)
-        const output = await run(join(folder, 'h2spec'), ['-h', host, '-p', port, '-o', '2'])
+        const output = await run(join(dir, 'h2spec'), ['-h', host, '-p', port, '-o', '2'])
         const [, tests, passed] = /^(\d+) tests, (\d+) passed/m.exec(output) ?? []
         assert.deepEqual([tests, passed].map(Number), [H2SPEC_TESTS, H2SPEC_TESTS], output)
       },

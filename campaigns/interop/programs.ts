@@ -4,24 +4,24 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { reservePorts } from '../../test/support/ports.ts'
-import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
+import { INSTALL_MS, isInstalled, run } from '../../test/support/programs.ts'
 import { until } from '../../test/support/until.ts'
 
 /** The peers to install, with their pinned versions. */
 const PEERS = fileURLToPath(new URL('peers', import.meta.url))
 
 /** Builds gRPC's Go interop client and server, and h2spec, as `client`, `server` and `h2spec` in `dir`. */
-export async function installGoPrograms(folder: string): Promise<void> {
-  const env = { GOBIN: folder, GOFLAGS: '-buildvcs=false' }
+export async function installGoPrograms(dir: string): Promise<void> {
+  const env = { GOBIN: dir, GOFLAGS: '-buildvcs=false' }
   await run('go', ['install', 'tool'], { cwd: PEERS, env, timeoutMs: INSTALL_MS })
 }
 
 /**
  * Installs grpcio into a new virtual environment in `dir`. Returns its Python, or undefined if none can be created.
  */
-export async function installGrpcio(folder: string): Promise<string | undefined> {
-  if (!(await isThere('python3', '-m', 'venv', folder))) return undefined
-  const python = join(folder, 'bin/python')
+export async function installGrpcio(dir: string): Promise<string | undefined> {
+  if (!(await isInstalled('python3', '-m', 'venv', dir))) return undefined
+  const python = join(dir, 'bin/python')
   const pip = ['-m', 'pip', 'install', '--disable-pip-version-check', '--only-binary', ':all:']
   await run(python, [...pip, '-r', join(PEERS, 'requirements.txt')], { timeoutMs: INSTALL_MS })
   return python

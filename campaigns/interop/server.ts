@@ -16,7 +16,7 @@ export interface TestServer {
 /** Starts Balsa's server on `port`, or on a free port by default. */
 export async function startTestServer(port = 0): Promise<TestServer> {
   const parts = { clock: systemClock(), logger: { warn: () => {} } }
-  const connections = new OpenConnections({ most: 1000, spare: 100, refusal: 'full' }, parts)
+  const connections = new OpenConnections({ max: 1000, spare: 100, refusal: 'full' }, parts)
   const sizes = { maxRequestBytes: MAX_BYTES, maxMessageBytes: MAX_BYTES, windowBytes: 1 << 18 }
   const server = new Server({ connections, ...sizes })
   server.addService(testService, testServiceImplementation)

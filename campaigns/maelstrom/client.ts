@@ -41,7 +41,7 @@ export class Client {
     return wrong
   }
 
-  ask(body: Body): Promise<Reply> {
+  request(body: Body): Promise<Reply> {
     const id = ++this.#lastId
     return new Promise((resolve) => {
       const timer = setTimeout(() => settle(undefined), this.#timeoutMs)

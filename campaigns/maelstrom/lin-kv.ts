@@ -7,7 +7,7 @@ import {
   type RegisterOutput,
 } from '../../src/tools/check/index.ts'
 import { MaelstromError, type Body } from '../../src/tools/maelstrom/protocol.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 import { DEFINITE, type Client, type Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 
@@ -18,7 +18,7 @@ const OPERATIONS_PER_KEY = 100
 const CLIENTS_PER_KEY = 10
 
 /** The probability that a cas expects the most recently seen value. */
-const WELL_INFORMED = 0.7
+const FRESH_CAS_PROBABILITY = 0.7
 
 /** The checker's search budget. */
 const MAX_STEPS = 20_000_000
@@ -37,32 +37,32 @@ interface Key {
 
 /** Clients that read, write, compare and swap registers. */
 export class LinKv implements Workload {
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #recorder = new HistoryRecorder({ now: () => performance.now() })
   readonly #keys: Key[]
   #keyCount = 0
   #lastValue = 0
-  readonly answers = new Set<unknown>([MaelstromError.KeyDoesNotExist, MaelstromError.PreconditionFailed])
+  readonly expectedErrors = new Set<unknown>([MaelstromError.KeyDoesNotExist, MaelstromError.PreconditionFailed])
 
   /** @param clients the number of clients */
-  constructor(dice: Dice, clients: number) {
-    this.#dice = dice
+  constructor(rng: Rng, clients: number) {
+    this.#rng = rng
     this.#keys = Array.from({ length: Math.max(1, Math.round(clients / CLIENTS_PER_KEY)) }, () =>
       this.#newKey(),
     )
   }
 
-  ask(client: Client): Promise<Reply> {
-    return this.#one(client, this.#draw())
+  sendRandom(client: Client): Promise<Reply> {
+    return this.#execute(client, this.#randomOperation())
   }
 
   async readAll(clients: readonly Client[]): Promise<void> {
     for (const { name } of this.#keys) {
-      await Promise.all(clients.map((client) => this.#one(client, { op: 'read', key: name })))
+      await Promise.all(clients.map((client) => this.#execute(client, { op: 'read', key: name })))
     }
   }
 
-  judge(): ReturnType<Workload['judge']> {
+  check(): ReturnType<Workload['check']> {
     const history = this.#recorder.operations<RegisterInput, RegisterOutput>()
     const result = check(history, registerModel, { maxSteps: MAX_STEPS })
     if (result.verdict === 'linearizable') return { verdict: 'valid', explanation: '' }
@@ -74,17 +74,17 @@ export class LinKv implements Workload {
     return this.#recorder.toText()
   }
 
-  #draw(): Operation {
-    const dice = this.#dice
-    const place = dice.below(this.#keys.length)
+  #randomOperation(): Operation {
+    const rng = this.#rng
+    const place = rng.below(this.#keys.length)
     if (this.#keys[place]!.operations >= OPERATIONS_PER_KEY) this.#keys[place] = this.#newKey()
     const key = this.#keys[place]!
     key.operations++
-    const what = dice.below(3)
+    const what = rng.below(3)
     if (what === 0) return { op: 'read', key: key.name }
     const value = ++this.#lastValue
     if (what === 1 || key.seen.length === 0) return { op: 'write', key: key.name, value }
-    const expected = dice.chance(WELL_INFORMED) ? key.seen.at(-1)! : dice.pick(key.seen)
+    const expected = rng.chance(FRESH_CAS_PROBABILITY) ? key.seen.at(-1)! : rng.pick(key.seen)
     return { op: 'cas', key: key.name, expected, value }
   }
 
@@ -92,18 +92,18 @@ export class LinKv implements Workload {
     return { name: `k${this.#keyCount++}`, seen: [], operations: 0 }
   }
 
-  async #one(client: Client, operation: Operation): Promise<Reply> {
+  async #execute(client: Client, operation: Operation): Promise<Reply> {
     const process = client.id
     this.#recorder.invoke(process, operation)
-    const reply = await client.ask(bodyOf(operation))
+    const reply = await client.request(bodyOf(operation))
     const type = reply?.type
     if (type === 'read_ok') {
       this.#recorder.ok(process, { value: reply!.value as number })
-      this.#saw(operation.key, reply!.value as number)
+      this.#recordValue(operation.key, reply!.value as number)
     } else if (type === 'write_ok' || type === 'cas_ok') {
       this.#recorder.ok(process, { succeeded: true })
-      if (operation.op !== 'read') this.#saw(operation.key, operation.value)
-    } else if (this.answers.has(reply?.code)) {
+      if (operation.op !== 'read') this.#recordValue(operation.key, operation.value)
+    } else if (this.expectedErrors.has(reply?.code)) {
       this.#recorder.ok(process, operation.op === 'read' ? { value: null } : { succeeded: false })
     } else if (type === 'error' && DEFINITE.has(reply!.code)) {
       this.#recorder.fail(process, JSON.stringify(reply!.text))
@@ -113,7 +113,7 @@ export class LinKv implements Workload {
     return reply
   }
 
-  #saw(name: string, value: number): void {
+  #recordValue(name: string, value: number): void {
     this.#keys.find((key) => key.name === name)?.seen.push(value)
   }
 }

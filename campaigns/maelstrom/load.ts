@@ -1,9 +1,9 @@
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 import type { Client, Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 
 export interface LoadOptions {
-  readonly dice: Dice
+  readonly rng: Rng
   /** Requests per second, across all clients. */
   readonly rate: number
 }
@@ -24,7 +24,7 @@ export class Load {
   readonly #options: LoadOptions
   readonly #workload: Workload
   readonly #free: Client[]
-  readonly #underWay = new Set<Promise<void>>()
+  readonly #inFlight = new Set<Promise<void>>()
   #freed: (() => void) | undefined
   readonly tally: Tally = { answered: 0, mismatches: 0, errors: new Map(), latencies: [] }
 
@@ -35,9 +35,9 @@ export class Load {
   }
 
   /** Sends uncounted requests until one completes. Returns false if none does within the given time. */
-  async firstAnswer(milliseconds: number): Promise<boolean> {
+  async waitForFirstReply(milliseconds: number): Promise<boolean> {
     const end = performance.now() + milliseconds
-    while (!this.#isAnswer(await this.#workload.ask(this.#free[0]!))) {
+    while (!this.#isCompleted(await this.#workload.sendRandom(this.#free[0]!))) {
       if (performance.now() >= end) return false
       await new Promise((resolve) => setTimeout(resolve, 20))
     }
@@ -46,40 +46,40 @@ export class Load {
 
   /** Sends requests for the given time, then waits for the outstanding replies. */
   async run(milliseconds: number): Promise<void> {
-    const { dice, rate } = this.#options
+    const { rng, rate } = this.#options
     const end = performance.now() + milliseconds
     for (let next = performance.now(); next < end;) {
       const pause = next - performance.now()
       if (pause > 0) await new Promise((resolve) => setTimeout(resolve, pause))
       if (this.#free.length === 0) await new Promise<void>((resolve) => (this.#freed = resolve))
-      const [client] = this.#free.splice(dice.below(this.#free.length), 1)
-      this.#begin(client!)
+      const [client] = this.#free.splice(rng.below(this.#free.length), 1)
+      this.#startRequest(client!)
       // Requests that could not be sent on schedule are not made up for.
-      next = Math.max(next, performance.now() - 100) + dice.between(0, 2000 / rate)
+      next = Math.max(next, performance.now() - 100) + rng.between(0, 2000 / rate)
     }
-    await Promise.all(this.#underWay)
+    await Promise.all(this.#inFlight)
   }
 
-  #begin(client: Client): void {
-    const began = performance.now()
-    const work = this.#workload.ask(client).then((reply) => {
-      this.#count(reply, performance.now() - began)
-      this.#underWay.delete(work)
+  #startRequest(client: Client): void {
+    const startedAt = performance.now()
+    const work = this.#workload.sendRandom(client).then((reply) => {
+      this.#count(reply, performance.now() - startedAt)
+      this.#inFlight.delete(work)
       this.#free.push(client)
       this.#freed?.()
       this.#freed = undefined
     })
-    this.#underWay.add(work)
+    this.#inFlight.add(work)
   }
 
-  #isAnswer(reply: Reply): boolean {
-    return reply !== undefined && (reply.type !== 'error' || this.#workload.answers.has(reply.code))
+  #isCompleted(reply: Reply): boolean {
+    return reply !== undefined && (reply.type !== 'error' || this.#workload.expectedErrors.has(reply.code))
   }
 
   #count(reply: Reply, milliseconds: number): void {
     const { tally } = this
     const isError = reply?.type === 'error'
-    if (this.#isAnswer(reply)) {
+    if (this.#isCompleted(reply)) {
       tally.answered++
       if (isError) tally.mismatches++
       tally.latencies.push(milliseconds)

@@ -26,11 +26,11 @@ interface Flags {
   readonly history?: string
 }
 
-function number(least: number, most = Infinity): (text: string) => number {
+function numberInRange(min: number, max = Infinity): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (!(value >= least && value <= most) || text.trim() === '') {
-      const bound = most === Infinity ? `of at least ${least}` : `from ${least} to ${most}`
+    if (!(value >= min && value <= max) || text.trim() === '') {
+      const bound = max === Infinity ? `of at least ${min}` : `from ${min} to ${max}`
       throw new InvalidArgumentError(`Must be a number ${bound}.`)
     }
     return value
@@ -44,18 +44,18 @@ const program = new Command('npm run campaign -- maelstrom')
   .addOption(
     new Option('-w, --workload <name>', 'client workload').choices(WORKLOAD_NAMES).default('lin-kv'),
   )
-  .option('--nodes <count>', 'number of nodes', number(1), 5)
-  .option('--concurrency <count>', 'number of clients, each with one request at a time', number(1), 20)
-  .option('--rate <hz>', 'requests per second, across all clients', number(0.1), 100)
-  .option('--latency <ms>', 'mean latency between nodes', number(0), 5)
+  .option('--nodes <count>', 'number of nodes', numberInRange(1), 5)
+  .option('--concurrency <count>', 'number of clients, each with one request at a time', numberInRange(1), 20)
+  .option('--rate <hz>', 'requests per second, across all clients', numberInRange(0.1), 100)
+  .option('--latency <ms>', 'mean latency between nodes', numberInRange(0), 5)
   .addOption(new Option('--latency-dist <name>', 'latency distribution').choices(LATENCIES).default('exponential'))
-  .option('--loss <share>', 'fraction of messages between nodes to drop', number(0, 1), 0)
+  .option('--loss <share>', 'fraction of messages between nodes to drop', numberInRange(0, 1), 0)
   .addOption(new Option('--nemesis <name>', 'fault to inject').choices(['partition']))
-  .option('--nemesis-interval <s>', 'time between nemesis operations', number(0.1), 5)
-  .option('--time-limit <s>', 'duration of the load', number(0.1), 60)
-  .option('--seed <seed>', 'random seed for latency, loss, partitions and requests', number(0), 1)
-  .option('--runs <count>', 'number of runs, with consecutive seeds', number(1), 1)
-  .option('--least-ok <percent>', 'minimum percentage of operations that must complete', number(0, 100), 60)
+  .option('--nemesis-interval <s>', 'time between nemesis operations', numberInRange(0.1), 5)
+  .option('--time-limit <s>', 'duration of the load', numberInRange(0.1), 60)
+  .option('--seed <seed>', 'random seed for latency, loss, partitions and requests', numberInRange(0), 1)
+  .option('--runs <count>', 'number of runs, with consecutive seeds', numberInRange(1), 1)
+  .option('--least-ok <percent>', 'minimum percentage of operations that must complete', numberInRange(0, 100), 60)
   .option('--reads <how>', 'as of `balsa maelstrom`', 'index')
   .option('--heartbeat-ms <ms>', 'as of `balsa maelstrom`')
   .option('--election-ms <ms>', 'as of `balsa maelstrom`')

@@ -1,11 +1,11 @@
 import type { Envelope } from '../../src/tools/maelstrom/protocol.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
 export const LATENCIES = ['constant', 'uniform', 'exponential'] as const
 export type LatencyDistribution = (typeof LATENCIES)[number]
 
 export interface NetworkOptions {
-  readonly dice: Dice
+  readonly rng: Rng
   /** The mean latency between nodes. Client messages have none. */
   readonly latencyMs: number
   readonly distribution: LatencyDistribution
@@ -21,7 +21,7 @@ export class Network {
   readonly #nodes = new Map<string, Receiver>()
   readonly #clients = new Map<string, Receiver>()
   /** For each receiver, the senders whose messages are dropped. */
-  #deaf: ReadonlyMap<string, ReadonlySet<string>> = new Map()
+  #blocked: ReadonlyMap<string, ReadonlySet<string>> = new Map()
   /** Messages between nodes. */
   sent = 0
 
@@ -38,12 +38,12 @@ export class Network {
   }
 
   /** Drops messages from the given senders to each receiver, replacing any previous partition. */
-  partition(deaf: ReadonlyMap<string, ReadonlySet<string>>): void {
-    this.#deaf = deaf
+  partition(blocked: ReadonlyMap<string, ReadonlySet<string>>): void {
+    this.#blocked = blocked
   }
 
   heal(): void {
-    this.#deaf = new Map()
+    this.#blocked = new Map()
   }
 
   send(envelope: Envelope): void {
@@ -54,24 +54,24 @@ export class Network {
     if (node === undefined) throw new Error(`${src} sent a message to unknown destination ${dest}`)
     if (this.#clients.has(src)) return node(envelope)
     this.sent++
-    const { dice, loss } = this.#options
-    const isLost = dice.chance(loss)
-    const delay = this.#draw()
+    const { rng, loss } = this.#options
+    const isLost = rng.chance(loss)
+    const delay = this.#randomLatency()
     if (isLost) return
     setTimeout(() => {
-      if (!this.#deaf.get(dest)?.has(src)) node(envelope)
+      if (!this.#blocked.get(dest)?.has(src)) node(envelope)
     }, delay)
   }
 
-  #draw(): number {
-    const { dice, latencyMs, distribution } = this.#options
+  #randomLatency(): number {
+    const { rng, latencyMs, distribution } = this.#options
     switch (distribution) {
       case 'constant':
         return latencyMs
       case 'uniform':
-        return dice.between(0, 2 * latencyMs)
+        return rng.between(0, 2 * latencyMs)
       case 'exponential':
-        return dice.exponential(latencyMs)
+        return rng.exponential(latencyMs)
     }
   }
 }

@@ -6,7 +6,7 @@ import type { Envelope } from '../../src/tools/maelstrom/protocol.ts'
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 /** How long a node may take to exit after its input is closed. */
-const ENDING_MS = 10_000
+const EXIT_TIMEOUT_MS = 10_000
 
 /** The number of trailing log characters to keep. */
 const LOG_LENGTH = 100_000
@@ -20,7 +20,7 @@ export function balsaMaelstrom(...flags: readonly string[]): readonly string[] {
 export class NodeProcess {
   readonly id: string
   readonly #child: ChildProcess
-  readonly #ended: Promise<number | null>
+  readonly #exited: Promise<number | null>
   #log = ''
   /** Lines on its standard output that are not messages. */
   readonly strayLines: string[] = []
@@ -29,12 +29,12 @@ export class NodeProcess {
     this.id = id
     const [program, ...args] = command
     this.#child = spawn(program!, args, { stdio: ['pipe', 'pipe', 'pipe'] })
-    this.#ended = new Promise((resolve, reject) => {
+    this.#exited = new Promise((resolve, reject) => {
       this.#child.once('error', reject)
       this.#child.once('close', (code) => resolve(code))
     })
     // `close` reports the error; nothing awaits it before then.
-    this.#ended.catch(() => {})
+    this.#exited.catch(() => {})
     this.#child.stdin!.on('error', () => {})
     this.#child.stderr!.on('data', (chunk: Buffer) => {
       this.#log = (this.#log + chunk.toString()).slice(-LOG_LENGTH)
@@ -60,9 +60,9 @@ export class NodeProcess {
   /** Closes its input and waits for it to exit. Resolves to the exit code, or null if it had to be killed. */
   async close(): Promise<number | null> {
     this.#child.stdin!.end()
-    const timer = setTimeout(() => this.#child.kill('SIGKILL'), ENDING_MS)
+    const timer = setTimeout(() => this.#child.kill('SIGKILL'), EXIT_TIMEOUT_MS)
     try {
-      return await this.#ended
+      return await this.#exited
     } finally {
       clearTimeout(timer)
     }

@@ -1,9 +1,9 @@
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
-export type Deaf = ReadonlyMap<string, ReadonlySet<string>>
+export type BlockedLinks = ReadonlyMap<string, ReadonlySet<string>>
 
 /** Each node receives only from its own group. */
-function groups(...members: readonly (readonly string[])[]): Deaf {
+function groups(...members: readonly (readonly string[])[]): BlockedLinks {
   const all = members.flat()
   return new Map(
     members.flatMap((group) =>
@@ -12,7 +12,7 @@ function groups(...members: readonly (readonly string[])[]): Deaf {
   )
 }
 
-const KINDS: Readonly<Record<string, (nodes: readonly string[], dice: Dice) => Deaf>> = {
+const KINDS: Readonly<Record<string, (nodes: readonly string[], rng: Rng) => BlockedLinks>> = {
   /** One node is isolated. */
   one: (nodes) => groups(nodes.slice(0, 1), nodes.slice(1)),
   /** A majority on one side, and the rest on the other. */
@@ -38,7 +38,7 @@ const KINDS: Readonly<Record<string, (nodes: readonly string[], dice: Dice) => D
 }
 
 /** Picks a random partition: its name, and the blocked links. */
-export function drawPartition(nodes: readonly string[], dice: Dice): { name: string; deaf: Deaf } {
-  const name = dice.pick(Object.keys(KINDS))
-  return { name, deaf: KINDS[name]!(dice.shuffled(nodes), dice) }
+export function randomPartition(nodes: readonly string[], rng: Rng): { name: string; deaf: BlockedLinks } {
+  const name = rng.pick(Object.keys(KINDS))
+  return { name, deaf: KINDS[name]!(rng.shuffled(nodes), rng) }
 }

@@ -1,4 +1,4 @@
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 import { DEFINITE, type Client, type Reply } from './client.ts'
 import { anomaliesOf, explain } from './serializability/check.ts'
 import type { Operation, Transaction } from './serializability/history.ts'
@@ -10,35 +10,35 @@ const KEYS = 5
 /** A key is retired after this many values, because every read returns them all. */
 const VALUES_PER_KEY = 100
 
-const MOST_OPERATIONS = 4
+const MAX_OPERATIONS = 4
 
 /** Clients that read lists and append to them, in transactions. */
 export class TxnListAppend implements Workload {
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #history: Transaction[] = []
   /** The active keys, each with its last appended value. */
   readonly #keys = Array.from({ length: KEYS }, (_, key) => ({ key, last: 0 }))
   #nextKey = KEYS
-  readonly answers = new Set<unknown>()
+  readonly expectedErrors = new Set<unknown>()
 
-  constructor(dice: Dice) {
-    this.#dice = dice
+  constructor(rng: Rng) {
+    this.#rng = rng
   }
 
-  ask(client: Client): Promise<Reply> {
-    const count = 1 + this.#dice.below(MOST_OPERATIONS)
-    return this.#one(
+  sendRandom(client: Client): Promise<Reply> {
+    const count = 1 + this.#rng.below(MAX_OPERATIONS)
+    return this.#execute(
       client,
-      Array.from({ length: count }, () => this.#draw()),
+      Array.from({ length: count }, () => this.#randomOperation()),
     )
   }
 
   async readAll(clients: readonly Client[]): Promise<void> {
     const reads = this.#keys.map(({ key }): Operation => ['r', key, null])
-    await Promise.all(clients.map((client) => this.#one(client, reads)))
+    await Promise.all(clients.map((client) => this.#execute(client, reads)))
   }
 
-  judge(): ReturnType<Workload['judge']> {
+  check(): ReturnType<Workload['check']> {
     const anomalies = anomaliesOf(this.#history)
     return {
       verdict: anomalies.length === 0 ? 'valid' : 'violation',
@@ -50,21 +50,21 @@ export class TxnListAppend implements Workload {
     return this.#history.map((transaction) => `${JSON.stringify(transaction)}\n`).join('')
   }
 
-  #draw(): Operation {
-    const place = this.#dice.below(KEYS)
+  #randomOperation(): Operation {
+    const place = this.#rng.below(KEYS)
     if (this.#keys[place]!.last === VALUES_PER_KEY) this.#keys[place] = { key: this.#nextKey++, last: 0 }
     const key = this.#keys[place]!
-    return this.#dice.chance(0.5) ? ['r', key.key, null] : ['append', key.key, ++key.last]
+    return this.#rng.chance(0.5) ? ['r', key.key, null] : ['append', key.key, ++key.last]
   }
 
-  async #one(client: Client, asked: readonly Operation[]): Promise<Reply> {
+  async #execute(client: Client, requested: readonly Operation[]): Promise<Reply> {
     const call = performance.now()
-    const reply = await client.ask({ type: 'txn', txn: asked })
+    const reply = await client.request({ type: 'txn', txn: requested })
     const isOk = reply?.type === 'txn_ok'
     const outcome = isOk ? 'ok' : DEFINITE.has(reply?.code) ? 'failed' : 'unknown'
     this.#history.push({
       client: client.id,
-      operations: isOk ? (reply.txn as unknown as readonly Operation[]) : asked,
+      operations: isOk ? (reply.txn as unknown as readonly Operation[]) : requested,
       outcome,
       call,
       return: outcome === 'unknown' ? Infinity : performance.now(),

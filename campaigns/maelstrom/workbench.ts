@@ -1,23 +1,23 @@
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { Client } from './client.ts'
 import { LinKv } from './lin-kv.ts'
 import { Load, type Tally } from './load.ts'
 import { Network, type LatencyDistribution } from './network.ts'
 import { balsaMaelstrom, NodeProcess } from './node-process.ts'
-import { drawPartition } from './partitions.ts'
+import { randomPartition } from './partitions.ts'
 import { TxnListAppend } from './txn-list-append.ts'
 import type { Verdict, Workload } from './workload.ts'
 
 /** The workloads, by Maelstrom's names. */
 const WORKLOADS = {
-  'lin-kv': (dice: Dice, clients: number): Workload => new LinKv(dice, clients),
-  'txn-list-append': (dice: Dice): Workload => new TxnListAppend(dice),
+  'lin-kv': (rng: Rng, clients: number): Workload => new LinKv(rng, clients),
+  'txn-list-append': (rng: Rng): Workload => new TxnListAppend(rng),
 }
 export type WorkloadName = keyof typeof WORKLOADS
 export const WORKLOAD_NAMES = Object.keys(WORKLOADS) as readonly WorkloadName[]
 
 /** The timeout for init_ok. Maelstrom waits ten seconds, but this machine may be busy. */
-const INIT_MS = 30_000
+const INIT_TIMEOUT_MS = 30_000
 
 /** How long a healed cluster gets to recover before the final reads. */
 const RECOVERY_MS = 1500
@@ -62,7 +62,7 @@ export interface Report {
 /** Does what `maelstrom test` does: starts nodes, routes their messages, sends requests and checks the history. */
 export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   const { seed, latencyMs, distribution, loss } = options
-  const network = new Network({ dice: Dice.of(seed, 'network'), latencyMs, distribution, loss })
+  const network = new Network({ rng: Rng.of(seed, 'network'), latencyMs, distribution, loss })
   const ids = Array.from({ length: options.nodes }, (_, index) => `n${index}`)
   const command = options.command ?? balsaMaelstrom()
   const nodes = ids.map((id) => {
@@ -77,13 +77,13 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
     { length: options.concurrency },
     (_, index) => new Client(`c${index + 1}`, ids[index % ids.length]!, network, timeoutMs),
   )
-  const dice = Dice.of(seed, 'workload')
-  const workload = WORKLOADS[options.workload](dice, clients.length)
-  const load = new Load(clients, workload, { dice, rate: options.rate })
+  const rng = Rng.of(seed, 'workload')
+  const workload = WORKLOADS[options.workload](rng, clients.length)
+  const load = new Load(clients, workload, { rng, rate: options.rate })
   try {
     if (await initialize(ids, network, problems)) {
       // Nodes reply to init before there is a leader, so a short run could end before the first election.
-      if (!(await load.firstAnswer(INIT_MS))) problems.push('the cluster completed no request')
+      if (!(await load.waitForFirstReply(INIT_TIMEOUT_MS))) problems.push('the cluster completed no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
       await load.run(options.durationMs)
       stopNemesis()
@@ -105,7 +105,7 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   const { tally } = load
   const operations = tally.answered + [...tally.errors.values()].reduce((sum, count) => sum + count, 0)
   return {
-    ...workload.judge(),
+    ...workload.check(),
     problems,
     operations,
     okShare: operations === 0 ? 0 : tally.answered / operations,
@@ -121,8 +121,8 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
 async function initialize(ids: readonly string[], network: Network, problems: string[]): Promise<boolean> {
   const replies = await Promise.all(
     ids.map((id, index) => {
-      const client = new Client(`c-init-${index}`, id, network, INIT_MS)
-      return client.ask({ type: 'init', node_id: id, node_ids: ids })
+      const client = new Client(`c-init-${index}`, id, network, INIT_TIMEOUT_MS)
+      return client.request({ type: 'init', node_id: id, node_ids: ids })
     }),
   )
   replies.forEach((reply, index) => {
@@ -140,12 +140,12 @@ function startNemesis(
   partitions: string[],
 ): () => void {
   if (partitionMs === undefined) return () => {}
-  const dice = Dice.of(seed, 'nemesis')
+  const rng = Rng.of(seed, 'nemesis')
   let isCut = false
   const timer = setInterval(() => {
     isCut = !isCut
     if (isCut) {
-      const { name, deaf } = drawPartition(ids, dice)
+      const { name, deaf } = randomPartition(ids, rng)
       partitions.push(name)
       network.partition(deaf)
     } else network.heal()

@@ -6,13 +6,13 @@ export type Verdict = 'valid' | 'violation' | 'undecided'
 /** A kind of request, with its history and consistency rules. */
 export interface Workload {
   /** Error codes that count as a completed request. */
-  readonly answers: ReadonlySet<unknown>
+  readonly expectedErrors: ReadonlySet<unknown>
   /** Sends a random request from a client, and records the outcome. */
-  ask(client: Client): Promise<Reply>
+  sendRandom(client: Client): Promise<Reply>
   /** Every client reads the most recently used keys, which must reflect all acknowledged writes. */
   readAll(clients: readonly Client[]): Promise<void>
   /** Checks the history. The explanation says what is wrong with it. */
-  judge(): { readonly verdict: Verdict; readonly explanation: string }
+  check(): { readonly verdict: Verdict; readonly explanation: string }
   /** The history as JSON lines. */
   toText(): string
 }

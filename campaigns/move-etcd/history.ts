@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { type Ask, byGrpc, lean } from '../../test/etcd/support/etcd-client.ts'
 import { Watching } from '../../test/etcd/support/watching.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
 const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64')
 const ALL = { key: b('\0'), range_end: b('\0') }
 
-interface Answer {
+interface ApiResponse {
   readonly header: { readonly revision: string }
   readonly kvs?: readonly object[]
   readonly leases?: readonly { readonly ID: string }[]
@@ -17,83 +17,83 @@ interface Answer {
   readonly perm?: readonly Record<string, string>[]
 }
 
-type Call = (method: string, request?: object) => Promise<Answer>
+type Call = (method: string, request?: object) => Promise<ApiResponse>
 
 /** Throws on refusals, so that two refusals cannot be mistaken for equal contents. */
 function strict(ask: Ask): Call {
   return async (method, request = {}) => {
     const answer = await ask(method, request)
     if ('code' in answer) assert.fail(`${method}: ${JSON.stringify(answer)}`)
-    return answer as Answer
+    return answer as ApiResponse
   }
 }
 
 /** A sequence of random requests that continues from one store to the next. */
 export class History {
   compacted = 0
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #leases: string[] = []
   #names = 0
 
-  constructor(dice: Dice) {
-    this.#dice = dice
+  constructor(rng: Rng) {
+    this.#rng = rng
   }
 
-  async extend(address: string, most: number): Promise<void> {
+  async extend(address: string, maxSteps: number): Promise<void> {
     using ask = byGrpc(address)
-    for (let left = this.#dice.below(most + 1); left > 0; left--) await this.#step(strict(ask))
+    for (let left = this.#rng.below(maxSteps + 1); left > 0; left--) await this.#step(strict(ask))
   }
 
   async #step(call: Call): Promise<void> {
-    const dice = this.#dice
-    const roll = dice.below(100)
+    const rng = this.#rng
+    const roll = rng.below(100)
     if (roll < 55) await call('KV.Put', this.#put(this.#key()))
     else if (roll < 70) {
-      const keys = new Set(Array.from({ length: 1 + dice.below(20) }, () => this.#key()))
+      const keys = new Set(Array.from({ length: 1 + rng.below(20) }, () => this.#key()))
       const success = [...keys].map((key) =>
-        dice.chance(0.8) ? { request_put: this.#put(key) } : { request_delete_range: { key: b(key) } },
+        rng.chance(0.8) ? { request_put: this.#put(key) } : { request_delete_range: { key: b(key) } },
       )
       await call('KV.Txn', { success })
     } else if (roll < 82) await call('KV.DeleteRange', this.#range())
     else if (roll < 90) {
-      const ID = String(dice.pick([0n, 2n ** 62n]) + BigInt(++this.#names))
-      await call('Lease.LeaseGrant', { ID, TTL: 3600 + dice.below(100_000) })
+      const ID = String(rng.pick([0n, 2n ** 62n]) + BigInt(++this.#names))
+      await call('Lease.LeaseGrant', { ID, TTL: 3600 + rng.below(100_000) })
       this.#leases.push(ID)
     } else if (roll < 94) {
       const ID = this.#leases.shift()
       if (ID !== undefined) await call('Lease.LeaseRevoke', { ID })
     } else if (roll < 96) {
       const revision =
-        Number((await call('KV.Range', { key: b('a') })).header.revision) - dice.pick([0, 1, 20])
+        Number((await call('KV.Range', { key: b('a') })).header.revision) - rng.pick([0, 1, 20])
       if (revision <= this.compacted + 1) return
-      await call('KV.Compact', { revision, physical: dice.chance(0.5) })
+      await call('KV.Compact', { revision, physical: rng.chance(0.5) })
       this.compacted = revision
     } else {
-      const name = `${dice.pick(['app', 'system:node:', 'Zoë '])}${++this.#names}`
-      const perm = { permType: dice.pick(['READ', 'WRITE', 'READWRITE']), ...this.#range() }
+      const name = `${rng.pick(['app', 'system:node:', 'Zoë '])}${++this.#names}`
+      const perm = { permType: rng.pick(['READ', 'WRITE', 'READWRITE']), ...this.#range() }
       await call('Auth.RoleAdd', { name })
       await call('Auth.RoleGrantPermission', { name, perm })
       await call('Auth.UserAdd', {
         name,
-        ...(dice.chance(0.5) ? { password: 'secret' } : { options: { no_password: true } }),
+        ...(rng.chance(0.5) ? { password: 'secret' } : { options: { no_password: true } }),
       })
       await call('Auth.UserGrantRole', { user: name, role: name })
     }
   }
 
   #key(): string {
-    return this.#dice.pick(['a', '/registry/', '\xff\0', 'long'.repeat(1200)]) + String(this.#dice.below(12))
+    return this.#rng.pick(['a', '/registry/', '\xff\0', 'long'.repeat(1200)]) + String(this.#rng.below(12))
   }
 
   #range(): object {
     const key = this.#key()
-    return { key: b(key), range_end: b(this.#dice.pick(['', '', `${key}~`, '\0'])) }
+    return { key: b(key), range_end: b(this.#rng.pick(['', '', `${key}~`, '\0'])) }
   }
 
   #put(key: string): object {
-    const dice = this.#dice
-    const value = Buffer.alloc(dice.pick([0, 1, 30, 30, 300, 300, 4050, 20_000]), dice.below(256))
-    return { key: b(key), value, lease: dice.chance(0.5) ? '0' : dice.pick(['0', ...this.#leases]) }
+    const rng = this.#rng
+    const value = Buffer.alloc(rng.pick([0, 1, 30, 30, 300, 300, 4050, 20_000]), rng.below(256))
+    return { key: b(key), value, lease: rng.chance(0.5) ? '0' : rng.pick(['0', ...this.#leases]) }
   }
 }
 

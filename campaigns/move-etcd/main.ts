@@ -6,16 +6,16 @@ import { promisify } from 'node:util'
 import { Command } from 'commander'
 import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
 import { PROGRAMS } from '../../bench/etcd/preconditions.ts'
-import { wholeNumber } from '../../src/cli/option-values.ts'
+import { integerParser } from '../../src/cli/option-values.ts'
 import { balsa } from '../../test/cli/support/balsa.ts'
 import { allFeatures, startLiveNode } from '../../test/support/live-cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { until } from '../../test/support/until.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { contentsOf, History } from './history.ts'
 
-const whole = wholeNumber(0, 2 ** 31)
+const whole = integerParser(0, 2 ** 31)
 const {
   seed: first,
   seeds,
@@ -59,7 +59,7 @@ process.exit(counts.failed > 0 ? 1 : 0)
 async function checkSeed(seed: number): Promise<void> {
   const dir = temporaryFolder()
   try {
-    await thereAndBack(new History(new Dice(seed)), dir)
+    await roundTrip(new History(new Rng(seed)), dir)
     counts.passed++
   } catch (error) {
     counts.failed++
@@ -70,7 +70,7 @@ async function checkSeed(seed: number): Promise<void> {
   }
 }
 
-async function thereAndBack(history: History, dir: string): Promise<void> {
+async function roundTrip(history: History, dir: string): Promise<void> {
   const [there, back, data] = [join(dir, 'there.db'), join(dir, 'back.db'), join(dir, 'balsa')]
   const run = (file: string, ...args: string[]) => promisify(execFile)(file, args, { timeout: 60_000 })
   const assertSame = async (copy: string, original: string): Promise<void> => {
@@ -154,7 +154,7 @@ async function assertRestores(archive: string, original: string, data: string): 
   assert.deepEqual(found, expected)
 }
 
-async function succeed(...words: string[]): Promise<void> {
-  const { exitCode, errors, text } = await balsa(...words)
-  assert.equal(exitCode, 0, `balsa ${words.join(' ')}: ${text}${errors}`)
+async function succeed(...args: string[]): Promise<void> {
+  const { exitCode, errors, text } = await balsa(...args)
+  assert.equal(exitCode, 0, `balsa ${args.join(' ')}: ${text}${errors}`)
 }

@@ -1,6 +1,6 @@
 import { runTestFile } from '../../scripts/lib/test-file.mjs'
 import type { Catcher } from './mutant.ts'
-import { DoesNotStart, runSeeds } from './seeds.ts'
+import { StartupError, runSeeds } from './seeds.ts'
 
 /** The invariant or test that caught a mutant. */
 export interface Caught {
@@ -18,7 +18,7 @@ const TEST_FILE_MS = 60_000
  *
  * @param timeoutMs the timeout for all seeds together
  */
-export async function letLoose(
+export async function runCatcher(
   root: string,
   catcher: Catcher,
   signal: AbortSignal,
@@ -44,7 +44,7 @@ async function runTests(
     const [whole] = failures
     // It failed outside its tests, either on its own or by timing out. A timeout proves nothing.
     if (whole === undefined || whole.error.startsWith('did not end')) continue
-    if (passed === 0) throw new DoesNotStart(`${whole.error}\n${output}`.slice(-2000))
+    if (passed === 0) throw new StartupError(`${whole.error}\n${output}`.slice(-2000))
     return { broke: whole.error, seeds: undefined }
   }
   return undefined

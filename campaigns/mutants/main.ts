@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { Command, InvalidArgumentError } from 'commander'
 import { line, medianSeeds, table } from './report.ts'
 import { MUTANTS } from './table.ts'
-import { Workshop } from './workshop.ts'
+import { MutantRunner } from './workshop.ts'
 
 interface Options {
   readonly only: readonly string[]
@@ -36,10 +36,10 @@ async function main(options: Options): Promise<void> {
   }
   const abort = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => abort.abort())
-  const began = performance.now()
-  using workshop = new Workshop(ROOT, options.jobs, abort.signal)
+  const startedAt = performance.now()
+  using workshop = new MutantRunner(ROOT, options.jobs, abort.signal)
   let tried = 0
-  const verdicts = await workshop.tryAll(mutants, (verdict) => {
+  const verdicts = await workshop.runAll(mutants, (verdict) => {
     console.log(`[${++tried}/${mutants.length}] ${line(verdict)}`)
   })
   if (abort.signal.aborted) {
@@ -48,7 +48,7 @@ async function main(options: Options): Promise<void> {
   }
   console.log('running the same tests and seeds on the unchanged source…')
   const problems: string[] = []
-  await workshop.unchanged(verdicts, (problem) => {
+  await workshop.checkUnchanged(verdicts, (problem) => {
     problems.push(problem)
     console.log(`✖ the unchanged source fails: ${problem}`)
   })
@@ -58,7 +58,7 @@ async function main(options: Options): Promise<void> {
     `unchanged source: ${problems.length === 0 ? 'everything passes' : `${problems.length} failures`}`,
   )
   console.log(`seeds until caught: median ${medianSeeds(verdicts) ?? 'none'}`)
-  console.log(`${((performance.now() - began) / 1000).toFixed(0)} s with ${options.jobs} jobs`)
+  console.log(`${((performance.now() - startedAt) / 1000).toFixed(0)} s with ${options.jobs} jobs`)
   console.log(`mutants: ${verdicts.length}, caught: ${caught.length}`)
   // Use the format that .ci/run repeats in its summary.
   for (const problem of problems) console.log(`failed: the unchanged source: ${problem}`)

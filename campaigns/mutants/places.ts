@@ -11,7 +11,7 @@ interface Token {
 }
 
 /** Where an edit applies, and the current names of the identifiers that it mentions. */
-interface Place {
+interface Match {
   readonly file: string
   readonly start: number
   readonly end: number
@@ -24,7 +24,7 @@ const TOKEN = /\s+|\/\/.*|\/\*[^]*?\*\/|('(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`|#
  * Locates mutants' edits in the product's source. Edits are kept as originally written, and still apply after files
  * are moved or reformatted and identifiers are renamed.
  */
-export class Places {
+export class SourceLocator {
   readonly #texts = new Map<string, string>()
   readonly #tokens = new Map<string, readonly Token[]>()
 
@@ -52,18 +52,18 @@ export class Places {
   }
 
   /** Searches the edit's own file first, and tries an exact match before ignoring comments and whitespace. */
-  #find(edit: Edit, changed: ReadonlyMap<string, string>): Place {
+  #find(edit: Edit, changed: ReadonlyMap<string, string>): Match {
     const text = changed.get(edit.file) ?? this.#texts.get(edit.file) ?? ''
     const at = text.indexOf(edit.find)
     if (at >= 0 && !text.includes(edit.find, at + 1))
       return { file: edit.file, start: at, end: at + edit.find.length, names: new Map() }
     const wanted = tokensOf(edit.find)
     const others = [...this.#texts.keys()].filter((file) => file !== edit.file)
-    const search = (files: readonly string[], renamed: boolean): Place[] =>
-      files.flatMap((file) => placesIn(file, this.#tokensOf(file, changed), wanted, renamed))
+    const search = (files: readonly string[], renamed: boolean): Match[] =>
+      files.flatMap((file) => matchesIn(file, this.#tokensOf(file, changed), wanted, renamed))
     for (const renamed of [false, true]) {
       for (const files of [this.#texts.has(edit.file) ? [edit.file] : [], others]) {
-        const found = mostAlike(search(files, renamed))
+        const found = bestMatches(search(files, renamed))
         if (found.length === 1) return found[0]!
         if (found.length > 1)
           throw new Error(`${found.map(({ file }) => file).join(', ')}: matches more than once:\n${edit.find}`)
@@ -87,13 +87,13 @@ function tokensOf(text: string): Token[] {
     .map(({ 1: token, index }) => ({ text: token!, start: index, end: index + token!.length }))
 }
 
-function placesIn(
+function matchesIn(
   file: string,
   tokens: readonly Token[],
   wanted: readonly Token[],
   renamed: boolean,
-): Place[] {
-  const places: Place[] = []
+): Match[] {
+  const places: Match[] = []
   for (let at = 0; at + wanted.length <= tokens.length; at++) {
     const names = namesAt(tokens, at, wanted, renamed)
     if (names === undefined) continue
@@ -120,8 +120,8 @@ function namesAt(
 }
 
 /** The matches that share the most names with the edit. */
-function mostAlike(places: readonly Place[]): Place[] {
-  const kept = ({ names }: Place): number => [...names].filter(([name, found]) => name === found).length
+function bestMatches(places: readonly Match[]): Match[] {
+  const kept = ({ names }: Match): number => [...names].filter(([name, found]) => name === found).length
   const most = Math.max(...places.map(kept))
   return places.filter((place) => kept(place) === most)
 }

@@ -14,7 +14,7 @@ export type SeededCatcher = Exclude<Catcher, { kind: 'tests' }>
 const SIMULATION = 'campaigns/mutants/simulation-run.ts'
 
 /** The seed runner produced no result because the tree fails to start. */
-export class DoesNotStart extends Error {
+export class StartupError extends Error {
   override readonly name = 'StartupError'
 }
 
@@ -37,18 +37,18 @@ export async function runSeeds(
   const ended = await runProgram(root, args.map(String), timeoutMs, signal)
   if (ended.timedOut || signal.aborted) return {}
   const last = ended.output.trimEnd().split('\n').at(-1) ?? ''
-  if (ended.code !== 0 || !last.startsWith('{')) throw new DoesNotStart(ended.errors.slice(-2000))
+  if (ended.code !== 0 || !last.startsWith('{')) throw new StartupError(ended.errors.slice(-2000))
   return JSON.parse(last) as SeededResult
 }
 
-interface Ended {
+interface ProcessResult {
   readonly code: number | null
   readonly output: string
   readonly errors: string
   readonly timedOut: boolean
 }
 
-function runProgram(root: string, args: string[], timeoutMs: number, signal: AbortSignal): Promise<Ended> {
+function runProgram(root: string, args: string[], timeoutMs: number, signal: AbortSignal): Promise<ProcessResult> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, [...RUN_TYPESCRIPT, ...args], {
       cwd: root,

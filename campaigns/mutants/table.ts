@@ -10,7 +10,7 @@ import { READING } from './table/reading.ts'
 import { READS } from './table/reads.ts'
 import { RECOVERY } from './table/recovery.ts'
 import { REPLICATION } from './table/replication.ts'
-import { RIGHTS } from './table/rights.ts'
+import { PERMISSIONS } from './table/rights.ts'
 import { SERVING } from './table/serving.ts'
 import { SESSIONS } from './table/sessions.ts'
 import { SNAPSHOTS } from './table/snapshots.ts'
@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMPACTION,
   ...TRANSACTIONS,
   ...LEASES,
-  ...RIGHTS,
+  ...PERMISSIONS,
   ...SERVING,
   ...RECOVERY,
 ]

@@ -1,8 +1,8 @@
-import { letLoose, type Caught } from './catch.ts'
+import { runCatcher, type Caught } from './catch.ts'
 import { Compiler } from './compiler.ts'
 import type { Catcher, Mutant } from './mutant.ts'
-import { Places } from './places.ts'
-import { DoesNotStart } from './seeds.ts'
+import { SourceLocator } from './places.ts'
+import { StartupError } from './seeds.ts'
 import { TreeCopy } from './tree-copy.ts'
 
 /** The timeouts for one catcher's seeds: on a mutant, and on the unchanged source. */
@@ -23,9 +23,9 @@ export interface Verdict {
  * Builds mutants in copies of the tree and runs their catchers, several in parallel. The checkout is never touched,
  * and changes to it during the run have no effect.
  */
-export class Workshop implements Disposable {
+export class MutantRunner implements Disposable {
   readonly #compiler: Compiler
-  readonly #places: Places
+  readonly #places: SourceLocator
   /** One per lane, claimed by the first mutant that needs it. */
   readonly #copies: TreeCopy[] = []
   readonly #pristine: TreeCopy
@@ -40,13 +40,13 @@ export class Workshop implements Disposable {
     this.#pristine = new TreeCopy(root)
     for (let job = 0; job < jobs; job++) this.#copies.push(new TreeCopy(this.#pristine.root))
     this.#compiler = new Compiler(this.#pristine.root)
-    this.#places = new Places(this.#pristine.root)
+    this.#places = new SourceLocator(this.#pristine.root)
   }
 
   /**
    * Runs the same tests and seeds on the unchanged source, where they must all pass. Calls `found` for each failure.
    */
-  async unchanged(verdicts: readonly Verdict[], found: (problem: string) => void): Promise<void> {
+  async checkUnchanged(verdicts: readonly Verdict[], found: (problem: string) => void): Promise<void> {
     const checks = new Map<string, { catcher: Catcher; count: number }>()
     for (const { mutant, caught } of verdicts) {
       if (caught === undefined) continue
@@ -58,7 +58,7 @@ export class Workshop implements Disposable {
     }
     const jobs = [...checks].map(([key, { catcher, count }]) => async () => {
       const upTo = catcher.kind === 'tests' ? catcher : { ...catcher, seeds: count }
-      const caught = await letLoose(this.#pristine.root, upTo, this.#signal, UNCHANGED_MS)
+      const caught = await runCatcher(this.#pristine.root, upTo, this.#signal, UNCHANGED_MS)
       if (caught !== undefined)
         found(`${key}${caught.seeds ? `, seed ${caught.seeds}` : ''}: ${caught.broke}`)
     })
@@ -66,10 +66,10 @@ export class Workshop implements Disposable {
   }
 
   /** Runs mutants, calling `done` as each finishes. Resolves to the results in the order of `mutants`. */
-  async tryAll(mutants: readonly Mutant[], done: (verdict: Verdict) => void): Promise<Verdict[]> {
+  async runAll(mutants: readonly Mutant[], done: (verdict: Verdict) => void): Promise<Verdict[]> {
     const verdicts: Verdict[] = []
     const jobs = mutants.map((mutant, position) => async (copy: TreeCopy) => {
-      const verdict = await this.#try(mutant, copy)
+      const verdict = await this.#run(mutant, copy)
       verdicts[position] = verdict
       if (!this.#signal.aborted) done(verdict)
     })
@@ -81,13 +81,13 @@ export class Workshop implements Disposable {
     for (const copy of [this.#pristine, ...this.#copies]) copy[Symbol.dispose]()
   }
 
-  async #try(mutant: Mutant, copy: TreeCopy): Promise<Verdict> {
-    const began = performance.now()
+  async #run(mutant: Mutant, copy: TreeCopy): Promise<Verdict> {
+    const startedAt = performance.now()
     const verdict = (outcome: { caught?: Caught | undefined; invalid?: string }): Verdict => ({
       mutant,
       caught: outcome.caught,
       invalid: outcome.invalid,
-      seconds: (performance.now() - began) / 1000,
+      seconds: (performance.now() - startedAt) / 1000,
     })
     try {
       const changed = this.#places.edit(mutant.edits)
@@ -95,12 +95,12 @@ export class Workshop implements Disposable {
       if (problems.length > 0) return verdict({ invalid: `it does not compile: ${problems.join('; ')}` })
       const restore = copy.apply(changed)
       try {
-        return verdict({ caught: await letLoose(copy.root, mutant.caughtBy, this.#signal, MUTANT_MS) })
+        return verdict({ caught: await runCatcher(copy.root, mutant.caughtBy, this.#signal, MUTANT_MS) })
       } finally {
         restore()
       }
     } catch (error) {
-      if (error instanceof DoesNotStart) return verdict({ invalid: `it does not start: ${error.message}` })
+      if (error instanceof StartupError) return verdict({ invalid: `it does not start: ${error.message}` })
       return verdict({ invalid: error instanceof Error ? error.message : String(error) })
     }
   }

@@ -2,8 +2,8 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { System } from '../../bench/etcd/system.ts'
-import { endProcess } from '../../bench/local-cluster.ts'
-import { untilQuiet } from '../../bench/processes.ts'
+import { stopProcess } from '../../bench/local-cluster.ts'
+import { waitUntilIdle } from '../../bench/processes.ts'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { type ClusterOptions, LimitedCluster } from './cluster.ts'
 import { type DataSet, load } from './data.ts'
@@ -31,7 +31,7 @@ const MIN_SECONDS = 6
 /** Runs scenarios on one cluster, and replaces the cluster after a crash or a failure. */
 export class Campaign implements AsyncDisposable {
   readonly #options: CampaignOptions
-  readonly #say: (text: string) => void
+  readonly #print: (text: string) => void
   readonly #signal: AbortSignal
   readonly #cluster: LimitedCluster
   /** The first revision of each set that the cluster holds. */
@@ -39,10 +39,10 @@ export class Campaign implements AsyncDisposable {
   readonly #children: ChildProcess[] = []
   #system: System | undefined
 
-  constructor(options: CampaignOptions, signal: AbortSignal, say: (text: string) => void) {
+  constructor(options: CampaignOptions, signal: AbortSignal, print: (text: string) => void) {
     this.#options = options
     this.#signal = signal
-    this.#say = say
+    this.#print = print
     this.#cluster = new LimitedCluster(options)
   }
 
@@ -53,13 +53,13 @@ export class Campaign implements AsyncDisposable {
     let step = 'starting the cluster'
     const sampler = setInterval(() => (peakMiB = Math.max(peakMiB, this.#cluster.largestMiB())), SAMPLE_MS)
     try {
-      if (!this.#system) this.#say(step)
+      if (!this.#system) this.#print(step)
       const system = (this.#system ??= await this.#cluster.start())
       if (scenario.data && !this.#loaded.has(scenario.data)) {
-        this.#say((step = `loading ${scenario.data}`))
+        this.#print((step = `loading ${scenario.data}`))
         this.#loaded.set(scenario.data, await load(system, scenario.data, this.#options.scale))
       }
-      this.#say((step = `running ${scenario.name}`))
+      this.#print((step = `running ${scenario.name}`))
       measured = await this.#measure(system, scenario)
     } catch (error) {
       measured = {
@@ -68,7 +68,7 @@ export class Campaign implements AsyncDisposable {
         failure: `${step} failed: ${(error as Error).message}`,
       }
     }
-    await Promise.all(this.#children.splice(0).map((child) => endProcess(child, 'SIGKILL')))
+    await Promise.all(this.#children.splice(0).map((child) => stopProcess(child, 'SIGKILL')))
     // A crash caused by leftover work counts against this scenario.
     if (this.#system && !this.#signal.aborted) await settle(this.#system)
     clearInterval(sampler)
@@ -97,12 +97,12 @@ export class Campaign implements AsyncDisposable {
     const all = [...goodClients, heavyClient]
     await Promise.all(all.map((child) => this.#receive(child)))
 
-    const began = performance.now()
+    const startedAt = performance.now()
     for (const child of all) child.send('start')
     const timeoutMs = seconds * 1000 + CLIENT_TIMEOUT_MS
     const outcome = await this.#receive<string>(heavyClient, timeoutMs, 'unfinished')
-    const heavy = { outcome, seconds: (performance.now() - began) / 1000 }
-    await endProcess(heavyClient, 'SIGKILL')
+    const heavy = { outcome, seconds: (performance.now() - startedAt) / 1000 }
+    await stopProcess(heavyClient, 'SIGKILL')
     const leftMs = (Math.min(seconds, MIN_SECONDS) - heavy.seconds) * 1000
     await sleep(Math.max(AFTERMATH_MS, leftMs), undefined, { signal: this.#signal })
 
@@ -136,7 +136,7 @@ export class Campaign implements AsyncDisposable {
 }
 
 function settle(system: System): Promise<void> {
-  return untilQuiet(
+  return waitUntilIdle(
     system.members().map(({ pid }) => pid),
     MAX_SETTLE_MS,
   )

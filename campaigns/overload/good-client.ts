@@ -62,7 +62,7 @@ await store.hasLease().then((has) => (isLeaseLost ||= !has), failure('lease'))
 process.send!({ api, latencies, errors, isLeaseLost } satisfies Observations)
 
 function measure(kind: 'put' | 'get', call: () => Promise<unknown>, onFailure?: () => void): void {
-  const began = performance.now()
+  const startedAt = performance.now()
   const failed = (error: Error): void => {
     failure(kind)(error)
     onFailure?.()
@@ -70,17 +70,17 @@ function measure(kind: 'put' | 'get', call: () => Promise<unknown>, onFailure?: 
   calls.push(
     call()
       .catch(failed)
-      .then(() => record(kind, began)),
+      .then(() => record(kind, startedAt)),
   )
 }
 
-function record(kind: keyof typeof latencies, began: number): void {
-  if (began >= measuredFrom) latencies[kind].push(performance.now() - began)
+function record(kind: keyof typeof latencies, startedAt: number): void {
+  if (startedAt >= measuredFrom) latencies[kind].push(performance.now() - startedAt)
 }
 
 function onEvent(value: string): void {
-  const began = awaited.get(value)
-  if (began !== undefined) record('watch', began)
+  const startedAt = awaited.get(value)
+  if (startedAt !== undefined) record('watch', startedAt)
   awaited.delete(value)
 }
 

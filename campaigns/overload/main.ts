@@ -1,6 +1,6 @@
 import { tmpdir } from 'node:os'
 import { Command, InvalidArgumentError } from 'commander'
-import { missing } from '../../bench/etcd/preconditions.ts'
+import { checkPrerequisites } from '../../bench/etcd/preconditions.ts'
 import { Campaign, type CampaignOptions } from './campaign.ts'
 import { NodeCgroups } from './cgroups.ts'
 import { SCENARIOS } from './scenarios.ts'
@@ -47,26 +47,26 @@ const chosen = SCENARIOS.filter(({ name }) =>
 )
 if (chosen.length === 0) program.error(`no scenario matches "${flags.only}"; see --help`)
 if (process.platform !== 'linux') program.error('this campaign needs Linux')
-const obstacle = flags.etcd ? await missing(tmpdir(), ['etcd']) : undefined
+const obstacle = flags.etcd ? await checkPrerequisites(tmpdir(), ['etcd']) : undefined
 if (obstacle !== undefined) program.error(obstacle)
 
 const options = { ...flags, cgroup: flags.cgroup && canCreateCgroups(flags.memory * 2 ** 20) }
 if (!options.cgroup) console.log('######## NO REAL MEMORY LIMIT: memory is only sampled ########')
 const interruption = new AbortController()
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interruption.abort())
-const say = (text: string): void => console.log(`[${Math.round(process.uptime())} s] ${text}`)
+const print = (text: string): void => console.log(`[${Math.round(process.uptime())} s] ${text}`)
 
 const rows: [title: string, result: Result][] = []
 let failed = 0
 {
-  await using campaign = new Campaign(options, interruption.signal, say)
+  await using campaign = new Campaign(options, interruption.signal, print)
   for (const scenario of chosen) {
     if (options.etcd && scenario.needsLibrary) continue
     const result = await campaign.run(scenario)
     if (interruption.signal.aborted) break
     rows.push([scenario.title, result])
     const problems = problemsOf(result, options.memory, flags.latencyCheck)
-    if (problems.length === 0) say(`passed: ${scenario.name}`)
+    if (problems.length === 0) print(`passed: ${scenario.name}`)
     else {
       failed++
       console.log(`failed: overload, ${scenario.name}: ${problems.join(', ')}`)

@@ -2,15 +2,15 @@ import assert from 'node:assert/strict'
 import type { BalsaClient } from '../../src/client/client.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { Outcome } from '../../test/support/manual-clock.ts'
-import { Dice } from './engine/dice.ts'
+import { Rng } from './engine/dice.ts'
 import { runMicrotasks } from './engine/microtasks.ts'
 import { Process } from './engine/process.ts'
 import { planOf } from './plan.ts'
-import { libraryIn } from './workload/library.ts'
+import { createClient } from './workload/library.ts'
 import { World } from './world.ts'
 
 /** A simulated cluster with no scheduled faults. Tests inject their own. */
-export class Calm {
+export class CalmCluster {
   readonly world: World
 
   /** @param old nodes that run an older release until the test upgrades them */
@@ -22,20 +22,20 @@ export class Calm {
   }
 
   /** Creates a cluster with the simulator's workload clients running. */
-  static underLoad(seed: number, nodes: number): Calm {
-    const calm = new Calm(seed, nodes)
-    for (const client of calm.world.clients) client.begin()
+  static underLoad(seed: number, nodes: number): CalmCluster {
+    const calm = new CalmCluster(seed, nodes)
+    for (const client of calm.world.clients) client.start()
     runMicrotasks()
     return calm
   }
 
   /** Creates a library client on its own machine. */
   client(name: string): BalsaClient {
-    return libraryIn(new Process(name, this.world.events), this.world, this.world.ids, Dice.of(1, name))
+    return createClient(new Process(name, this.world.events), this.world, this.world.ids, Rng.of(1, name))
   }
 
   /** Advances virtual time. */
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     runMicrotasks()
     const end = this.world.events.now + milliseconds
     while (this.world.events.next(end)) {
@@ -44,9 +44,9 @@ export class Calm {
   }
 
   /** Advances virtual time until the call succeeds. Throws if it fails or never settles. */
-  done<T>(call: Promise<T>): T {
+  waitFor<T>(call: Promise<T>): T {
     const outcome = new Outcome(call)
-    for (let waits = 0; !outcome.settled && waits < 1000; waits++) this.pass(10)
+    for (let waits = 0; !outcome.settled && waits < 1000; waits++) this.advance(10)
     if (outcome.error !== undefined) throw outcome.error
     assert.ok(outcome.settled, 'the call never settled')
     return outcome.value!

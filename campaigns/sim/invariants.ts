@@ -132,9 +132,9 @@ export class Invariants {
         input.now !== undefined &&
         output.reads.includes(input.id)
       )
-        this.#readUnderLease(id, view.term)
+        this.#checkLeaseRead(id, view.term)
     }
-    this.#endReads(node, output, view)
+    this.#checkReads(node, output, view)
     const entries = output.write?.entries
     if (entries !== undefined && entries.length > 0) this.#written(node, entries, view)
     if (view.lastIndex !== node.log.length - 1) {
@@ -144,7 +144,7 @@ export class Invariants {
     if (view.commitIndex < node.commitIndex) this.#fail('commitIndex', `${id}: commitIndex decreased`)
     if (view.lastApplied < node.lastApplied) this.#fail('lastApplied', `${id}: lastApplied decreased`)
     if (view.lastApplied > view.commitIndex) this.#fail('lastApplied', `${id}: lastApplied exceeds commitIndex`)
-    if (view.role === 'leader' && (node.role !== 'leader' || node.term !== view.term)) this.#leads(node, view)
+    if (view.role === 'leader' && (node.role !== 'leader' || node.term !== view.term)) this.#checkNewLeader(node, view)
     const before = node.commitIndex
     if (view.role !== node.role) {
       const name = `${node.role} → ${view.role}`
@@ -155,7 +155,7 @@ export class Invariants {
     node.leader = view.leader
     node.commitIndex = view.commitIndex
     node.lastApplied = view.lastApplied
-    for (let index = before + 1; index <= view.commitIndex; index++) this.#commits(node, index)
+    for (let index = before + 1; index <= view.commitIndex; index++) this.#checkCommit(node, index)
     if (view.role === 'leader' && view.commitIndex > before) this.#checkCommitRule(node)
     // Entries committed in this step were committed under the previous configuration.
     node.configuration = view.configurations.at(-1)!.configuration
@@ -176,13 +176,13 @@ export class Invariants {
       const kept = node.durableTerm === term ? node.durableVote === vote : node.durableTerm > term
       if (!kept)
         this.#fail('promises kept', `${from} voted for ${vote} in term ${term} before persisting the vote`)
-      this.#promises(node, term, vote)
+      this.#recordPromise(node, term, vote)
     } else if (type === 'appendReply' && message.success) {
       if (node.durableTerm < term) {
         this.#fail('promises kept', `${from} acknowledged entries in term ${term} before persisting the term`)
       }
-      this.#promises(node, term, undefined)
-      this.#acknowledges(node, message.matchIndex)
+      this.#recordPromise(node, term, undefined)
+      this.#recordAck(node, message.matchIndex)
     }
   }
 
@@ -196,7 +196,7 @@ export class Invariants {
       node.durableTerm = state.currentTerm
       node.durableVote = state.votedFor
       node.durable = this.#tree.path(state.lastIndex, state.lastChecksum, node.durable)
-      this.#begins(node, state)
+      this.#checkLogStart(node, state)
     }
   }
 
@@ -293,7 +293,7 @@ export class Invariants {
   }
 
   /** On disk, the log must start no later than its checkpoint, or at the position of a newly installed snapshot. */
-  #begins(node: Shadow, { boundary, stateDirectory }: LogState): void {
+  #checkLogStart(node: Shadow, { boundary, stateDirectory }: LogState): void {
     if (stateDirectory !== node.stateDirectory) {
       node.stateDirectory = stateDirectory
       node.checkpointIndex = boundary.index
@@ -307,7 +307,7 @@ export class Invariants {
   }
 
   /** A linearizable read sees everything that was committed anywhere before it arrived (§6.4). */
-  #endReads({ id, reads }: Shadow, output: Output, { lastApplied }: NodeView): void {
+  #checkReads({ id, reads }: Shadow, output: Output, { lastApplied }: NodeView): void {
     for (const read of output.reads) {
       const needed = reads.get(read) ?? 0
       if (lastApplied < needed)
@@ -321,7 +321,7 @@ export class Invariants {
   }
 
   /** While a lease is valid, no other leader can have been elected (§6.4.1). */
-  #readUnderLease(id: NodeId, term: Term): void {
+  #checkLeaseRead(id: NodeId, term: Term): void {
     for (const [later, leader] of this.leaders) {
       if (later > term) this.#fail('leases', `${id} served a lease read, but ${leader} leads term ${later}`)
     }
@@ -354,7 +354,7 @@ export class Invariants {
   }
 
   /** Election safety and leader completeness. */
-  #leads(node: Shadow, view: NodeView): void {
+  #checkNewLeader(node: Shadow, view: NodeView): void {
     const known = this.leaders.get(view.term)
     if (known !== undefined && known !== node.id) {
       this.#fail('election safety', `${known} and ${node.id} both lead term ${view.term}`)
@@ -370,7 +370,7 @@ export class Invariants {
   }
 
   /** An entry that a node considers committed must be on a majority of disks, and identical everywhere. */
-  #commits(node: Shadow, index: LogIndex): void {
+  #checkCommit(node: Shadow, index: LogIndex): void {
     const checksum = node.log[index]!
     const known = this.#committed[index]
     if (known !== undefined) {
@@ -405,7 +405,7 @@ export class Invariants {
     }
   }
 
-  #promises(node: Shadow, term: Term, vote: NodeId | undefined): void {
+  #recordPromise(node: Shadow, term: Term, vote: NodeId | undefined): void {
     if (term > node.promisedTerm) {
       node.promisedTerm = term
       node.promisedVote = vote
@@ -414,7 +414,7 @@ export class Invariants {
     }
   }
 
-  #acknowledges(node: Shadow, index: LogIndex): void {
+  #recordAck(node: Shadow, index: LogIndex): void {
     const checksum = node.durable[index]
     if (checksum === undefined) {
       this.#fail('promises kept', `${node.id} acknowledged entry ${index} before persisting it`)
@@ -424,14 +424,14 @@ export class Invariants {
   }
 
   /** A node sends a frame to a library client. */
-  answers(id: NodeId, frame: Uint8Array, revision: number): void {
+  responded(id: NodeId, frame: Uint8Array, revision: number): void {
     for (const { body } of decodeServerFrame(frame).responses) {
-      if (body.type === 'result') this.hasOwnWrite(id, body.result.revision, revision)
+      if (body.type === 'result') this.checkOwnWrite(id, body.result.revision, revision)
     }
   }
 
   /** A client that has written through a node must be able to read the write there. */
-  hasOwnWrite(id: NodeId, written: number, revision: number): void {
+  checkOwnWrite(id: NodeId, written: number, revision: number): void {
     if (written > revision)
       this.#fail('own writes', `${id} responded with revision ${written}, but is only at ${revision}`)
   }

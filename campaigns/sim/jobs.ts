@@ -24,10 +24,10 @@ export function defaultJobs(): number {
 }
 
 /** A run is assumed to be stuck in a loop and killed after this many seconds. Most take less than one. */
-const LONGEST_RUN_S = 90
+const RUN_TIMEOUT_S = 90
 
 /** A worker is replaced after this many runs, which bounds whatever V8 and Node accumulate. */
-const RUNS_OF_A_PROCESS = 2000
+const MAX_RUNS_PER_PROCESS = 2000
 
 /**
  * Runs the requests returned by `next` in `jobs` processes, until there are no more. Histories are not sent back, so
@@ -41,43 +41,43 @@ export async function runAll(
   jobs: number,
   next: () => RunRequest | undefined,
   done: (result: RunResult) => void,
-  lost?: (request: RunRequest, why: string) => void,
+  lost?: (request: RunRequest, reason: string) => void,
 ): Promise<void> {
-  let works = false
+  let anyCompleted = false
   const lane = async (): Promise<void> => {
-    for (let request = next(); request !== undefined; request = next()) await inOneProcess(request)
+    for (let request = next(); request !== undefined; request = next()) await runWorker(request)
   }
-  const inOneProcess = (first: RunRequest): Promise<void> =>
+  const runWorker = (first: RunRequest): Promise<void> =>
     new Promise((resolve, reject) => {
       let request: RunRequest | undefined = first
       let runs = 0
       const child = fork(WORKER, { execArgv: NODE_FLAGS, serialization: 'advanced' })
-      let isEndless = false
-      let limit: NodeJS.Timeout | undefined
+      let timedOut = false
+      let timer: NodeJS.Timeout | undefined
       const send = (): void => {
-        limit = setTimeout(() => {
-          isEndless = true
+        timer = setTimeout(() => {
+          timedOut = true
           child.kill('SIGKILL')
-        }, LONGEST_RUN_S * 1000)
+        }, RUN_TIMEOUT_S * 1000)
         child.send(request!)
       }
       child.on('message', (result: RunResult) => {
-        clearTimeout(limit)
-        works = true
+        clearTimeout(timer)
+        anyCompleted = true
         done(result)
-        request = ++runs < RUNS_OF_A_PROCESS ? next() : undefined
+        request = ++runs < MAX_RUNS_PER_PROCESS ? next() : undefined
         if (request === undefined) child.disconnect()
         else send()
       })
       child.on('error', reject)
       child.on('exit', (code, signal) => {
-        clearTimeout(limit)
-        const why = isEndless ? `timed out after ${LONGEST_RUN_S} s` : `worker exited: ${signal ?? code}`
-        if (request !== undefined && (lost === undefined || !(works || isEndless))) {
-          reject(new Error(`seed ${request.seed}: ${why}`))
+        clearTimeout(timer)
+        const reason = timedOut ? `timed out after ${RUN_TIMEOUT_S} s` : `worker exited: ${signal ?? code}`
+        if (request !== undefined && (lost === undefined || !(anyCompleted || timedOut))) {
+          reject(new Error(`seed ${request.seed}: ${reason}`))
           return
         }
-        if (request !== undefined) lost!(request, why)
+        if (request !== undefined) lost!(request, reason)
         resolve()
       })
       send()

@@ -23,9 +23,9 @@ export class LeasedKeys {
   }
 
   /** The keys that are deleted when these leases expire, in order. */
-  endedBy({ leases, decidedAt }: Expiry): string[] {
-    const ended = leases.filter((lease) => (this.#grantedBy.get(lease) ?? Infinity) <= decidedAt)
-    const keys = [...this.#leases].filter(([, lease]) => ended.includes(lease)).map(([key]) => key)
+  deletedBy({ leases, decidedAt }: Expiry): string[] {
+    const expired = leases.filter((lease) => (this.#grantedBy.get(lease) ?? Infinity) <= decidedAt)
+    const keys = [...this.#leases].filter(([, lease]) => expired.includes(lease)).map(([key]) => key)
     return keys.sort()
   }
 }

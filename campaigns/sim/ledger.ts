@@ -8,7 +8,7 @@ import { LeasedKeys } from './leased-keys.ts'
 import type { LedgerChange, LedgerPosition, Version } from './ledger-types.ts'
 import { PromisedWrites } from './promised-writes.ts'
 import type { StoredChange } from './stored.ts'
-import type { Answer, Asked, Seen } from './workload/operation.ts'
+import type { ClientResponse, ClientRequest, ObservedEntry } from './workload/operation.ts'
 
 /** Represents the fast writes that a new leader recovered. They share one revision. */
 const RECOVERED = 'recovered'
@@ -88,7 +88,7 @@ export class Ledger {
     if ('code' in result) return
     if (entry.kind === EntryKind.Expiry && result.revision > this.revision) {
       this.#writes.push(undefined)
-      this.#end(decodeExpiry(entry.data))
+      this.#expire(decodeExpiry(entry.data))
     }
     if (entry.kind === EntryKind.Recovery && result.revision > this.revision) this.#recover(entry, present)
     if (entry.kind !== EntryKind.Command) return
@@ -105,9 +105,9 @@ export class Ledger {
     if (operation.type === 'putMany') {
       for (const { key, value } of operation.puts) this.#put(key, revision, value)
     } else if (operation.type === 'revokeLease') {
-      this.#end({ leases: [operation.lease], decidedAt: entry.index })
+      this.#expire({ leases: [operation.lease], decidedAt: entry.index })
     } else if (operation.type === 'transaction') {
-      for (const step of result.succeeded ? operation.then : operation.otherwise) this.#take(step, revision)
+      for (const step of result.succeeded ? operation.then : operation.otherwise) this.#applyStep(step, revision)
     } else if (operation.type === 'delete') {
       this.#put(operation.key, revision, undefined)
     } else if (operation.type === 'put' || operation.type === 'cas') {
@@ -130,9 +130,9 @@ export class Ledger {
       const identity = `${session}/${sequence}`
       if (this.#executed.has(identity)) continue
       if (operation.type === 'delete') {
-        const isGone = present(operation.key) === undefined
+        const isDeleted = present(operation.key) === undefined
         const last = this.#versions.get(Buffer.from(operation.key).toString())?.at(-1)
-        if (!isGone || last?.value === undefined) continue
+        if (!isDeleted || last?.value === undefined) continue
         this.#put(operation.key, revision, undefined)
       } else {
         const puts = operation.type === 'putMany' ? operation.puts : [operation as Put]
@@ -145,8 +145,8 @@ export class Ledger {
   }
 
   /** A fast write was acknowledged to a client. */
-  counted(asked: Asked, { revision }: LedgerPosition): void {
-    for (const [key, value] of effectsOf(asked))
+  fastWriteAcknowledged(request: ClientRequest, { revision }: LedgerPosition): void {
+    for (const [key, value] of effectsOf(request))
       if (value !== undefined) this.#seen = Math.max(this.#seen, this.promised.promised(key, value, revision))
   }
 
@@ -154,12 +154,12 @@ export class Ledger {
    * A client received a response. `before` is the value of `now` when the request was sent. A stale read may return
    * an older state, but never one that did not exist.
    */
-  answered(asked: Asked, answer: Answer, before: LedgerPosition): void {
-    const { revision } = answer
+  responded(request: ClientRequest, response: ClientResponse, before: LedgerPosition): void {
+    const { revision } = response
     const seenBefore = before.revision
-    const what = (): string => `${JSON.stringify(asked)} → ${JSON.stringify(answer)}`
-    if (asked.type === 'get' && asked.revision !== undefined) {
-      const problem = this.#pastProblem(asked, answer, before)
+    const what = (): string => `${JSON.stringify(request)} → ${JSON.stringify(response)}`
+    if (request.type === 'get' && request.revision !== undefined) {
+      const problem = this.#historicalReadProblem(request, response, before)
       if (problem !== undefined) this.#broken('history', `${what()}: ${problem}`)
       return
     }
@@ -167,33 +167,33 @@ export class Ledger {
       this.#broken('acknowledged writes', `${what()}: no node has applied that revision`)
       return
     }
-    const effective = isEffective(asked, answer)
+    const effective = isEffective(request, response)
     if (
-      !(asked.type === 'get' && asked.stale) &&
+      !(request.type === 'get' && request.stale) &&
       (effective ? revision <= seenBefore : revision < seenBefore)
     ) {
       this.#broken('real-time order', `${what()}: revision ${seenBefore} was seen before the request`)
     }
     for (const [key, value] of before.promised) {
-      if (!readsNewest(asked, key)) continue
+      if (!readsNewest(request, key)) continue
       this.promised.count('awaited by a read')
       if ((this.promised.revisionOf(value) ?? Infinity) > revision)
         this.#broken('real-time order', `${what()}: the fast write of ${value} was acknowledged earlier`)
     }
-    const problem = effective ? this.#writeProblem(asked, answer) : this.#readProblem(asked, answer)
+    const problem = effective ? this.#writeProblem(request, response) : this.#readProblem(request, response)
     if (problem !== undefined) this.#broken('acknowledged writes', `${what()}: ${problem}`)
-    this.#seen = Math.max(this.#seen, asked.type === 'get' && asked.stale ? 0 : revision)
+    this.#seen = Math.max(this.#seen, request.type === 'get' && request.stale ? 0 : revision)
   }
 
   /** A client's request definitely failed, without taking effect. */
-  refused(asked: Asked, code: string): void {
+  refused(request: ClientRequest, code: string): void {
     // A scan's revision may be compacted before the scan finishes.
-    if (asked.type === 'scan') return
-    if (code === 'COMPACTED' && !(asked.type === 'get' && (asked.revision ?? Infinity) < this.#compacted))
-      this.#broken('history', `${JSON.stringify(asked)} was refused, but revision ${this.#compacted} is readable`)
-    if (code === 'INVALID_ARGUMENT' && !(asked.type === 'get' && asked.stale))
-      this.#broken('history', `${JSON.stringify(asked)} was refused as a future revision, but it was already seen`)
-    for (const [key, value] of effectsOf(asked)) {
+    if (request.type === 'scan') return
+    if (code === 'COMPACTED' && !(request.type === 'get' && (request.revision ?? Infinity) < this.#compacted))
+      this.#broken('history', `${JSON.stringify(request)} was refused, but revision ${this.#compacted} is readable`)
+    if (code === 'INVALID_ARGUMENT' && !(request.type === 'get' && request.stale))
+      this.#broken('history', `${JSON.stringify(request)} was refused as a future revision, but it was already seen`)
+    for (const [key, value] of effectsOf(request)) {
       if (value === undefined) continue
       this.#refused.add(value)
       if (this.#stored.has(value)) this.#broken('no false failure', `${key} = ${value} was refused after being applied`)
@@ -222,8 +222,8 @@ export class Ledger {
       const base = this.#versionAt(key, compactedRevision)
       const kept = newest.get(key)
       // An older deletion is as good as the newest one.
-      const isBack = kept !== undefined && found.get(`${kept} ${key}`)!.value !== undefined
-      if (base?.value === undefined && isBack)
+      const hasReappeared = kept !== undefined && found.get(`${kept} ${key}`)!.value !== undefined
+      if (base?.value === undefined && hasReappeared)
         return `deleted key ${key} reappeared: its newest stored change is at revision ${kept}`
       for (const version of versions) {
         const isReadable = version === base ? base.value !== undefined : version.revision > compactedRevision
@@ -242,11 +242,11 @@ export class Ledger {
   }
 
   /** Deletes the keys of leases that expired at the latest revision. */
-  #end(expiry: Expiry): void {
-    for (const key of this.leased.endedBy(expiry)) this.#put(Buffer.from(key), this.revision, undefined)
+  #expire(expiry: Expiry): void {
+    for (const key of this.leased.deletedBy(expiry)) this.#put(Buffer.from(key), this.revision, undefined)
   }
 
-  #take(step: Step, revision: number): void {
+  #applyStep(step: Step, revision: number): void {
     if (step.type === 'put') this.#put(step.key, revision, step.value)
     if (step.type !== 'delete') return
     const { from, to } = step
@@ -297,30 +297,30 @@ export class Ledger {
   }
 
   /** Checks that the write was applied at its revision, exactly as requested. */
-  #writeProblem(asked: Asked, answer: Answer): string | undefined {
-    const { revision } = answer
+  #writeProblem(request: ClientRequest, response: ClientResponse): string | undefined {
+    const { revision } = response
     const operation = this.#writes[revision]!
-    if (operation !== RECOVERED && operation.type !== asked.type)
+    if (operation !== RECOVERED && operation.type !== request.type)
       return `revision ${revision} is a ${operation.type}`
-    if (asked.type === 'transaction') {
-      const deleted = this.#deletedAt(asked.prefix, revision)
-      const { deleted: told = [], keys: left = [] } = answer
-      if (left.length > 0 || told.join() !== deleted.join())
-        return `it deleted ${deleted.join()}, not ${told.join()}; remaining: ${left.join()}`
+    if (request.type === 'transaction') {
+      const deleted = this.#deletedAt(request.prefix, revision)
+      const { deleted: reported = [], keys: remaining = [] } = response
+      if (remaining.length > 0 || reported.join() !== deleted.join())
+        return `it deleted ${deleted.join()}, not ${reported.join()}; remaining: ${remaining.join()}`
     }
-    for (const [key, value] of effectsOf(asked)) {
+    for (const [key, value] of effectsOf(request)) {
       const version = this.#versionAt(key, revision)
       if (version?.revision !== revision || version.value !== value) {
         return `at revision ${revision} ${key} is ${version?.value}`
       }
     }
-    if ((asked.type === 'put' && !asked.withoutPrevious) || asked.type === 'delete' || asked.type === 'cas') {
-      const problem = this.#difference(asked.key, revision - 1, answer.previous)
+    if ((request.type === 'put' && !request.withoutPrevious) || request.type === 'delete' || request.type === 'cas') {
+      const problem = this.#difference(request.key, revision - 1, response.previous)
       if (problem !== undefined) return `wrong previous value: ${problem}`
     }
-    if (asked.type !== 'cas' && asked.type !== 'transaction') return undefined
-    const before = this.#versionAt(asked.key, revision - 1)
-    return this.#holds(asked, before) ? undefined : `the condition did not hold: the value was ${before?.value}`
+    if (request.type !== 'cas' && request.type !== 'transaction') return undefined
+    const before = this.#versionAt(request.key, revision - 1)
+    return this.#holds(request, before) ? undefined : `the condition did not hold: the value was ${before?.value}`
   }
 
   /** The keys with a prefix that were deleted at a revision, in order. */
@@ -333,43 +333,43 @@ export class Ledger {
   }
 
   /** Checks that a historical read returns the requested revision, and that this had not been compacted. */
-  #pastProblem(
-    asked: Extract<Asked, { type: 'get' }>,
-    answer: Answer,
+  #historicalReadProblem(
+    request: Extract<ClientRequest, { type: 'get' }>,
+    response: ClientResponse,
     before: LedgerPosition,
   ): string | undefined {
-    if (answer.revision !== asked.revision) return 'a different revision was requested'
-    if (!asked.stale && answer.revision < before.compacted) return `it was compacted to ${before.compacted}`
-    return this.#readProblem(asked, answer)
+    if (response.revision !== request.revision) return 'a different revision was requested'
+    if (!request.stale && response.revision < before.compacted) return `it was compacted to ${before.compacted}`
+    return this.#readProblem(request, response)
   }
 
   /** Checks that the data that was read, or that a condition failed against, existed at that revision. */
-  #readProblem(asked: Asked, { revision, entries, keys, current }: Answer): string | undefined {
-    const differs = (key: string, seen: Seen | undefined) => this.#difference(key, revision, seen)
-    switch (asked.type) {
+  #readProblem(request: ClientRequest, { revision, entries, keys, current }: ClientResponse): string | undefined {
+    const differs = (key: string, seen: ObservedEntry | undefined) => this.#difference(key, revision, seen)
+    switch (request.type) {
       case 'get':
-        return asked.keys.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
+        return request.keys.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
       case 'scan': {
-        const there = [...this.#versions.keys()]
+        const existing = [...this.#versions.keys()]
           .filter(
-            (key) => key.startsWith(asked.prefix) && this.#versionAt(key, revision)?.value !== undefined,
+            (key) => key.startsWith(request.prefix) && this.#versionAt(key, revision)?.value !== undefined,
           )
           .sort()
-        if (there.join() !== keys?.join()) return `at revision ${revision} the keys are ${there.join()}`
-        return there.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
+        if (existing.join() !== keys?.join()) return `at revision ${revision} the keys are ${existing.join()}`
+        return existing.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
       }
       case 'delete':
-        return differs(asked.key, undefined)
+        return differs(request.key, undefined)
       case 'transaction':
       case 'cas':
-        if (this.#holds(asked, this.#versionAt(asked.key, revision))) return 'the condition held'
-        return differs(asked.key, current)
+        if (this.#holds(request, this.#versionAt(request.key, revision))) return 'the condition held'
+        return differs(request.key, current)
       default:
         return undefined
     }
   }
 
-  #difference(key: string, revision: number, seen: Seen | undefined): string | undefined {
+  #difference(key: string, revision: number, seen: ObservedEntry | undefined): string | undefined {
     const version = this.#versionAt(key, revision)
     const same =
       version?.value === seen?.value &&
@@ -381,7 +381,7 @@ export class Ledger {
   }
 
   #holds(
-    { expected }: Extract<Asked, { type: 'cas' | 'transaction' }>,
+    { expected }: Extract<ClientRequest, { type: 'cas' | 'transaction' }>,
     version: Version | undefined,
   ): boolean {
     if ('absent' in expected) return version?.value === undefined
@@ -391,9 +391,9 @@ export class Ledger {
 }
 
 /** True for a linearizable read that includes this key. */
-function readsNewest(asked: Asked, key: string): boolean {
-  if (asked.type === 'scan') return key.startsWith(asked.prefix)
-  return asked.type === 'get' && !asked.stale && asked.keys.includes(key)
+function readsNewest(request: ClientRequest, key: string): boolean {
+  if (request.type === 'scan') return key.startsWith(request.prefix)
+  return request.type === 'get' && !request.stale && request.keys.includes(key)
 }
 
 /** Values are unique, so this identifies a write without a session, even one whose condition does not hold. */
@@ -405,22 +405,22 @@ function firstValueOf(operation: Operation): Uint8Array | undefined {
 }
 
 /** True if the request changed something. */
-function isEffective(asked: Asked, answer: Answer): boolean {
-  if (asked.type === 'get') return false
-  return asked.type === 'put' || asked.type === 'putMany' || answer.succeeded === true
+function isEffective(request: ClientRequest, response: ClientResponse): boolean {
+  if (request.type === 'get') return false
+  return request.type === 'put' || request.type === 'putMany' || response.succeeded === true
 }
 
 /** The keys that an operation writes, with their values; undefined for a deletion. */
-export function effectsOf(asked: Asked): [string, string | undefined][] {
-  switch (asked.type) {
+export function effectsOf(request: ClientRequest): [string, string | undefined][] {
+  switch (request.type) {
     case 'put':
     case 'cas':
     case 'transaction':
-      return [[asked.key, asked.value]]
+      return [[request.key, request.value]]
     case 'putMany':
-      return [...asked.puts]
+      return [...request.puts]
     case 'delete':
-      return [[asked.key, undefined]]
+      return [[request.key, undefined]]
     case 'compact':
     case 'scan':
     case 'get':

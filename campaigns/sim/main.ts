@@ -34,34 +34,34 @@ interface Flags {
 
 const PROGRESS_MS = 5000
 
-function whole(text: string): number {
+function parseInteger(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
     throw new InvalidArgumentError('Expected a non-negative integer.')
   return number
 }
 
-function positive(text: string): number {
+function parsePositive(text: string): number {
   const number = Number(text)
   if (!(number > 0)) throw new InvalidArgumentError('Expected a number greater than 0.')
   return number
 }
 
-function wholes(text: string): number[] {
-  return text === '' ? [] : text.split(',').map(whole)
+function parseIntegers(text: string): number[] {
+  return text === '' ? [] : text.split(',').map(parseInteger)
 }
 
-function sizes(text: string): number[] {
-  const found = wholes(text)
+function parseSizes(text: string): number[] {
+  const found = parseIntegers(text)
   if (found.length === 0 || found.includes(0)) throw new InvalidArgumentError('Expected a list of positive integers.')
   return found
 }
 
-function faultNames(text: string): string[] {
+function parseFaultNames(text: string): string[] {
   return text === 'none' ? [] : text.split(',')
 }
 
-function window(text: string): [number, number] {
+function parseWindow(text: string): [number, number] {
   const [from, to] = text.split('-').map(Number)
   if (from === undefined || to === undefined || !(from < to))
     throw new InvalidArgumentError('Expected a range, such as 12.5-14.')
@@ -73,32 +73,32 @@ const program = new Command('npm run campaign -- sim')
     'Runs whole clusters on simulated machines, injects faults, and checks invariants at every step.',
   )
   .option('--recovery', 'simulate archives, standbys, failovers and restores across several clusters')
-  .option('--seeds <count>', 'number of runs', whole, 100)
-  .option('--from <seed>', 'first seed', whole, 1)
-  .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', positive)
+  .option('--seeds <count>', 'number of runs', parseInteger, 100)
+  .option('--from <seed>', 'first seed', parseInteger, 1)
+  .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', parsePositive)
   .option(
     '--nodes <sizes>',
     'cluster sizes to choose from (default: 1,3,5,7, or 1,3 with --recovery)',
-    sizes,
+    parseSizes,
   )
-  .option('--faults <names>', 'faults to choose from, or `none` (default: all)', faultNames)
-  .option('--jobs <count>', 'number of parallel processes', whole, defaultJobs())
-  .option('--seconds <seconds>', 'how long to inject faults in each run', positive)
-  .option('--rate <operations>', 'client operations per simulated second', positive)
-  .option('--lease-holders <count>', 'number of clients that hold leases', whole)
-  .option('--lock-takers <count>', 'number of clients that compete for locks', whole)
+  .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseFaultNames)
+  .option('--jobs <count>', 'number of parallel processes', parseInteger, defaultJobs())
+  .option('--seconds <seconds>', 'how long to inject faults in each run', parsePositive)
+  .option('--rate <operations>', 'client operations per simulated second', parsePositive)
+  .option('--lease-holders <count>', 'number of clients that hold leases', parseInteger)
+  .option('--lock-takers <count>', 'number of clients that compete for locks', parseInteger)
   .option(
     '--clock-drift <fraction>',
     'maximum clock drift when leases are used (default: the most that leases tolerate)',
-    positive,
+    parsePositive,
   )
-  .option('--only <numbers>', 'inject only the planned faults with these numbers', wholes)
-  .option('--replay <seed>', 'replay a single seed exactly', whole)
+  .option('--only <numbers>', 'inject only the planned faults with these numbers', parseIntegers)
+  .option('--replay <seed>', 'replay a single seed exactly', parseInteger)
   .option('--trace', 'with --replay: print every event')
   .option('--mermaid <file>', 'with --replay: write a sequence diagram')
   .option('--window <from-to>', 'time range of the trace and diagram, in seconds (diagram default: the last second)')
-  .option('--shrink <seed>', 'find a minimal set of faults that still causes the violation', whole)
-program.options.find(({ long }) => long === '--window')!.argParser(window)
+  .option('--shrink <seed>', 'find a minimal set of faults that still causes the violation', parseInteger)
+program.options.find(({ long }) => long === '--window')!.argParser(parseWindow)
 
 const flags = program.parse().opts<Flags>()
 const defaults = defaultsOf(flags)
@@ -119,23 +119,23 @@ const options: PlanOptions = {
 }
 
 if (flags.replay !== undefined) await replay(flags.replay)
-else if (flags.shrink !== undefined) await makeSmaller(flags.shrink)
+else if (flags.shrink !== undefined) await shrinkSeed(flags.shrink)
 else await runMany()
 
 async function runMany(): Promise<void> {
   const totals = new Totals()
-  const began = performance.now()
-  const elapsed = (): number => performance.now() - began
+  const startedAt = performance.now()
+  const elapsed = (): number => performance.now() - startedAt
   let seed = flags.from
   const next = () => {
-    const over =
+    const isDone =
       flags.minutes === undefined ? seed >= flags.from + flags.seeds : elapsed() > flags.minutes * 60_000
-    return over ? undefined : { ...options, seed: seed++ }
+    return isDone ? undefined : { ...options, seed: seed++ }
   }
   const failures: [seed: number, rule: string][] = []
   const fail = (failing: number, breach: Breach): void => {
     failures.push([failing, breach.rule])
-    tell(failing, breach, options)
+    printViolation(failing, breach, options)
   }
   const progress = setInterval(() => console.log(progressLine(totals, elapsed())), PROGRESS_MS)
   try {
@@ -146,9 +146,9 @@ async function runMany(): Promise<void> {
         totals.add(result)
         if (result.breach !== undefined) fail(result.seed, result.breach)
       },
-      ({ seed: lost }, why) => {
+      ({ seed: lost }, reason) => {
         totals.addLost()
-        fail(lost, { rule: 'the run ends', what: why, at: 0 })
+        fail(lost, { rule: 'the run ends', what: reason, at: 0 })
       },
     )
   } finally {
@@ -167,7 +167,7 @@ async function replay(seed: number): Promise<void> {
   const isWanted = flags.trace === true || flags.mermaid !== undefined
   const write = (line: TraceLine): void => {
     if (line.at < from || line.at > to) return
-    if (flags.trace) console.log(inWords(line))
+    if (flags.trace) console.log(formatTraceLine(line))
     if (flags.mermaid !== undefined) lines.push(line)
   }
   const result = await scenarioOf(seed, options).run(isWanted ? write : undefined)
@@ -180,27 +180,27 @@ async function replay(seed: number): Promise<void> {
   totals.add(result)
   console.log(summary(totals, result.realMs))
   console.log(`trace hash: ${result.traceHash}`)
-  if (result.breach !== undefined) tell(seed, result.breach, options)
+  if (result.breach !== undefined) printViolation(seed, result.breach, options)
   console.log(lastLine(totals))
   process.exitCode = result.breach === undefined ? 0 : 1
 }
 
-async function makeSmaller(seed: number): Promise<void> {
-  const shrunk = await shrink(seed, options, (how) => console.log(how))
+async function shrinkSeed(seed: number): Promise<void> {
+  const shrunk = await shrink(seed, options, (message) => console.log(message))
   if (shrunk === undefined) {
     console.log(`seed ${seed} has no violations`)
     return
   }
   console.log(`faults remaining after ${shrunk.runs} runs:`)
-  for (const { at, fault, lastsMs } of shrunk.faults) {
-    console.log(`  at ${(at / 1000).toFixed(3)} s ${fault.name}, for ${Math.round(lastsMs)} ms`)
+  for (const { at, fault, durationMs } of shrunk.faults) {
+    console.log(`  at ${(at / 1000).toFixed(3)} s ${fault.name}, for ${Math.round(durationMs)} ms`)
   }
-  tell(seed, shrunk.breach, shrunk.options)
+  printViolation(seed, shrunk.breach, shrunk.options)
   process.exitCode = 1
 }
 
 /** Prints which rule was violated, how, and the command that reproduces it. */
-function tell(seed: number, { rule, what, at }: Breach, failing: PlanOptions): void {
+function printViolation(seed: number, { rule, what, at }: Breach, failing: PlanOptions): void {
   console.log(`\nseed ${seed}: ${rule} violated at ${(at / 1000).toFixed(3)} s: ${what}`)
   console.log(`  ${replayCommand(seed, failing)}\n`)
 }
@@ -223,6 +223,6 @@ function flagsOf(failing: PlanOptions): string {
   return parts.join('')
 }
 
-function inWords({ at, who, to, what }: TraceLine): string {
+function formatTraceLine({ at, who, to, what }: TraceLine): string {
   return `${(at / 1000).toFixed(4).padStart(8)} ${who}${to === undefined ? '' : ` → ${to}`} ${what}`
 }

@@ -2,9 +2,9 @@ import type { TraceLine } from './trace.ts'
 
 /** Renders trace lines as a Mermaid sequence diagram. */
 export function sequenceDiagram(lines: readonly TraceLine[], ids: readonly string[]): string {
-  const told = lines.filter(({ who }) => ids.includes(who) || who === '!')
+  const relevant = lines.filter(({ who }) => ids.includes(who) || who === '!')
   const parts = ['sequenceDiagram', ...ids.map((id) => `  participant ${id}`)]
-  for (const { at, who, to, what } of told) {
+  for (const { at, who, to, what } of relevant) {
     const text = `${(at / 1000).toFixed(3)} s: ${escaped(what)}`
     if (to !== undefined) parts.push(`  ${who}->>${to}: ${text}`)
     else if (who === '!') parts.push(`  Note over ${ids[0]},${ids[ids.length - 1]}: ${text}`)

@@ -17,9 +17,9 @@ import { configurationIn } from '../../src/wire/configuration.ts'
 import { forwardMethod } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import { simulatedChannel } from './engine/channel.ts'
-import { Dice } from './engine/dice.ts'
-import { SimulatedDisk, soundDisk, type Change, type DiskImage } from './engine/disk.ts'
-import { CLIENT_PATIENCE_MS, type Network } from './engine/network.ts'
+import { Rng } from './engine/dice.ts'
+import { SimulatedDisk, healthyDisk, type Change, type DiskImage } from './engine/disk.ts'
+import { CLIENT_STALL_TIMEOUT_MS, type Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Invariants } from './invariants.ts'
 import { clockRateOf, type Plan } from './plan.ts'
@@ -70,21 +70,21 @@ export class SimulatedNode {
   readonly #world: NodeHost
   readonly #user: string | undefined
   readonly #config: NodeConfig
-  readonly #dice: Dice
-  readonly #names: Dice
+  readonly #rng: Rng
+  readonly #idRng: Rng
   #process: Process | undefined
   #replica: Replica | undefined
   /** The rate of its clock when no fault affects it. */
-  readonly #soundClockRate: number
+  readonly #normalClockRate: number
   #clockRate: number
   /** The up-to-date disk image, saved while the node runs on an older copy. */
-  #newest: DiskImage | undefined
+  #latestImage: DiskImage | undefined
   /** Requests that its router has accepted but not finished. */
   readonly requests = new Set<Request>()
   /** The number of times it has been started. */
   starts = 0
   /** The highest feature level that its release supports. */
-  #knownLevel: number
+  #supportedLevel: number
 
   constructor(world: NodeHost, id: NodeId, { clusterName, oldLevel, user } = DEFAULT_SETUP) {
     const { plan, events, trace } = world
@@ -92,18 +92,18 @@ export class SimulatedNode {
     this.#world = world
     this.#config = configOf(world, id, clusterName)
     this.#user = user
-    this.#knownLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
-    this.#dice = Dice.of(plan.seed, `node ${id}`)
-    this.#names = Dice.of(plan.seed, `names ${id}`)
-    this.#clockRate = this.#soundClockRate = clockRateOf(plan, id)
-    const temper = soundDisk(plan.syncMs, plan.slowestSyncMs)
-    this.disk = new SimulatedDisk(events, Dice.of(plan.seed, `disk ${id}`), temper, {
+    this.#supportedLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
+    this.#rng = Rng.of(plan.seed, `node ${id}`)
+    this.#idRng = Rng.of(plan.seed, `names ${id}`)
+    this.#clockRate = this.#normalClockRate = clockRateOf(plan, id)
+    const behavior = healthyDisk(plan.syncMs, plan.maxSyncMs)
+    this.disk = new SimulatedDisk(events, Rng.of(plan.seed, `disk ${id}`), behavior, {
       written: (database, changes, durable) => {
         trace.wrote(id, database, changes)
         if (database === 'log' && !this.onOlderCopy) world.invariants?.logWritten(id, changes, durable)
         world.stored?.written(id, database, changes, this.disk.rows(database))
       },
-      did: (what) => trace.note(id, () => what),
+      traced: (what) => trace.note(id, () => what),
       crashed: () => {
         trace.note(id, () => 'crashes at an I/O step')
         this.crash(this.#ioCrashPower)
@@ -132,10 +132,10 @@ export class SimulatedNode {
     const process = new Process(this.id, this.#world.events)
     this.#process = process
     process.clock.setRate(this.#clockRate)
-    this.disk.temper.crashIn = this.disk.temper.crashAt = undefined
+    this.disk.behavior.crashIn = this.disk.behavior.crashAt = undefined
     this.starts++
     this.#world.trace.note(this.id, () => 'starts')
-    this.#boot(process).then(undefined, (error: unknown) => this.#ended(process, error))
+    this.#boot(process).then(undefined, (error: unknown) => this.#exited(process, error))
   }
 
   startIn(milliseconds: number): void {
@@ -153,27 +153,27 @@ export class SimulatedNode {
 
   /** True if its release does not support the newest feature level. */
   get isOld(): boolean {
-    return this.#knownLevel < NEWEST_LEVEL
+    return this.#supportedLevel < NEWEST_LEVEL
   }
 
   /** Switches the node to the newest release. */
   upgrade(): void {
     if (!this.isOld) return
     this.#world.trace.note(this.id, () => 'is upgraded')
-    this.#knownLevel = NEWEST_LEVEL
+    this.#supportedLevel = NEWEST_LEVEL
     if (this.crash(false)) this.start()
   }
 
   /** Crashes the node after this many I/O steps. */
   crashAtIo(steps: number, power: boolean): void {
     this.#ioCrashPower = power
-    this.disk.temper.crashIn = steps
+    this.disk.behavior.crashIn = steps
   }
 
   /** Crashes the node while it writes the next matching batch. */
-  crashAtWrite(isMeant: (database: string, changes: readonly Change[]) => boolean, power: boolean): void {
+  crashAtWrite(matches: (database: string, changes: readonly Change[]) => boolean, power: boolean): void {
     this.#ioCrashPower = power
-    this.disk.temper.crashAt = isMeant
+    this.disk.behavior.crashAt = matches
   }
 
   /**
@@ -181,7 +181,7 @@ export class SimulatedNode {
    * participating. The up-to-date image is then restored.
    */
   startOnOlderCopy(image: DiskImage): void {
-    this.#newest = this.disk.image()
+    this.#latestImage = this.disk.image()
     this.disk.restore(image)
     this.#world.trace.note(this.id, () => 'has an older copy of its disk')
     this.start()
@@ -189,7 +189,7 @@ export class SimulatedNode {
 
   /** True while it runs on an older copy of its disk. */
   get onOlderCopy(): boolean {
-    return this.#newest !== undefined
+    return this.#latestImage !== undefined
   }
 
   /** A graceful shutdown, as with SIGTERM. A leader transfers leadership first. */
@@ -202,7 +202,7 @@ export class SimulatedNode {
   /** Requests a leadership transfer to `to`, or to the first node that is ready. */
   transferLeadership(to: NodeId | undefined): void {
     this.#world.trace.note(this.id, () => `receives a request to transfer leadership to ${to ?? 'any node'}`)
-    this.replica?.leadership.begin(to).catch(() => {}) // not the leader, or no node took over in time
+    this.replica?.leadership.transferTo(to).catch(() => {}) // not the leader, or no node took over in time
   }
 
   /** Returns false if the node is down or already paused. */
@@ -233,21 +233,21 @@ export class SimulatedNode {
 
   /** Clears all faults, and makes sure that the node is upgraded and running. */
   heal(): void {
-    const { temper } = this.disk
-    temper.slowness = 1
-    temper.full = false
-    temper.hangs = false
-    temper.freeBytes = 2 ** 40
-    temper.failNext = undefined
-    temper.crashIn = temper.crashAt = undefined
-    this.setClockRate(this.#soundClockRate)
+    const { behavior } = this.disk
+    behavior.slowness = 1
+    behavior.full = false
+    behavior.hangs = false
+    behavior.freeBytes = 2 ** 40
+    behavior.failNext = undefined
+    behavior.crashIn = behavior.crashAt = undefined
+    this.setClockRate(this.#normalClockRate)
     this.resume()
     this.upgrade()
     this.start()
   }
 
   /** Adds a node's optional components to a replica that is about to start. */
-  protected equip?(replica: Replica, process: Process): Promise<void>
+  protected addComponents?(replica: Replica, process: Process): Promise<void>
 
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
@@ -255,15 +255,15 @@ export class SimulatedNode {
       disk: this.disk.mount(process),
       clock: process.clock,
       logger: SILENT,
-      drawIncarnation: () => 1 + this.#dice.below(2 ** 31),
+      pickIncarnation: () => 1 + this.#rng.below(2 ** 31),
       limits: plan.limits,
       tuning: plan.tuning,
     })
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
-    const dial = this.#world.network.dialer(process, CLIENT_PATIENCE_MS)
+    const dial = this.#world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
     const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
     const replica = this.#assemble(process, loaded, channels)
-    await this.equip?.(replica, process)
+    await this.addComponents?.(replica, process)
     if (!process.alive) return
     this.#replica = replica
     await replica.start(peerAddress(this.id))
@@ -284,33 +284,33 @@ export class SimulatedNode {
             this.#world.broken('operations end', `${this.id} finished a ${request.method.name} request twice`)
           if (error === undefined) this.#world.served?.(this, request)
         },
-        responds: (frame) => invariants?.answers(this.id, frame, replica.machine.revision),
+        responds: (frame) => invariants?.responded(this.id, frame, replica.machine.revision),
       },
     })
-    if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#doesNotKnow('Raft.Forward'))
+    if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
     network.listen(clientAddress(this.id), process, services.forClients)
     network.listen(peerAddress(this.id), process, services.forNodes)
     const reason = await replica.stopped
     services.close()
-    this.#ended(process, reason)
+    this.#exited(process, reason)
   }
 
   #assemble(process: Process, loaded: LoadedReplica, channels: PeerChannels): Replica {
     const { network, invariants, trace } = this.#world
     const { identity } = loaded.directory
     const { electionMs } = this.#config
-    const patienceMs = electionMs * 1.5
+    const stallTimeoutMs = electionMs * 1.5
     const features = this.isOld ? OLD_FEATURES : FEATURES
     const transport = new StreamTransport({
       features,
       self: { id: this.id, incarnation: identity.incarnation, clientAddress: clientAddress(this.id) },
-      dial: network.dialer(process, patienceMs),
+      dial: network.dialer(process, stallTimeoutMs),
       clusterId: identity.clusterId,
       peers: loaded.members.others,
       electionMs,
       clock: process.clock,
       logger: SILENT,
-      random: () => this.#dice.unit(),
+      random: () => this.#rng.unit(),
     })
     network.listen(peerAddress(this.id), process, transport.streamHandlers)
     const { id } = this
@@ -319,7 +319,7 @@ export class SimulatedNode {
         applied: (entry, result, hash) => {
           if (!process.alive) return
           invariants?.applied(id, entry, result, hash)
-          this.#expectKnown(entry)
+          this.#expectSupported(entry)
           this.#world.applied(entry, result, machine, hash)
         },
         checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
@@ -341,15 +341,15 @@ export class SimulatedNode {
             if (!this.onOlderCopy) invariants?.sent(message)
           },
           received: ({ type }) => {
-            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply')) this.#doesNotKnow(type)
+            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply')) this.#reportUnsupported(type)
           },
         }),
         peerLost: (peer) => channels.lost(peer),
         clock: process.clock,
         logger: SILENT,
-        seed: this.#dice.below(2 ** 32),
-        randomBytes: (count) => this.#names.bytes(count),
-        featureLevel: this.#knownLevel,
+        seed: this.#rng.below(2 ** 32),
+        randomBytes: (count) => this.#idRng.bytes(count),
+        featureLevel: this.#supportedLevel,
         clientAddress: clientAddress(id),
       },
     )
@@ -361,32 +361,32 @@ export class SimulatedNode {
     return replica
   }
 
-  #doesNotKnow(what: string): void {
+  #reportUnsupported(what: string): void {
     this.#world.broken('features', `${this.id} runs an older release, but received ${what}`)
   }
 
   /** An older release would have to stop at an entry that it does not support. */
-  #expectKnown(entry: LogEntry): void {
+  #expectSupported(entry: LogEntry): void {
     const needed = levelOf(entry, this.id)
-    if (needed > this.#knownLevel)
+    if (needed > this.#supportedLevel)
       this.#world.broken(
         'feature levels',
-        `${this.id} supports level ${this.#knownLevel}, but entry ${entry.index} requires ${needed}`,
+        `${this.id} supports level ${this.#supportedLevel}, but entry ${entry.index} requires ${needed}`,
       )
   }
 
   /** The process exited on its own. Restarts it shortly, as a supervisor would. */
-  #ended(process: Process, reason: unknown): void {
+  #exited(process: Process, reason: unknown): void {
     if (!process.alive) return
     const why = reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
     this.#die(process, false)
-    if (why instanceof OlderCopyError && this.#newest !== undefined) {
-      this.disk.restore(this.#newest)
-      this.#newest = undefined
-    } else if (why !== undefined && !isExcusable(why))
+    if (why instanceof OlderCopyError && this.#latestImage !== undefined) {
+      this.disk.restore(this.#latestImage)
+      this.#latestImage = undefined
+    } else if (why !== undefined && !isDiskFailure(why))
       this.#world.broken('nodes stay up', `${this.id} stopped: ${why.stack ?? why.message}`)
-    this.startIn(this.#dice.between(100, 1500))
+    this.startIn(this.#rng.between(100, 1500))
   }
 
   #die(process: Process, power: boolean): void {
@@ -400,7 +400,7 @@ export class SimulatedNode {
 }
 
 /** Only a failed or full disk may stop a node. */
-export function isExcusable(why: unknown): boolean {
+export function isDiskFailure(why: unknown): boolean {
   if (why instanceof DamagedDataError) return false
   return why instanceof DiskError || why instanceof DiskFullError
 }

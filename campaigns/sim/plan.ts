@@ -1,7 +1,7 @@
 import { KV_LIMITS, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import { Dice } from './engine/dice.ts'
+import { Rng } from './engine/dice.ts'
 import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
 import type { World } from './world.ts'
@@ -12,7 +12,7 @@ export interface PlannedFault<Target = World> {
   readonly number: number
   readonly fault: Fault<Target>
   readonly at: number
-  readonly lastsMs: number
+  readonly durationMs: number
   readonly seed: number
 }
 
@@ -24,7 +24,7 @@ export interface Plan {
   readonly electionMs: number
   readonly latencyMs: number
   readonly syncMs: number
-  readonly slowestSyncMs: number
+  readonly maxSyncMs: number
   readonly checkpointIntervalMs: number
   readonly logTailBytes: number
   readonly logKeepBytes: number
@@ -100,17 +100,17 @@ export const DEFAULT_PLAN: PlanOptions = Object.freeze({ nodes: [1, 3, 5, 7], fa
 const SIZE_WEIGHTS: Readonly<Record<number, number>> = Object.freeze({ 1: 4, 3: 60, 5: 28, 7: 8 })
 
 /** The minimum number of fault kinds per seed, if that many are available. */
-const LEAST_KINDS = 3
+const MIN_FAULT_KINDS = 3
 
 /** The time that the cluster has to start up before the first fault. */
-const CALM_MS = 2500
+const WARMUP_MS = 2500
 
 /**
  * The number of workers per client at a fixed rate. Operations that arrive while the cluster is unavailable wait for
  * a free worker and are sent soon afterward. More workers would leave more concurrent writes than the checker can
  * order.
  */
-const WORKERS_AT_A_RATE = 4
+const FIXED_RATE_WORKERS = 4
 
 /**
  * Lease holders stop relying on a lease after nine tenths of its duration, as do leaders that serve lease reads. One
@@ -123,17 +123,17 @@ const UNARY_SHARE = 0.3
 
 /** Derives the plan from a seed. */
 export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan {
-  const dice = Dice.of(seed, 'plan')
-  const nodes = dice.weighted(options.nodes, (size) => SIZE_WEIGHTS[size] ?? 1)
-  const heartbeatMs = dice.pick([50, 100, 100])
-  const electionMs = heartbeatMs * dice.pick([4, 5, 8, 10])
-  const troubleMs = Math.round(dice.between(30_000, 36_000))
-  const clients = 2 + dice.below(3)
-  const usualWorkers = 1 + dice.below(3)
-  const thinkMs = dice.pick([40, 80, 150])
+  const rng = Rng.of(seed, 'plan')
+  const nodes = rng.weighted(options.nodes, (size) => SIZE_WEIGHTS[size] ?? 1)
+  const heartbeatMs = rng.pick([50, 100, 100])
+  const electionMs = heartbeatMs * rng.pick([4, 5, 8, 10])
+  const troubleMs = Math.round(rng.between(30_000, 36_000))
+  const clients = 2 + rng.below(3)
+  const usualWorkers = 1 + rng.below(3)
+  const thinkMs = rng.pick([40, 80, 150])
   const { rate } = options
   const unaryClients = Math.min(nodes, 3)
-  const syncMs = dice.pick([0.3, 1, 4])
+  const syncMs = rng.pick([0.3, 1, 4])
   const faults = faultsOf(FAULTS, seed, nodes, options.troubleMs ?? troubleMs, options)
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
   return {
@@ -141,25 +141,25 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     nodes,
     heartbeatMs,
     electionMs,
-    latencyMs: dice.pick([0.1, 0.3, 1, 5]),
+    latencyMs: rng.pick([0.1, 0.3, 1, 5]),
     syncMs,
-    slowestSyncMs: syncMs * dice.pick([10, 50]),
-    checkpointIntervalMs: dice.pick([100, 500, 1000, 5000]),
-    logTailBytes: dice.pick([1024, 8 * 1024, 1024 * 1024]),
+    maxSyncMs: syncMs * rng.pick([10, 50]),
+    checkpointIntervalMs: rng.pick([100, 500, 1000, 5000]),
+    logTailBytes: rng.pick([1024, 8 * 1024, 1024 * 1024]),
     // Usually so small that even a briefly absent node needs a snapshot.
-    logKeepBytes: Dice.of(seed, 'compaction').pick([0, 0, 1024, 4096, 1024 * 1024]),
-    cacheBytes: dice.pick([0, 4096, 1024 * 1024]),
-    limits: limitsOf(dice, options),
+    logKeepBytes: Rng.of(seed, 'compaction').pick([0, 0, 1024, 4096, 1024 * 1024]),
+    cacheBytes: rng.pick([0, 4096, 1024 * 1024]),
+    limits: limitsOf(rng, options),
     tuning: tuningOf(seed),
     history: historyOf(seed),
     clients,
-    workers: rate === undefined ? usualWorkers : WORKERS_AT_A_RATE,
+    workers: rate === undefined ? usualWorkers : FIXED_RATE_WORKERS,
     thinkMs,
     arrivals: rate === undefined ? undefined : ((1 - UNARY_SHARE) * rate) / clients,
     unaryClients,
     unaryThinkMs: rate === undefined ? thinkMs : (1000 * unaryClients) / (UNARY_SHARE * rate),
-    timeoutMs: dice.pick([1000, 3000, 5000]),
-    keys: 2 + dice.below(5),
+    timeoutMs: rng.pick([1000, 3000, 5000]),
+    keys: 2 + rng.below(5),
     leaseHolders: options.leaseHolders ?? 0,
     lockTakers: options.lockTakers ?? 0,
     clockDrift: leaseReads ? (options.clockDrift ?? CLOCK_DRIFT) : 0,
@@ -176,7 +176,7 @@ export function clockRateOf(
   { seed, clockDrift }: Pick<Plan, 'clockDrift' | 'seed'>,
   machine: string,
 ): number {
-  return clockDrift === 0 ? 1 : Dice.of(seed, `clock ${machine}`).between(1 - clockDrift, 1 + clockDrift)
+  return clockDrift === 0 ? 1 : Rng.of(seed, `clock ${machine}`).between(1 - clockDrift, 1 + clockDrift)
 }
 
 function hasLeases({ leaseHolders = 0, lockTakers = 0 }: PlanOptions): boolean {
@@ -187,43 +187,43 @@ function changesClock({ name }: Pick<Fault, 'name'>): boolean {
   return name.startsWith('clock-')
 }
 
-function limitsOf(dice: Dice, options: PlanOptions): KvLimits {
-  const shortTtl = { minSessionTtlMs: 500, defaultSessionTtlMs: dice.pick([1000, 3000]) }
+function limitsOf(rng: Rng, options: PlanOptions): KvLimits {
+  const shortTtl = { minSessionTtlMs: 500, defaultSessionTtlMs: rng.pick([1000, 3000]) }
   return Object.freeze({
     ...KV_LIMITS,
     // This makes about two thirds of the holders' leases count as long.
     ...(hasLeases(options) && { longLeaseMs: 2000 }),
-    ...(dice.chance(0.4) && shortTtl),
-    ...(dice.chance(0.15) && { maxSessions: 2 + dice.below(2) }),
+    ...(rng.chance(0.4) && shortTtl),
+    ...(rng.chance(0.15) && { maxSessions: 2 + rng.below(2) }),
   })
 }
 
 /** In some runs, the cluster is upgraded one node at a time, in random order. */
 function upgradesOf(seed: number, nodes: number, troubleMs: number): ReadonlyMap<NodeId, number> {
-  const dice = Dice.of(seed, 'upgrades')
-  if (!dice.chance(0.2)) return new Map()
-  const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`).filter(() => dice.chance(0.7))
-  return new Map(ids.map((id) => [id, dice.between(0, troubleMs)]))
+  const rng = Rng.of(seed, 'upgrades')
+  if (!rng.chance(0.2)) return new Map()
+  const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`).filter(() => rng.chance(0.7))
+  return new Map(ids.map((id) => [id, rng.between(0, troubleMs)]))
 }
 
 /** Usually picks rows so small and guards so few that cleaning runs constantly during a 30-second run. */
 function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
-  const dice = Dice.of(seed, 'rows')
+  const rng = Rng.of(seed, 'rows')
   return Object.freeze({
-    rowBytes: dice.pick([1, 200, 200, 400, 400, 8 * 1024]),
-    rowChanges: dice.pick([4, 5, 8, 16]),
-    maxTombstones: dice.pick([0, 0, 0, 10]),
+    rowBytes: rng.pick([1, 200, 200, 400, 400, 8 * 1024]),
+    rowChanges: rng.pick([4, 5, 8, 16]),
+    maxTombstones: rng.pick([0, 0, 0, 10]),
     // This makes deleting a few dozen keys behave like deleting a million in production.
-    deletionsPerTurn: dice.pick([1, 1, 3, 1000]),
+    deletionsPerTurn: rng.pick([1, 1, 3, 1000]),
   })
 }
 
 function historyOf(seed: number): RetentionPolicy {
-  const dice = Dice.of(seed, 'history')
+  const rng = Rng.of(seed, 'history')
   return Object.freeze({
-    historyRevisions: dice.pick([5, 50, 10_000]),
-    historyMs: dice.pick([1, 3000, 300_000]),
-    maxHistoryBytes: dice.pick([8 * 1024, 1024 * 1024]),
+    historyRevisions: rng.pick([5, 50, 10_000]),
+    historyMs: rng.pick([1, 3000, 300_000]),
+    maxHistoryBytes: rng.pick([8 * 1024, 1024 * 1024]),
   })
 }
 
@@ -235,31 +235,31 @@ export function faultsOf<Target>(
   troubleMs: number,
   options: PlanOptions,
 ): PlannedFault<Target>[] {
-  const dice = Dice.of(seed, 'faults')
+  const rng = Rng.of(seed, 'faults')
   const possible = all.filter(
     (fault) =>
       options.faults.includes(fault.name) &&
-      nodes >= fault.leastNodes &&
+      nodes >= fault.minNodes &&
       !(hasLeases(options) && changesClock(fault)),
   )
   if (possible.length === 0) return []
   const kinds: Fault<Target>[] = []
-  const wanted = Math.min(possible.length, LEAST_KINDS + dice.below(6))
+  const wanted = Math.min(possible.length, MIN_FAULT_KINDS + rng.below(6))
   while (kinds.length < wanted) {
-    const kind = dice.weighted(possible, ({ weight }) => weight)
+    const kind = rng.weighted(possible, ({ weight }) => weight)
     if (!kinds.includes(kind)) kinds.push(kind)
   }
-  const gap = dice.pick([600, 1200, 2500])
+  const gap = rng.pick([600, 1200, 2500])
   const planned: PlannedFault<Target>[] = []
-  let at = CALM_MS
+  let at = WARMUP_MS
   // Use each kind once before picking at random, so that none is left out.
   for (const first = [...kinds]; ;) {
-    at += dice.exponential(gap)
+    at += rng.exponential(gap)
     if (at >= troubleMs && first.length === 0) break
-    const fault = first.shift() ?? dice.pick(kinds)
-    const lastsMs = dice.heavyTailed(fault.lastsMs / 2, 1.5, fault.lastsMs * 5)
+    const fault = first.shift() ?? rng.pick(kinds)
+    const durationMs = rng.heavyTailed(fault.durationMs / 2, 1.5, fault.durationMs * 5)
     const when = Math.min(at, troubleMs - 1)
-    planned.push({ number: planned.length, fault, at: when, lastsMs, seed: dice.below(2 ** 32) })
+    planned.push({ number: planned.length, fault, at: when, durationMs, seed: rng.below(2 ** 32) })
   }
   return planned
 }

@@ -18,7 +18,7 @@ export function progressLine(totals: Totals, elapsedMs: number): string {
 export function summary(totals: Totals, elapsedMs: number): string {
   if (totals.recovery.size > 0) return recoverySummary(totals, elapsedMs)
   const { events, realMs, simulatedMs, checks, operations, committed } = totals
-  const eventsAMinute = Math.round((events / realMs) * 60_000)
+  const eventsPerMinute = Math.round((events / realMs) * 60_000)
   const lines = [
     section('clusters by size', totals.nodes),
     section('faults', totals.faults),
@@ -32,7 +32,7 @@ export function summary(totals: Totals, elapsedMs: number): string {
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated: ` +
       `${(simulatedMs / elapsedMs).toFixed(1)}x real time, ` +
       `${(simulatedMs / realMs).toFixed(1)}x per process`,
-    `events: ${events}, ${eventsAMinute} per minute per process, invariants checked after ${checks} steps`,
+    `events: ${events}, ${eventsPerMinute} per minute per process, invariants checked after ${checks} steps`,
     `entries committed: ${committed}, elections won: ${totals.leaders}, ` +
       `seeds with a leader change: ${totals.leaderChanges}, ` +
       `operations per simulated second: ${(operations / (simulatedMs / 1000)).toFixed(1)}`,

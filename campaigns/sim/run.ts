@@ -7,8 +7,8 @@ import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
 import { World } from './world.ts'
-import type { Recorded } from './workload/client.ts'
-import { LONGEST_TTL_MS } from './workload/lease-holder.ts'
+import type { RecordedOp } from './workload/client.ts'
+import { MAX_TTL_MS } from './workload/lease-holder.ts'
 
 /** The result of a run. */
 export interface RunResult {
@@ -38,13 +38,13 @@ export interface RunResult {
   readonly leaders: number
   readonly committed: number
   readonly checks: number
-  readonly history: readonly Recorded[]
+  readonly history: readonly RecordedOp[]
   /** Recovery simulations only: how often each case was exercised. */
   readonly recovery?: Readonly<Record<string, number>>
 }
 
 /** A run continues until this many operations have succeeded. */
-const LEAST_ANSWERS = 200
+const MIN_RESPONSES = 200
 
 /** After the faults end, all nodes must agree on a leader within this many election timeouts, plus `RECOVERY_MS`. */
 const ELECTIONS = 20
@@ -56,7 +56,7 @@ const WRITE_MS = 500
  * The time allowed for watchers to catch up, in milliseconds. They may first have to detect that their node is
  * unresponsive.
  */
-const NEWS_MS = 10_000
+const WATCH_CATCH_UP_MS = 10_000
 
 /** How long a lock waiter with a slow clock takes to detect that its node is unresponsive, in milliseconds. */
 const SILENCE_MS = 5500
@@ -70,11 +70,11 @@ const TURN_MS = 1000
 const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
 
 /** The maximum duration of a run, in milliseconds of virtual time. */
-const LONGEST_MS = 240_000
+const MAX_RUN_MS = 240_000
 
 /** Runs a plan to completion or to the first violation. */
 export function run(plan: Plan, write?: (line: TraceLine) => void): Promise<RunResult> {
-  return outsidePromises(() => new Run(new World(plan, write)).toItsEnd())
+  return outsidePromises(() => new Run(new World(plan, write)).execute())
 }
 
 class Run {
@@ -84,14 +84,14 @@ class Run {
     this.#world = world
   }
 
-  toItsEnd(): RunResult {
-    const began = performance.now()
+  execute(): RunResult {
+    const startedAt = performance.now()
     const world = this.#world
     for (const node of world.nodes) node.start()
     runMicrotasks()
     for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
-      client.begin()
-    for (const watcher of world.watchers) watcher.begin()
+      client.start()
+    for (const watcher of world.watchers) watcher.start()
     runMicrotasks()
     this.#schedule()
     this.#until(world.plan.troubleMs)
@@ -103,9 +103,9 @@ class Run {
     this.#expectExpiryDespiteElections()
     this.#expectResponses()
     this.#expectAgreement()
-    this.#expectNews()
+    this.#expectWatchersCaughtUp()
     this.#expectLinearizable()
-    return this.#result(performance.now() - began)
+    return this.#result(performance.now() - startedAt)
   }
 
   #schedule(): void {
@@ -130,12 +130,12 @@ class Run {
   #expectLeader(): void {
     const { events, plan } = this.#world
     const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
-    const found = this.#until(events.now + limit, () => this.#allFollow() !== undefined)
+    const found = this.#until(events.now + limit, () => this.#agreedLeader() !== undefined)
     if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
   }
 
   /** The leader that all nodes follow, if there is one. */
-  #allFollow(): NodeId | undefined {
+  #agreedLeader(): NodeId | undefined {
     const { leader, invariants } = this.#world
     if (leader === undefined) return undefined
     for (const node of invariants.shadows.values()) {
@@ -148,8 +148,8 @@ class Run {
   #expectService(): void {
     const { events, plan, history } = this.#world
     const clients = [...this.#world.clients, ...this.#world.unaryClients]
-    if (!this.#until(LONGEST_MS, () => this.#world.answers >= LEAST_ANSWERS)) {
-      this.#world.broken('liveness', `only ${history.length} operations in ${LONGEST_MS} ms`)
+    if (!this.#until(MAX_RUN_MS, () => this.#world.responseCount >= MIN_RESPONSES)) {
+      this.#world.broken('liveness', `only ${history.length} operations in ${MAX_RUN_MS} ms`)
     }
     for (const client of clients) client.end()
     const limit = plan.timeoutMs + 2000
@@ -170,8 +170,8 @@ class Run {
     }
     runMicrotasks()
     if (!this.#until(events.now + RECOVERY_MS, () => unserved.size === 0)) {
-      const [[client, why] = []] = unserved
-      this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${why}`)
+      const [[client, reason] = []] = unserved
+      this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${reason}`)
     }
   }
 
@@ -188,7 +188,7 @@ class Run {
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
   get #leaseLimitMs(): number {
-    return (LONGEST_TTL_MS + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
+    return (MAX_TTL_MS + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
   }
 
   #expectNoLease(): void {
@@ -255,9 +255,9 @@ class Run {
   }
 
   /** With no operations in progress, every watcher eventually receives all changes. */
-  #expectNews(): void {
+  #expectWatchersCaughtUp(): void {
     const { events, watchers } = this.#world
-    if (!this.#until(events.now + NEWS_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
+    if (!this.#until(events.now + WATCH_CATCH_UP_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
       this.#world.broken('watches', 'a watcher did not receive all changes after the faults ended')
   }
 

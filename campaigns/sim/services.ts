@@ -31,7 +31,7 @@ export interface ServiceWatcher {
   responds(frame: Uint8Array): void
 }
 
-interface ServiceParts {
+interface ServiceDeps {
   readonly config: NodeConfig
   readonly process: Process
   readonly loaded: LoadedReplica
@@ -51,8 +51,8 @@ export interface Services {
 }
 
 /** Assembles the router and the APIs in front of it, as src/server/services.ts does. */
-export function servicesOf(parts: ServiceParts): Services {
-  const { config, process, loaded, replica, channels, logger, user, watcher } = parts
+export function servicesOf(deps: ServiceDeps): Services {
+  const { config, process, loaded, replica, channels, logger, user, watcher } = deps
   const { id } = config
   const { clock } = process
   const callers = new (class extends Callers {

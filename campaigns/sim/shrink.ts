@@ -4,7 +4,7 @@ import { scenarioOf } from './scenario.ts'
 import type { Breach } from './stage.ts'
 
 /** A run that still violates the same rule, with fewer faults. */
-export interface Shrunk {
+export interface ShrinkResult {
   readonly options: PlanOptions
   readonly breach: Breach
   readonly faults: readonly PlannedFault<never>[]
@@ -22,9 +22,9 @@ export interface Shrunk {
 export async function shrink(
   seed: number,
   options: PlanOptions,
-  said: (how: string) => void,
+  onProgress: (message: string) => void,
   breachIn = async (tried: PlanOptions) => (await scenarioOf(seed, tried).run()).breach,
-): Promise<Shrunk | undefined> {
+): Promise<ShrinkResult | undefined> {
   let runs = 0
   const breachOf = (tried: PlanOptions): Promise<Breach | undefined> => {
     runs++
@@ -42,7 +42,7 @@ export async function shrink(
     if (found?.rule !== first.rule) return false
     breach = found
     best = tried
-    said(
+    onProgress(
       `${tried.only!.length} faults, ${Math.round(tried.troubleMs ?? 0) / 1000} s: still violates ${found.rule}`,
     )
     return true

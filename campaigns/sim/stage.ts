@@ -1,6 +1,6 @@
-import { Dice } from './engine/dice.ts'
+import { Rng } from './engine/dice.ts'
 import { Events } from './engine/events.ts'
-import type { Ending, Fault } from './faults/fault.ts'
+import type { Undo, Fault } from './faults/fault.ts'
 import type { PlannedFault } from './plan.ts'
 import { Trace, type TraceLine } from './trace.ts'
 
@@ -18,10 +18,10 @@ export class Stage {
   /** How often each kind of fault was applied. */
   readonly faults = new Map<string, number>()
   /** True until fault injection ends. */
-  isTroubled = true
+  isInjectingFaults = true
   /** The first violation. */
   breach: Breach | undefined
-  readonly #endings = new Set<Ending>()
+  readonly #activeFaults = new Set<Undo>()
 
   constructor(write?: (line: TraceLine) => void) {
     this.trace = new Trace(this.events, write)
@@ -37,19 +37,19 @@ export class Stage {
   /** @param targetOf chooses a fault's target when it is due; returning undefined skips the fault */
   schedule<Target>(
     planned: readonly PlannedFault<Target>[],
-    targetOf: (fault: Fault<Target>, dice: Dice) => Target | undefined,
+    targetOf: (fault: Fault<Target>, rng: Rng) => Target | undefined,
   ): void {
-    for (const { fault, at, lastsMs, seed } of planned) {
+    for (const { fault, at, durationMs, seed } of planned) {
       this.events.schedule(at, () => {
-        const dice = new Dice(seed)
-        const target = this.isTroubled ? targetOf(fault, dice) : undefined
+        const rng = new Rng(seed)
+        const target = this.isInjectingFaults ? targetOf(fault, rng) : undefined
         if (target === undefined) return
-        this.trace.note('!', () => `${fault.name}, for ${Math.round(lastsMs)} ms`)
+        this.trace.note('!', () => `${fault.name}, for ${Math.round(durationMs)} ms`)
         this.faults.set(fault.name, (this.faults.get(fault.name) ?? 0) + 1)
-        const ending = fault.apply(target, dice)
-        if (ending === undefined) return
-        this.#endings.add(ending)
-        this.events.after(lastsMs, () => this.#end(ending))
+        const undo = fault.apply(target, rng)
+        if (undo === undefined) return
+        this.#activeFaults.add(undo)
+        this.events.after(durationMs, () => this.#end(undo))
       })
     }
   }
@@ -57,12 +57,12 @@ export class Stage {
   /** Ends the active faults and cancels the remaining ones. */
   endFaults(): void {
     this.trace.note('!', () => 'all faults have ended')
-    this.isTroubled = false
-    for (const ending of this.#endings) this.#end(ending)
+    this.isInjectingFaults = false
+    for (const undo of this.#activeFaults) this.#end(undo)
   }
 
-  #end(ending: Ending): void {
-    if (this.#endings.delete(ending)) ending()
+  #end(undo: Undo): void {
+    if (this.#activeFaults.delete(undo)) undo()
   }
 
   /** Runs events until `done` returns true. Returns false if the time `end` or a violation comes first. */

@@ -4,8 +4,8 @@ import type { Message } from '../../src/raft/messages.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import type { Change } from './engine/disk.ts'
 import type { Events } from './engine/events.ts'
-import type { Recorded } from './workload/client.ts'
-import { describeAsked, describeMessage, describeOutcome, describeStep } from './words.ts'
+import type { RecordedOp } from './workload/client.ts'
+import { describeRequest, describeMessage, describeOutcome, describeStep } from './words.ts'
 
 /** A human-readable trace event. */
 export interface TraceLine {
@@ -75,10 +75,10 @@ export class Trace {
     for (const what of describeStep(inputs, output)) this.#write({ at: this.#events.now, who: id, what })
   }
 
-  ended(recorded: Recorded): void {
-    const { process, asked, outcome } = recorded
-    this.#text(`${process} ${outcome.type} ${outcome.type === 'ok' ? outcome.answer.revision : outcome.code}`)
-    this.note(process, () => `${describeAsked(asked)} → ${describeOutcome(outcome)}`)
+  ended(recorded: RecordedOp): void {
+    const { process, request, outcome } = recorded
+    this.#text(`${process} ${outcome.type} ${outcome.type === 'ok' ? outcome.response.revision : outcome.code}`)
+    this.note(process, () => `${describeRequest(request)} → ${describeOutcome(outcome)}`)
   }
 
   /** Uses FNV-1a, because the strings are only a few characters long and there are two per frame. */

@@ -7,15 +7,15 @@ import {
   type KvOutput,
   type Operation,
 } from '../../src/tools/check/index.ts'
-import type { Recorded } from './workload/client.ts'
-import { APART, type Answer, type Asked, type Seen } from './workload/operation.ts'
+import type { RecordedOp } from './workload/client.ts'
+import { UNTRACKED_PREFIX, type ClientResponse, type ClientRequest, type ObservedEntry } from './workload/operation.ts'
 
 /** The checker's step limit. A history that it cannot decide counts as a violation. */
 const MAX_STEPS = 2_000_000
 
 /** Describes what is wrong with the history that the clients observed. Returns undefined if it is linearizable. */
-export function problemOf(history: readonly Recorded[]): string | undefined {
-  const keys = new Set(history.flatMap(({ asked }) => (asked.type === 'put' ? [asked.key] : [])))
+export function problemOf(history: readonly RecordedOp[]): string | undefined {
+  const keys = new Set(history.flatMap(({ request }) => (request.type === 'put' ? [request.key] : [])))
   const operations = history.flatMap((each) => operationsOf(each, [...keys]))
   const result = check(operations, kvModel, { maxSteps: MAX_STEPS })
   if (result.verdict === 'linearizable') return undefined
@@ -29,18 +29,18 @@ export function problemOf(history: readonly Recorded[]): string | undefined {
  * historical reads, which the ledger checks.
  */
 function operationsOf(
-  { process, asked, outcome, began, ended }: Recorded,
+  { process, request, outcome, startedAt, ended }: RecordedOp,
   keys: readonly string[],
 ): Operation<KvInput, KvOutput>[] {
-  if (outcome.type === 'failed' || asked.type === 'compact') return []
-  if (asked.type === 'get' && (asked.stale || asked.revision !== undefined)) return []
-  const answer = outcome.type === 'ok' ? outcome.answer : undefined
-  return partsOf(asked, answer, keys).map(([key, input, output]) => ({
+  if (outcome.type === 'failed' || request.type === 'compact') return []
+  if (request.type === 'get' && (request.stale || request.revision !== undefined)) return []
+  const response = outcome.type === 'ok' ? outcome.response : undefined
+  return partsOf(request, response, keys).map(([key, input, output]) => ({
     process,
     key,
     input,
     output,
-    call: began,
+    call: startedAt,
     return: output === undefined ? Infinity : ended,
   }))
 }
@@ -49,47 +49,47 @@ type Part = [key: string, input: KvInput, output: KvOutput | undefined]
 
 /** @param keys all keys that were written by single puts */
 function partsOf(
-  asked: Exclude<Asked, { type: 'compact' }>,
-  answer: Answer | undefined,
+  request: Exclude<ClientRequest, { type: 'compact' }>,
+  response: ClientResponse | undefined,
   keys: readonly string[],
 ): Part[] {
-  const told = (output: KvOutput): KvOutput | undefined =>
-    answer && { ...output, ...(answer.revision > 0 && { revision: answer.revision }) }
-  switch (asked.type) {
+  const observed = (output: KvOutput): KvOutput | undefined =>
+    response && { ...output, ...(response.revision > 0 && { revision: response.revision }) }
+  switch (request.type) {
     case 'put':
-      return [[asked.key, { op: 'put', value: asked.value }, told({})]]
+      return [[request.key, { op: 'put', value: request.value }, observed({})]]
     case 'putMany':
-      return asked.puts.map(([key, value]) => [key, { op: 'put', value }, told({})])
+      return request.puts.map(([key, value]) => [key, { op: 'put', value }, observed({})])
     case 'delete':
-      return [[asked.key, { op: 'delete' }, told(asked.fast ? {} : { deleted: answer?.succeeded === true })]]
+      return [[request.key, { op: 'delete' }, observed(request.fast ? {} : { deleted: response?.succeeded === true })]]
     case 'transaction': {
-      const comparison = partsOf({ ...asked, type: 'cas' }, answer, keys)
-      if (answer?.succeeded === false) return comparison
+      const comparison = partsOf({ ...request, type: 'cas' }, response, keys)
+      if (response?.succeeded === false) return comparison
       const deletions = keys
-        .filter((key) => key.startsWith(asked.prefix))
+        .filter((key) => key.startsWith(request.prefix))
         .map((key): Part => [
           key,
           { op: 'delete' },
-          told({ deleted: answer?.deleted?.includes(key) === true }),
+          observed({ deleted: response?.deleted?.includes(key) === true }),
         ])
       return [...comparison, ...deletions]
     }
     case 'cas': {
-      const { key, expected, value } = asked
-      const succeeded = answer?.succeeded === true
-      const output = succeeded ? { succeeded } : { succeeded, current: entryOf(answer?.current) }
-      return [[key, { op: 'cas', expected, value }, told(output)]]
+      const { key, expected, value } = request
+      const succeeded = response?.succeeded === true
+      const output = succeeded ? { succeeded } : { succeeded, current: entryOf(response?.current) }
+      return [[key, { op: 'cas', expected, value }, observed(output)]]
     }
     case 'scan':
       // Treat each returned entry as a read of its key.
-      return (answer?.keys ?? [])
-        .map((key, i): Part => [key, { op: 'get' }, told({ entry: entryOf(answer!.entries![i]) })])
-        .filter(([key]) => !key.startsWith(APART))
+      return (response?.keys ?? [])
+        .map((key, i): Part => [key, { op: 'get' }, observed({ entry: entryOf(response!.entries![i]) })])
+        .filter(([key]) => !key.startsWith(UNTRACKED_PREFIX))
     case 'get':
-      return asked.keys.map((key, i) => [key, { op: 'get' }, told({ entry: entryOf(answer?.entries?.[i]) })])
+      return request.keys.map((key, i) => [key, { op: 'get' }, observed({ entry: entryOf(response?.entries?.[i]) })])
   }
 }
 
-function entryOf(seen: Seen | undefined): KvEntry | null {
+function entryOf(seen: ObservedEntry | undefined): KvEntry | null {
   return seen ?? null
 }

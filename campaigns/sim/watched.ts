@@ -1,5 +1,5 @@
 import type { RangeQuery } from '../../src/wire/range.ts'
-import type { PresentRows } from '../../src/kv/rows/row-directory.ts'
+import type { LiveRows } from '../../src/kv/rows/row-directory.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
 import type {
   ApplyResult,
@@ -9,10 +9,10 @@ import type {
   RangeRead,
   StateMachine,
 } from '../../src/kv/types.ts'
-import type { Reach } from '../../src/kv/rights.ts'
+import type { KeyRangeSet } from '../../src/kv/rights.ts'
 import type { KeyEntry } from '../../src/wire/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
-import type { PlacedConfiguration } from '../../src/raft/configuration.ts'
+import type { IndexedConfiguration } from '../../src/raft/configuration.ts'
 import type { LogEntry, LogIndex, LogPosition, NodeId } from '../../src/raft/types.ts'
 import type {
   Peer,
@@ -53,7 +53,7 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.applied
   }
 
-  get configuration(): PlacedConfiguration | undefined {
+  get configuration(): IndexedConfiguration | undefined {
     return this.#machine.configuration
   }
 
@@ -77,8 +77,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.mirroring
   }
 
-  keysFrom(from: Uint8Array, most: number) {
-    return this.#machine.keysFrom(from, most)
+  keysFrom(from: Uint8Array, limit: number) {
+    return this.#machine.keysFrom(from, limit)
   }
 
   get lineage() {
@@ -93,16 +93,16 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.clusterTimeMs
   }
 
-  get indexUse() {
-    return this.#machine.indexUse
+  get indexUsage() {
+    return this.#machine.indexUsage
   }
 
-  get historyUse() {
-    return this.#machine.historyUse
+  get historyUsage() {
+    return this.#machine.historyUsage
   }
 
-  get cacheUse() {
-    return this.#machine.cacheUse
+  get cacheUsage() {
+    return this.#machine.cacheUsage
   }
 
   get sessionCount(): number {
@@ -125,12 +125,12 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.keysOf(lease)
   }
 
-  keysBeyond(lease: HeldLease, reach: Reach | undefined): readonly Uint8Array[] {
-    return this.#machine.keysBeyond(lease, reach)
+  forbiddenKeys(lease: HeldLease, reach: KeyRangeSet | undefined): readonly Uint8Array[] {
+    return this.#machine.forbiddenKeys(lease, reach)
   }
 
-  keysOfOthers(lease: HeldLease, reach: Reach | undefined): readonly Uint8Array[] {
-    return this.#machine.keysOfOthers(lease, reach)
+  otherUsersKeys(lease: HeldLease, reach: KeyRangeSet | undefined): readonly Uint8Array[] {
+    return this.#machine.otherUsersKeys(lease, reach)
   }
 
   get unwrittenBytes(): number {
@@ -165,8 +165,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.changesFrom(revision, shown)
   }
 
-  replacedAt(place: number): ReturnType<StateMachine['replacedAt']> {
-    return this.#machine.replacedAt(place)
+  replacedAt(position: number): ReturnType<StateMachine['replacedAt']> {
+    return this.#machine.replacedAt(position)
   }
 
   readRange(query: RangeQuery, revision: number, maxBytes: number): RangeRead {
@@ -185,7 +185,7 @@ export class WatchedMachine implements StateMachine {
 
   checkpointWritten(): boolean {
     if (!this.#machine.checkpointWritten()) return false
-    if (this.#frozen!.isWhole) this.#watcher.checkpointWritten(this.#frozen!.upTo.index)
+    if (this.#frozen!.isComplete) this.#watcher.checkpointWritten(this.#frozen!.upTo.index)
     return true
   }
 
@@ -193,8 +193,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.tidy()
   }
 
-  presentRows(): PresentRows {
-    return this.#machine.presentRows()
+  liveRows(): LiveRows {
+    return this.#machine.liveRows()
   }
 }
 
@@ -217,22 +217,22 @@ export class WatchedTransport implements Transport {
 
   start(handler: TransportHandler): Promise<void> {
     const watcher = this.#watcher
-    const understood = (peer: Peer): Peer => ({
+    const withSupportedFeatures = (peer: Peer): Peer => ({
       ...peer,
       features: peer.features.filter((feature) => watcher.features.includes(feature)),
     })
     return this.#transport.start({
       snapshots: handler.snapshots,
       greeting: () => handler.greeting(),
-      admit: (peer) => handler.admit(understood(peer)),
-      judged: (by, verdict) => handler.judged(by, verdict),
+      admit: (peer) => handler.admit(withSupportedFeatures(peer)),
+      onVerdict: (by, verdict) => handler.onVerdict(by, verdict),
       receive(messages, from, logBatch) {
         for (const message of messages) watcher.received(message)
         return handler.receive(messages, from, logBatch)
       },
       alive: (id) => handler.alive(id),
       logBatch: () => handler.logBatch(),
-      connected: (peer) => handler.connected(understood(peer)),
+      connected: (peer) => handler.connected(withSupportedFeatures(peer)),
       disconnected: (id, reason, refused) => handler.disconnected(id, reason, refused),
     })
   }
@@ -242,15 +242,15 @@ export class WatchedTransport implements Transport {
     this.#transport.send(messages)
   }
 
-  follow(peers: ReadonlyMap<NodeId, string>): void {
-    this.#transport.follow(peers)
+  setPeers(peers: ReadonlyMap<NodeId, string>): void {
+    this.#transport.setPeers(peers)
   }
 
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#transport.sendSnapshot(to, source)
   }
 
-  close(lastWord?: Refusal): Promise<void> {
-    return this.#transport.close(lastWord)
+  close(finalRefusal?: Refusal): Promise<void> {
+    return this.#transport.close(finalRefusal)
   }
 }

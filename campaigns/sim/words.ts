@@ -2,7 +2,7 @@ import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import type { Input, Output } from '../../src/raft/boundary.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
-import type { Asked, Outcome } from './workload/operation.ts'
+import type { ClientRequest, Outcome } from './workload/operation.ts'
 
 /** Describes a message in the Raft paper's terms. `3/1` is the entry, or position, with index 3 and term 1. */
 export function describeMessage(message: Message): string {
@@ -80,54 +80,54 @@ const KINDS: Readonly<Record<number, string>> = Object.freeze({
 })
 
 function describeEntry(entry: LogEntry): string {
-  const place = `${entry.index}/${entry.term}`
-  if (entry.kind !== EntryKind.Command) return `${place} ${KINDS[entry.kind] ?? entry.kind}`
+  const position = `${entry.index}/${entry.term}`
+  if (entry.kind !== EntryKind.Command) return `${position} ${KINDS[entry.kind] ?? entry.kind}`
   const { session, sequence, operation } = decodeCommand(entry.data)
   const who = session === 0 ? '' : ` (${session}:${sequence})`
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
   switch (operation.type) {
     case 'put':
-      return `${place} put ${text(operation.key)}=${text(operation.value)}${who}`
+      return `${position} put ${text(operation.key)}=${text(operation.value)}${who}`
     case 'cas':
-      return `${place} cas ${text(operation.key)}=${text(operation.newValue)}${who}`
+      return `${position} cas ${text(operation.key)}=${text(operation.newValue)}${who}`
     case 'transaction':
-      return `${place} transaction of ${operation.then.length} and ${operation.otherwise.length} steps${who}`
+      return `${position} transaction of ${operation.then.length} and ${operation.otherwise.length} steps${who}`
     case 'compact':
-      return `${place} compact to ${operation.revision}${who}`
+      return `${position} compact to ${operation.revision}${who}`
     case 'delete':
-      return `${place} delete ${text(operation.key)}${who}`
+      return `${position} delete ${text(operation.key)}${who}`
     case 'grantLease':
-      return `${place} grant lease ${operation.lease} for ${operation.ttlMs} ms${who}`
+      return `${position} grant lease ${operation.lease} for ${operation.ttlMs} ms${who}`
     case 'revokeLease':
-      return `${place} revoke lease ${operation.lease}${who}`
+      return `${position} revoke lease ${operation.lease}${who}`
     case 'rights':
-      return `${place} access control change: ${operation.action}${who}`
+      return `${position} access control change: ${operation.action}${who}`
     case 'putMany':
-      return `${place} put ${operation.puts.map(({ key, value }) => `${text(key)}=${text(value)}`).join(' ')}${who}`
+      return `${position} put ${operation.puts.map(({ key, value }) => `${text(key)}=${text(value)}`).join(' ')}${who}`
   }
 }
 
 /** Describes a client operation. */
-export function describeAsked(asked: Asked): string {
-  switch (asked.type) {
+export function describeRequest(request: ClientRequest): string {
+  switch (request.type) {
     case 'put':
-      return `put ${asked.key} ${asked.value}${asked.fast ? ' (fast)' : ''}`
+      return `put ${request.key} ${request.value}${request.fast ? ' (fast)' : ''}`
     case 'putMany':
-      return `put ${asked.puts.flat().join(' ')}`
+      return `put ${request.puts.flat().join(' ')}`
     case 'delete':
-      return `delete ${asked.key}`
+      return `delete ${request.key}`
     case 'cas':
-      return `cas ${asked.key} ${JSON.stringify(asked.expected)} ${asked.value}`
+      return `cas ${request.key} ${JSON.stringify(request.expected)} ${request.value}`
     case 'compact':
-      return `compact to ${asked.revision}`
+      return `compact to ${request.revision}`
     case 'transaction':
-      return `if ${asked.key} ${JSON.stringify(asked.expected)}: put ${asked.key} ${asked.value}, delete ${asked.prefix}*`
+      return `if ${request.key} ${JSON.stringify(request.expected)}: put ${request.key} ${request.value}, delete ${request.prefix}*`
     case 'scan':
-      if (asked.pageSize === Infinity) return `range ${JSON.stringify(asked.prefix)}`
-      return `scan ${JSON.stringify(asked.prefix)} in pages of ${asked.pageSize}`
+      if (request.pageSize === Infinity) return `range ${JSON.stringify(request.prefix)}`
+      return `scan ${JSON.stringify(request.prefix)} in pages of ${request.pageSize}`
     case 'get': {
-      const at = asked.revision === undefined ? '' : ` at ${asked.revision}`
-      return `get ${asked.keys.join(' ')}${at}${asked.stale ? ' (stale)' : asked.underLease ? ' (lease read)' : ''}`
+      const at = request.revision === undefined ? '' : ` at ${request.revision}`
+      return `get ${request.keys.join(' ')}${at}${request.stale ? ' (stale)' : request.underLease ? ' (lease read)' : ''}`
     }
   }
 }
@@ -135,7 +135,7 @@ export function describeAsked(asked: Asked): string {
 /** Describes the outcome of a client operation. */
 export function describeOutcome(outcome: Outcome): string {
   if (outcome.type !== 'ok') return `${outcome.type}: ${outcome.code} ${outcome.message}`
-  const { revision, succeeded, entries } = outcome.answer
+  const { revision, succeeded, entries } = outcome.response
   const parts = [`revision ${revision}`]
   if (succeeded !== undefined) parts.push(succeeded ? 'succeeded' : 'did not succeed')
   if (entries !== undefined) parts.push(entries.map((entry) => entry?.value ?? 'nothing').join(', '))

@@ -4,7 +4,7 @@ import type { LogEntry, NodeId } from '../../src/raft/types.ts'
 import type { Request } from '../../src/services/request.ts'
 import { decodePeerFrame } from '../../src/wire/message.ts'
 import { connectMethod } from '../../src/wire/services.ts'
-import { Dice } from './engine/dice.ts'
+import { Rng } from './engine/dice.ts'
 import { Network } from './engine/network.ts'
 import type { FaultTarget } from './faults/fault.ts'
 import { Invariants } from './invariants.ts'
@@ -15,11 +15,11 @@ import type { Plan } from './plan.ts'
 import { Stage } from './stage.ts'
 import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
-import { SimulatedClient, type Recorded } from './workload/client.ts'
+import { SimulatedClient, type RecordedOp } from './workload/client.ts'
 import { LockTaker } from './locks/lock-taker.ts'
 import { WatchedLock } from './locks/watched-lock.ts'
 import { LeaseHolder } from './workload/lease-holder.ts'
-import { APART, isFast } from './workload/operation.ts'
+import { UNTRACKED_PREFIX, isFast } from './workload/operation.ts'
 import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 
@@ -42,9 +42,9 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly locks: readonly WatchedLock[]
   /** One per client process. */
   readonly watchers: readonly SimulatedWatcher[]
-  readonly history: Recorded[] = []
+  readonly history: RecordedOp[] = []
   /** The number of operations in the history that succeeded. */
-  answers = 0
+  responseCount = 0
   /** Counts of watch events. */
   readonly watches = new Map<string, number>()
   /** Counts of lock outcomes. */
@@ -65,12 +65,12 @@ export class World extends Stage implements FaultTarget, NodeHost {
     this.clientNames = [...clients, ...takers, ...unary]
     const broken = (rule: string, what: string): void => this.broken(rule, what)
     this.invariants = new Invariants(this.ids, broken)
-    this.locks = [1, 2].map((number) => new WatchedLock(`${APART}lock ${number}`, broken))
+    this.locks = [1, 2].map((number) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${number}`, broken))
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
     })
     this.stored = new StoredStates(this.ledger, broken)
-    this.network = new Network(this.events, Dice.of(plan.seed, 'network'), plan.latencyMs, {
+    this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame, path) => {
         this.trace.frame(from, to, frame)
         const onOlderCopy = this.nodes.some((node) => node.id === from && node.onOlderCopy)
@@ -82,7 +82,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
     })
     this.nodes = this.ids.map((id) => new SimulatedNode(this, id))
     this.clients = clients.map((name) => new SimulatedClient(this, name))
-    const homes = Dice.of(plan.seed, 'unary clients').shuffled(this.nodes)
+    const homes = Rng.of(plan.seed, 'unary clients').shuffled(this.nodes)
     this.unaryClients = unary.map((name, i) => new UnaryClient(this, name, homes[i]!))
     const holders = Array.from({ length: plan.leaseHolders }, (_, i) => `h${i + 1}`)
     this.holders = holders.map((name) => new LeaseHolder(this, name))
@@ -94,8 +94,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
     return this.nodes[this.ids.indexOf(id)]!
   }
 
-  anyNode(dice: Dice): NodeId {
-    return dice.pick(this.ids)
+  anyNode(rng: Rng): NodeId {
+    return rng.pick(this.ids)
   }
 
   /** The leader with the highest term, if one is up. */
@@ -111,14 +111,14 @@ export class World extends Stage implements FaultTarget, NodeHost {
   }
 
   /** Picks a node with a bias toward the leader. */
-  leaderOrAny(dice: Dice): NodeId {
+  leaderOrAny(rng: Rng): NodeId {
     const leader = this.leader
-    return leader !== undefined && dice.chance(0.6) ? leader : this.anyNode(dice)
+    return leader !== undefined && rng.chance(0.6) ? leader : this.anyNode(rng)
   }
 
   /** A random current or past session. */
-  anySession(dice: Dice): number | undefined {
-    return this.ledger.sessions.length === 0 ? undefined : dice.pick(this.ledger.sessions)
+  anySession(rng: Rng): number | undefined {
+    return this.ledger.sessions.length === 0 ? undefined : rng.pick(this.ledger.sessions)
   }
 
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
@@ -151,17 +151,17 @@ export class World extends Stage implements FaultTarget, NodeHost {
   }
 
   /** Records a finished operation. `before` is the ledger's position when it started. */
-  ended(recorded: Recorded, before: LedgerPosition): void {
-    const { asked, outcome } = recorded
+  ended(recorded: RecordedOp, before: LedgerPosition): void {
+    const { request, outcome } = recorded
     this.history.push(recorded)
     this.trace.ended(recorded)
     if (outcome.type === 'ok') {
-      this.answers++
-      if (isFast(asked)) this.ledger.counted(asked, before)
-      else this.ledger.answered(asked, outcome.answer, before)
-      const [written] = effectsOf(asked)
+      this.responseCount++
+      if (isFast(request)) this.ledger.fastWriteAcknowledged(request, before)
+      else this.ledger.responded(request, outcome.response, before)
+      const [written] = effectsOf(request)
       if (written !== undefined) for (const resolve of this.#awaitingWrite.splice(0)) resolve(written[0])
-    } else if (outcome.type === 'failed') this.ledger.refused(asked, outcome.code)
+    } else if (outcome.type === 'failed') this.ledger.refused(request, outcome.code)
   }
 }
 

@@ -1,5 +1,5 @@
 import type { TestCluster, TestNode } from '../../test/support/cluster.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
 /** The kinds of kill round, with their relative probabilities. */
 const ROUNDS = Object.freeze([
@@ -15,7 +15,7 @@ export type RoundName = (typeof ROUNDS)[number]['name']
 /** Kills a cluster's nodes with SIGKILL at times determined by a seed, and detects unexpected exits. */
 export class Killer {
   readonly #cluster: TestCluster
-  readonly #dice: Dice
+  readonly #rng: Rng
   /** Kills by kind of round. */
   readonly kills: Record<RoundName, number> = { one: 0, starting: 0, two: 0, all: 0, rolling: 0 }
   /** Descriptions of nodes that exited without being killed. */
@@ -25,9 +25,9 @@ export class Killer {
   /** Kill one node at a time, and only when all are serving, so that a majority is always up. */
   singly = false
 
-  constructor(cluster: TestCluster, dice: Dice) {
+  constructor(cluster: TestCluster, rng: Rng) {
     this.#cluster = cluster
-    this.#dice = dice
+    this.#rng = rng
   }
 
   get total(): number {
@@ -49,9 +49,9 @@ export class Killer {
    * ready.
    */
   async round(): Promise<void> {
-    const { name } = this.singly ? ROUNDS[0] : this.#dice.weighted(ROUNDS, ({ weight }) => weight)
-    if (this.singly) await this.#allServe()
-    const nodes = this.#dice.shuffled(this.#cluster.nodes.filter((node) => !this.spared.has(node)))
+    const { name } = this.singly ? ROUNDS[0] : this.#rng.weighted(ROUNDS, ({ weight }) => weight)
+    if (this.singly) await this.#waitUntilAllServe()
+    const nodes = this.#rng.shuffled(this.#cluster.nodes.filter((node) => !this.spared.has(node)))
     const [first, second] = nodes as [TestNode, TestNode]
     switch (name) {
       case 'one':
@@ -59,9 +59,9 @@ export class Killer {
         break
       case 'starting':
         // Kill it repeatedly, at random points during startup.
-        for (let again = 1 + this.#dice.below(3); again >= 0; again--) {
+        for (let again = 1 + this.#rng.below(3); again >= 0; again--) {
           await this.#killAndRestart(name, first)
-          await this.#pass(900)
+          await this.#sleepRandomly(900)
         }
         break
       case 'two':
@@ -73,12 +73,12 @@ export class Killer {
       case 'rolling':
         for (const node of nodes) {
           await this.#killAndRestart(name, node)
-          await this.#pass(500)
+          await this.#sleepRandomly(500)
         }
     }
   }
 
-  async #allServe(): Promise<void> {
+  async #waitUntilAllServe(): Promise<void> {
     await this.#cluster.until('all nodes to serve', async () => {
       const serving = (await this.#cluster.statuses()).filter(({ health }) => health === 'serving')
       return serving.length === this.#cluster.nodes.length || undefined
@@ -90,12 +90,12 @@ export class Killer {
       this.kills[round]++
       await node.kill()
     }
-    await this.#pass(250)
+    await this.#sleepRandomly(250)
     this.start(node)
   }
 
   /** Sleeps for a random time, usually short and at most `maxMs`. */
-  async #pass(mostMs: number): Promise<void> {
-    await new Promise((resolve) => setTimeout(resolve, mostMs * this.#dice.unit() ** 2))
+  async #sleepRandomly(maxMs: number): Promise<void> {
+    await new Promise((resolve) => setTimeout(resolve, maxMs * this.#rng.unit() ** 2))
   }
 }

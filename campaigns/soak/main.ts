@@ -4,11 +4,11 @@ import type { BalsaClient } from '../../src/index.ts'
 import { Writer } from '../../test/cluster/support/writer.ts'
 import { TestCluster } from '../../test/support/cluster.ts'
 import { until } from '../../test/support/until.ts'
-import { Dice } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/dice.ts'
 import { Killer } from './killer.ts'
 import { plot } from './plot.ts'
 import { RegisterClients } from './register-clients.ts'
-import { Replacing } from './replacing.ts'
+import { NodeReplacer } from './replacing.ts'
 import { restartAll } from './rolling.ts'
 import { Timeline } from './timeline.ts'
 
@@ -28,7 +28,7 @@ const PROGRESS_MS = 5000
 
 /** After each round of kills, the cluster must acknowledge this many writes within the timeout. */
 const WRITES_BETWEEN = 10
-const PATIENCE_MS = 60_000
+const WRITES_TIMEOUT_MS = 60_000
 
 /**
  * Frequent checkpoints in many small batches, short log tails and a short history, so that kills hit otherwise rare
@@ -44,7 +44,7 @@ const NODE_FLAGS = {
   '--log-level': 'warn',
 }
 
-function whole(text: string): number {
+function parsePositiveInteger(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 1)
     throw new InvalidArgumentError('Must be a positive integer.')
@@ -55,17 +55,17 @@ const program = new Command('npm run campaign -- soak')
   .description(
     'Kills real nodes (kill -9) at random times under load. Acknowledged writes must be applied exactly once, ' + 'all nodes must have the same state, and the client history must be linearizable.',
   )
-  .option('--kills <count>', 'number of kills', whole, 200)
-  .option('--seed <seed>', 'which nodes, and when', whole, 1)
-  .option('--nodes <count>', 'number of nodes', whole, 3)
-  .option('--minutes <count>', 'run for this long, regardless of the number of kills', whole)
+  .option('--kills <count>', 'number of kills', parsePositiveInteger, 200)
+  .option('--seed <seed>', 'which nodes, and when', parsePositiveInteger, 1)
+  .option('--nodes <count>', 'number of nodes', parsePositiveInteger, 3)
+  .option('--minutes <count>', 'run for this long, regardless of the number of kills', parsePositiveInteger)
   .option('--replace', 'also replace nodes continuously: two join, then the two oldest leave')
   .option('--singly', 'kill one node at a time, so that a majority is always up')
   .option('--plot <file>', 'write an SVG chart of writes, members and kills')
   .option(
     '--rolling <rounds>',
     'instead of kills, perform this many rolling restarts',
-    whole,
+    parsePositiveInteger,
   )
   .option('--move', 'with --rolling: restart each node on a different address')
   .action((flags: Flags) => (flags.rolling === undefined ? soak(flags) : roll(flags.rolling, flags)))
@@ -93,33 +93,33 @@ async function soak({
   singly = false,
   plot: picture,
 }: Flags): Promise<void> {
-  const began = performance.now()
+  const startedAt = performance.now()
   await using cluster = await TestCluster.create({ nodes, electionMs: 400, flags: NODE_FLAGS })
-  const killer = new Killer(cluster, Dice.of(seed, 'killer'))
+  const killer = new Killer(cluster, Rng.of(seed, 'killer'))
   killer.singly = singly
   for (const node of cluster.nodes) killer.start(node)
   await cluster.leader()
   const client = (): BalsaClient => cluster.client({ timeoutMs: 20_000 })
   const writers = ['a', 'b'].map((prefix) => new Writer(client(), { prefix, inFlight: 8, pauseMs: 10 }))
   const registers = new RegisterClients([client(), client()], {
-    dice: Dice.of(seed, 'registers'),
+    rng: Rng.of(seed, 'registers'),
     inFlight: 3,
     pauseMs: 20,
   })
-  const replacing = replace ? new Replacing(cluster, client()) : undefined
+  const replacing = replace ? new NodeReplacer(cluster, client()) : undefined
   const acknowledged = (): number => writers.reduce((sum, writer) => sum + writer.acknowledged.length, 0)
   const timeline = new Timeline({ nodes: () => cluster.nodes, acknowledged, client: client() })
   const ticker = setInterval(() => {
-    const seconds = Math.round((performance.now() - began) / 1000)
+    const seconds = Math.round((performance.now() - startedAt) / 1000)
     process.stderr.write(`${killer.total} of ${kills} kills, ${acknowledged()} acknowledged, ${seconds} s\n`)
   }, PROGRESS_MS)
   const problems: string[] = []
   try {
-    const end = began + minutes * 60_000
+    const end = startedAt + minutes * 60_000
     while (killer.total < kills && killer.deaths.length === 0 && performance.now() < end) {
       await (replacing?.round(killer) ?? killer.round())
       if (!(await grows(acknowledged, WRITES_BETWEEN))) {
-        problems.push(`fewer than ${WRITES_BETWEEN} writes within ${PATIENCE_MS} ms after a round of kills`)
+        problems.push(`fewer than ${WRITES_BETWEEN} writes within ${WRITES_TIMEOUT_MS} ms after a round of kills`)
         break
       }
     }
@@ -132,16 +132,16 @@ async function soak({
   const killed = killer.total
   for (const node of cluster.nodes) killer.start(node)
   const hash = await cluster.converged().catch((error: unknown) => void problems.push(String(error)))
-  const { lost, twice, undead, unknown } = await verdictOf(writers, cluster)
-  if (lost.length > 0) problems.push(`acknowledged, but lost: ${some(lost)}`)
-  if (twice.length > 0) problems.push(`applied twice: ${some(twice)}`)
-  if (undead.length > 0) problems.push(`reported as definitely failed, but applied: ${some(undead)}`)
+  const { lost, twice, undead: appliedFailures, unknown } = await verdictOf(writers, cluster)
+  if (lost.length > 0) problems.push(`acknowledged, but lost: ${formatSample(lost)}`)
+  if (twice.length > 0) problems.push(`applied twice: ${formatSample(twice)}`)
+  if (appliedFailures.length > 0) problems.push(`reported as definitely failed, but applied: ${formatSample(appliedFailures)}`)
   const violation = registers.problem()
   if (violation !== undefined) {
     problems.push(`the history is not linearizable:\n${violation}`)
   }
 
-  const seconds = ((performance.now() - began) / 1000).toFixed(0)
+  const seconds = ((performance.now() - startedAt) / 1000).toFixed(0)
   const kinds = Object.entries(killer.kills).map(([name, count]) => `${name} ${count}`)
   console.log(`${killed} kills in ${seconds} s with seed ${seed}: ${kinds.join(', ')}`)
   if (replacing !== undefined) console.log(`nodes replaced: ${replacing.total}`)
@@ -162,7 +162,7 @@ async function soak({
 /** Whether a count increases by `by` before the timeout. */
 async function grows(count: () => number, by: number): Promise<boolean> {
   const wanted = count() + by
-  return until('more', () => count() >= wanted, { patienceMs: PATIENCE_MS }).catch(() => false)
+  return until('more', () => count() >= wanted, { timeoutMs: WRITES_TIMEOUT_MS }).catch(() => false)
 }
 
 async function verdictOf(
@@ -174,11 +174,11 @@ async function verdictOf(
   return {
     lost: found.flatMap(({ lost }) => lost),
     twice: found.flatMap(({ twice }) => twice),
-    undead: found.flatMap(({ undead }) => undead),
+    undead: found.flatMap(({ undead: appliedFailures }) => appliedFailures),
     unknown: writers.reduce((sum, writer) => sum + writer.unknown.length, 0),
   }
 }
 
-function some(keys: readonly string[]): string {
+function formatSample(keys: readonly string[]): string {
   return `${keys.slice(0, 10).join(', ')}${keys.length > 10 ? `, and ${keys.length - 10} more` : ''}`
 }

@@ -5,7 +5,7 @@ const [WIDTH, LEFT, RIGHT, TOP, CHART, ROW] = [760, 60, 20, 40, 110, 20]
 /** The width of the buckets in which writes are counted. */
 const BAR_MS = 500
 
-const COLOURS: Readonly<Record<NodeState, string>> = Object.freeze({
+const COLORS: Readonly<Record<NodeState, string>> = Object.freeze({
   leader: '#1b4f82',
   voter: '#7fb0dc',
   learner: '#cfe3c0',
@@ -21,9 +21,9 @@ export function plot(title: string, { spans, writes }: Pick<Timeline, 'spans' | 
   const bottom = rowsTop + ids.length * ROW
   const step = [5, 10, 20, 30, 60, 120, 300].find((seconds) => endMs / 1000 / seconds <= 10) ?? 600
   const ticks = Array.from({ length: Math.floor(endMs / 1000 / step) + 1 }, (_, i) => i * step)
-  const keys = Object.entries(COLOURS).map(
-    ([state, colour], i) =>
-      rect(LEFT + 90 * i, bottom + 30, 12, 12, colour) + text(LEFT + 17 + 90 * i, bottom + 40, state),
+  const keys = Object.entries(COLORS).map(
+    ([state, color], i) =>
+      rect(LEFT + 90 * i, bottom + 30, 12, 12, color) + text(LEFT + 17 + 90 * i, bottom + 40, state),
   )
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${bottom + 50}" font-family="sans-serif" font-size="12">`,
@@ -67,13 +67,13 @@ function bar({ state, fromMs, toMs }: Span, top: number, x: (ms: number) => numb
     top + 2,
     Math.max(state === 'down' ? 2 : 0.5, x(toMs) - x(fromMs)),
     ROW - 4,
-    COLOURS[state],
+    COLORS[state],
   )
 }
 
-function rect(x: number, y: number, width: number, height: number, colour: string): string {
+function rect(x: number, y: number, width: number, height: number, color: string): string {
   const [left, top, across, down] = [x, y, width, height].map((each) => Number(each.toFixed(1)))
-  return `<rect x="${left}" y="${top}" width="${across}" height="${down}" fill="${colour}"/>`
+  return `<rect x="${left}" y="${top}" width="${across}" height="${down}" fill="${color}"/>`
 }
 
 function text(x: number, y: number, content: string, attributes = ''): string {

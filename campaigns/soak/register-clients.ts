@@ -9,7 +9,7 @@ import {
   type Operation,
 } from '../../src/tools/check/index.ts'
 import { BalsaError, type BalsaClient, type Entry } from '../../src/index.ts'
-import type { Dice } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/dice.ts'
 
 /** The checker's search budget. An undecided history counts as a violation. */
 const MAX_STEPS = 20_000_000
@@ -18,23 +18,23 @@ const MAX_STEPS = 20_000_000
 const OPERATIONS_PER_KEY = 150
 
 /** The number of active keys, few enough to cause contention. */
-const KEYS_AT_A_TIME = 4
+const ACTIVE_KEYS = 4
 
 /**
  * Clients that concurrently put, delete, compare-and-swap and read a few keys, and record the results. The final
  * history must be linearizable, which rules out stale reads and resurrected writes.
  */
 export class RegisterClients {
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #history: Operation<KvInput, KvOutput>[] = []
   readonly #callers: Promise<void>[]
   #stopping = false
-  #asked = 0
+  #started = 0
   /** Operations that definitely failed, and those with an unknown outcome. */
   readonly failures = { definite: 0, unknown: 0 }
 
-  constructor(clients: readonly BalsaClient[], options: { dice: Dice; inFlight: number; pauseMs: number }) {
-    this.#dice = options.dice
+  constructor(clients: readonly BalsaClient[], options: { rng: Rng; inFlight: number; pauseMs: number }) {
+    this.#rng = options.rng
     this.#callers = clients.flatMap((client, c) =>
       Array.from({ length: options.inFlight }, (_, i) => this.#work(client, `c${c}-${i}`, options.pauseMs)),
     )
@@ -61,16 +61,16 @@ export class RegisterClients {
 
   async #work(client: BalsaClient, process: string, pauseMs: number): Promise<void> {
     while (!this.#stopping) {
-      await this.#one(client, process)
+      await this.#runOperation(client, process)
       await new Promise((resolve) => setTimeout(resolve, pauseMs))
     }
   }
 
-  async #one(client: BalsaClient, process: string): Promise<void> {
-    const group = Math.floor(this.#asked / (OPERATIONS_PER_KEY * KEYS_AT_A_TIME))
-    const key = `register/${group}/${this.#dice.below(KEYS_AT_A_TIME)}`
-    const number = this.#asked++
-    const [input, run] = this.#draw(client, key, `${number}`)
+  async #runOperation(client: BalsaClient, process: string): Promise<void> {
+    const group = Math.floor(this.#started / (OPERATIONS_PER_KEY * ACTIVE_KEYS))
+    const key = `register/${group}/${this.#rng.below(ACTIVE_KEYS)}`
+    const number = this.#started++
+    const [input, run] = this.#randomOperation(client, key, `${number}`)
     const call = performance.now()
     const done = (output: KvOutput | undefined): void => {
       const end = output === undefined ? Infinity : performance.now()
@@ -85,8 +85,8 @@ export class RegisterClients {
     }
   }
 
-  #draw(client: BalsaClient, key: string, value: string): [KvInput, () => Promise<KvOutput>] {
-    const what = this.#dice.below(10)
+  #randomOperation(client: BalsaClient, key: string, value: string): [KvInput, () => Promise<KvOutput>] {
+    const what = this.#rng.below(10)
     if (what < 4) {
       return [{ op: 'get' }, async () => ({ entry: entryOf(await client.get(key)) })]
     }

@@ -3,13 +3,13 @@ import type { TestCluster, TestNode } from '../../test/support/cluster.ts'
 import type { Killer } from './killer.ts'
 
 /** How many nodes join and leave in a round. */
-const AT_A_TIME = 2
+const NODES_PER_ROUND = 2
 
 /** The delay before retrying a change that the leader refused temporarily. */
 const RETRY_MS = 100
 
 /** Replaces a live cluster's nodes: new ones join, and then the oldest leave. */
-export class Replacing {
+export class NodeReplacer {
   readonly #cluster: TestCluster
   readonly #client: BalsaClient
   #joined = 0
@@ -26,9 +26,9 @@ export class Replacing {
 
   /** Runs one round. Other nodes are killed while new ones join, and may still be starting when the oldest leave. */
   async round(killer: Killer): Promise<void> {
-    const oldest = this.#cluster.nodes.slice(0, AT_A_TIME)
+    const oldest = this.#cluster.nodes.slice(0, NODES_PER_ROUND)
     const joining: TestNode[] = []
-    for (let i = 0; i < AT_A_TIME; i++) {
+    for (let i = 0; i < NODES_PER_ROUND; i++) {
       const host = this.#cluster.nodes.at(-1)!
       joining.push(await this.#cluster.join(`m${++this.#joined}`, host))
       // A joining node's flags name a member that must stay up until it has joined.

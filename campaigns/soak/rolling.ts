@@ -3,7 +3,7 @@ import { percentileOf } from '../../bench/statistics.ts'
 import { TestCluster } from '../../test/support/cluster.ts'
 
 /** The pause between operations in each loop, so that the machine is not the bottleneck. */
-const REST_MS = 5
+const PAUSE_MS = 5
 
 /** Clients that write and read continuously, and record each operation's latency. */
 class Load {
@@ -29,19 +29,19 @@ class Load {
       const entry = await this.#measure(client.get(key))
       if (entry !== undefined && entry.version !== i)
         this.failures.push(`${key} has version ${entry.version}, not ${i}`)
-      await new Promise((resolve) => setTimeout(resolve, REST_MS))
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS))
     }
   }
 
   async #measure<T>(operation: Promise<T>): Promise<T | undefined> {
-    const began = performance.now()
+    const startedAt = performance.now()
     try {
       return await operation
     } catch (error) {
       this.failures.push(String(error))
       return undefined
     } finally {
-      this.latencies.push(performance.now() - began)
+      this.latencies.push(performance.now() - startedAt)
     }
   }
 }
@@ -73,9 +73,9 @@ export async function restartAll(rounds: number, nodes: number, move: boolean): 
   let longestStop = 0
   for (let round = 0; round < rounds; round++) {
     for (const node of cluster.nodes) {
-      const began = performance.now()
+      const startedAt = performance.now()
       const { code, signal } = await node.stop()
-      longestStop = Math.max(longestStop, performance.now() - began)
+      longestStop = Math.max(longestStop, performance.now() - startedAt)
       if (code !== 0) problems.push(`${node.id} exited with code ${code}, signal ${signal}`)
       if (move) await node.move()
       node.start()

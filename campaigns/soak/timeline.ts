@@ -1,7 +1,7 @@
 import type { BalsaClient } from '../../src/index.ts'
 
 /** How often the cluster is polled. */
-const LOOK_MS = 100
+const POLL_MS = 100
 
 /** A node's state in a timeline. `down` means that it was killed and has not reconnected to the leader yet. */
 export type NodeState = 'leader' | 'voter' | 'learner' | 'down'
@@ -14,7 +14,7 @@ export interface Span {
   toMs: number
 }
 
-export interface Watched {
+export interface TimelineSource {
   /** The current nodes, and whether their processes are running. */
   readonly nodes: () => readonly { readonly id: string; readonly running: boolean }[]
   /** The number of writes that have been acknowledged so far. */
@@ -24,21 +24,21 @@ export interface Watched {
 
 /** Records membership, outages and acknowledged writes over time. */
 export class Timeline {
-  readonly #watched: Watched
-  readonly #began = performance.now()
+  readonly #source: TimelineSource
+  readonly #startedAt = performance.now()
   readonly #timer: NodeJS.Timeout
   /** The last span of each node that is still a member. */
   readonly #open = new Map<string, Span>()
   #roles: ReadonlyMap<string, NodeState> = new Map()
   readonly #down = new Set<string>()
-  #isAsking = false
+  #isFetching = false
   readonly spans: Span[] = []
   /** The number of acknowledged writes at each poll. */
   readonly writes: { readonly atMs: number; readonly total: number }[] = []
 
-  constructor(watched: Watched) {
-    this.#watched = watched
-    this.#timer = setInterval(() => this.#look(), LOOK_MS)
+  constructor(watched: TimelineSource) {
+    this.#source = watched
+    this.#timer = setInterval(() => this.#poll(), POLL_MS)
   }
 
   /** The longest time without an acknowledged write, in milliseconds. */
@@ -55,12 +55,12 @@ export class Timeline {
     clearInterval(this.#timer)
   }
 
-  #look(): void {
-    const atMs = performance.now() - this.#began
-    this.writes.push({ atMs, total: this.#watched.acknowledged() })
-    void this.#askRoles()
+  #poll(): void {
+    const atMs = performance.now() - this.#startedAt
+    this.writes.push({ atMs, total: this.#source.acknowledged() })
+    void this.#fetchRoles()
     const there = new Set<string>()
-    for (const { id, running } of this.#watched.nodes()) {
+    for (const { id, running } of this.#source.nodes()) {
       const role = this.#roles.get(id)
       if (role === undefined) continue
       there.add(id)
@@ -77,11 +77,11 @@ export class Timeline {
   }
 
   /** Without a leader the request fails, and all nodes keep their roles. */
-  async #askRoles(): Promise<void> {
-    if (this.#isAsking) return
-    this.#isAsking = true
+  async #fetchRoles(): Promise<void> {
+    if (this.#isFetching) return
+    this.#isFetching = true
     try {
-      const members = await this.#watched.client.members({ timeoutMs: 1000 })
+      const members = await this.#source.client.members({ timeoutMs: 1000 })
       this.#roles = new Map(
         members.map(({ id, leader, voter }) => [id, leader ? 'leader' : voter ? 'voter' : 'learner']),
       )
@@ -89,6 +89,6 @@ export class Timeline {
     } catch {
       // Retried at the next poll.
     }
-    this.#isAsking = false
+    this.#isFetching = false
   }
 }

@@ -10,8 +10,8 @@ export type JobStatus =
   { state: 'pending' } | { state: 'done'; result: unknown } | { state: 'failed'; error: string }
 
 /** A dead worker's job is reassigned after this time. */
-const CLAIM_MS = 10_000
-const KEEP_OUTCOME_MS = 24 * 3_600_000
+const CLAIM_TTL_MS = 10_000
+const OUTCOME_TTL_MS = 24 * 3_600_000
 
 /** Every job has the key `status/ID`, plus `todo/ID` until it finishes and `claims/ID` while a worker holds it. */
 export class JobQueue {
@@ -40,7 +40,7 @@ export class JobQueue {
    * Runs jobs one at a time. Rejects when it is stopped or loses its lease, which releases its job to other workers.
    */
   async work(handler: Handler, stop: AbortSignal): Promise<never> {
-    await using lease = await this.#store.lease({ ttlMs: CLAIM_MS, signal: stop })
+    await using lease = await this.#store.lease({ ttlMs: CLAIM_TTL_MS, signal: stop })
     const signal = AbortSignal.any([stop, lease.signal])
     for (;;) {
       const job = await this.#claimNext(lease, signal)
@@ -56,7 +56,7 @@ export class JobQueue {
         // A worker that was paused may have lost the job without knowing.
         if: [{ key: `claims/${id}`, leaseId: lease.id }],
         then: [
-          { put: `status/${id}`, value: { json: status }, ttlMs: KEEP_OUTCOME_MS },
+          { put: `status/${id}`, value: { json: status }, ttlMs: OUTCOME_TTL_MS },
           { delete: `todo/${id}` },
           { delete: `claims/${id}` },
         ],

@@ -29,10 +29,10 @@ async function get({ url }: Service, path: string): Promise<unknown> {
 }
 
 async function eventually(read: () => Promise<unknown>, expected: unknown): Promise<void> {
-  const patience = AbortSignal.timeout(60_000)
-  let found: unknown
-  while (!isDeepStrictEqual((found = await read()), expected) && !patience.aborted) await sleep(20)
-  assert.deepEqual(found, expected)
+  const timeout = AbortSignal.timeout(60_000)
+  let actual: unknown
+  while (!isDeepStrictEqual((actual = await read()), expected) && !timeout.aborted) await sleep(20)
+  assert.deepEqual(actual, expected)
 }
 
 describe('the example service', () => {
@@ -71,7 +71,7 @@ describe('the example service', () => {
 
   it("reassigns a job when its claim is lost, and ignores the late result", async (t) => {
     const job = new EventEmitter()
-    const begun = once(job, 'started')
+    const started = once(job, 'started')
     const slow = await start(t, {
       async handler(_, signal) {
         job.emit('started')
@@ -80,7 +80,7 @@ describe('the example service', () => {
       },
     })
     await put(slow, 'ada/jobs/1')
-    await begun
+    await started
     await using other = await start(t, { handler: async () => 'taken over' })
     await storeOf(t).delete('jobs/claims/ada/1')
     const expected = { state: 'done', result: 'taken over' }
@@ -99,7 +99,7 @@ describe('the example service', () => {
     t.mock.method(Date, 'now', () => now)
     await using one = await start(t, { jobsPerMinute: 3 })
     await using other = await start(t, { jobsPerMinute: 3 })
-    const requests = [one, other, one, other, one].map((copy, i) => put(copy, `ada/jobs/${i}`))
+    const requests = [one, other, one, other, one].map((instance, i) => put(instance, `ada/jobs/${i}`))
     assert.deepEqual((await Promise.all(requests)).sort(), [202, 202, 202, 429, 429])
     assert.equal(await put(one, 'grace/jobs/1'), 202)
     now += 60_000
@@ -110,8 +110,8 @@ describe('the example service', () => {
     const store = storeOf(t)
     const { revision } = await store.read(['jobs/'])
     const schedules = [{ name: 'tick', everyMs: 100, input: null }]
-    for (const copy of [await start(t, { schedules }), await start(t, { schedules })])
-      t.after(() => copy[Symbol.asyncDispose]())
+    for (const instance of [await start(t, { schedules }), await start(t, { schedules })])
+      t.after(() => instance[Symbol.asyncDispose]())
     const added: string[] = []
     for await (const { type, keyText } of store.watch(
       { prefix: 'jobs/todo/' },

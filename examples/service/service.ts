@@ -34,7 +34,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
   const flags = await client.namespace('flags/').mirror({ prefix: '' }, { wait: true })
   flags.on('error', onError)
 
-  async function answer({ method, url = '' }: IncomingMessage): Promise<[status: number, body: unknown]> {
+  async function handleRequest({ method, url = '' }: IncomingMessage): Promise<[status: number, body: unknown]> {
     const [, user = '', resource, name = '', query] = ROUTE.exec(url) ?? []
     switch (`${method} ${resource}`) {
       case 'GET flags':
@@ -54,7 +54,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
   }
 
   const server = createServer((request, response) => {
-    void answer(request)
+    void handleRequest(request)
       .catch((error: unknown) => {
         onError(error)
         return [503, { error: 'the store is unavailable: retry the request' }] as const
@@ -65,8 +65,8 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
   })
   await once(server.listen(port, '127.0.0.1'), 'listening')
 
-  const stopping = new AbortController()
-  const { signal } = stopping
+  const shutdown = new AbortController()
+  const { signal } = shutdown
   /** The client handles failovers automatically. A longer outage makes a task fail, and it is then restarted. */
   async function keepRunning(task: () => Promise<never>): Promise<void> {
     while (!signal.aborted) {
@@ -82,7 +82,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     async [Symbol.asyncDispose]() {
-      stopping.abort()
+      shutdown.abort()
       await Promise.all([...tasks, once(server.close(), 'close')])
       flags.close()
     },

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { posix } from 'node:path'
 import { DamagedDataError } from '../errors.ts'
 import { decodeMeta, type Meta } from '../kv/layout.ts'
-import { damagedBackup, partsOf } from '../storage/backup/format.ts'
+import { damagedBackup, readParts } from '../storage/backup/format.ts'
 import type { RevisionRecord } from '../wire/revision-record.ts'
 import {
   baseName,
@@ -15,12 +15,12 @@ import {
   type Span,
 } from './catalog.ts'
 import { type Compression, ZLIB } from './compression.ts'
-import { revisionsIn } from './overlaps.ts'
+import { readRevisions } from './overlaps.ts'
 import { decodeSegment, encodeSegment, type Records } from './segment.ts'
 import { MissingObjectError, type Content, type ObjectStore } from './stores/object-store.ts'
 
 /** The number of consecutive listings without progress after which a reader treats a gap as real. */
-const LISTINGS = 4
+const MAX_LISTINGS = 4
 
 /** Dependencies that a simulation can replace. */
 export interface ArchiveOptions {
@@ -100,7 +100,7 @@ export class Archive {
   /** Reads only the metadata of a base. Throws DamagedDataError. */
   async metaOf(base: Base): Promise<Meta> {
     const name = `${this.store.location}/${base.name}`
-    for await (const part of partsOf(this.readBase(base), name))
+    for await (const part of readParts(this.readBase(base), name))
       if (part.type === 'head') return decodeMeta(Buffer.from(part.head.meta, 'base64'))
     throw damagedBackup(name, 'the header is missing')
   }
@@ -114,10 +114,10 @@ export class Archive {
 
   /** Reads one segment. Throws DamagedDataError, or MissingObjectError if it has since been merged. */
   async *readSegment(segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
-    const pieces: Uint8Array[] = []
-    for await (const piece of this.store.get(segment.name)) pieces.push(piece)
+    const chunks: Uint8Array[] = []
+    for await (const chunk of this.store.get(segment.name)) chunks.push(chunk)
     yield* decodeSegment(
-      Buffer.concat(pieces),
+      Buffer.concat(chunks),
       segment,
       `${this.store.location}/${segment.name}`,
       this.#compression,
@@ -133,7 +133,7 @@ export class Archive {
   async *records(from: number, to: number, fromMs = 0): AsyncGenerator<RevisionRecord> {
     const read = (segment: Segment): AsyncGenerator<RevisionRecord, undefined> => {
       const records = this.readSegment(segment)
-      return segment.last === from && segment.timeMs < fromMs ? unlessDamaged(records) : records
+      return segment.last === from && segment.timeMs < fromMs ? ignoreDamage(records) : records
     }
     let next = from
     // Segments may be merged while they are being listed or read. Listing again finds the merged segment.
@@ -141,14 +141,14 @@ export class Archive {
       const catalog = await this.catalog()
       const reach = reachOf(catalog, Math.max(from, next - 1))
       if (reach < to) {
-        if (listings < LISTINGS) continue
+        if (listings < MAX_LISTINGS) continue
         throw new DamagedDataError(
           `${this.location} is missing the changes after revision ${reach}. Choose that revision or an earlier one, ` + 'or one at or after a later base.',
         )
       }
       const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)
       try {
-        for await (const records of revisionsIn(segments, read)) {
+        for await (const records of readRevisions(segments, read)) {
           const { revision } = records[0]!
           if (revision > to) return
           if (revision < next) continue
@@ -159,7 +159,7 @@ export class Archive {
         }
         return
       } catch (error) {
-        if (!(error instanceof MissingObjectError) || listings >= LISTINGS) throw error
+        if (!(error instanceof MissingObjectError) || listings >= MAX_LISTINGS) throw error
       }
     }
   }
@@ -168,11 +168,11 @@ export class Archive {
 /**
  * Finds the archives that have a base: the store itself if it is a cluster's directory, otherwise its subdirectories.
  */
-export async function clustersIn(store: ObjectStore): Promise<Archive[]> {
-  const itself = new Archive(store, '')
-  if ((await itself.catalog()).bases.length > 0) return [itself]
+export async function findArchives(store: ObjectStore): Promise<Archive[]> {
+  const root = new Archive(store, '')
+  if ((await root.catalog()).bases.length > 0) return [root]
   const archives: Archive[] = []
-  for (const folder of (await store.folders()).sort()) {
+  for (const folder of (await store.directories()).sort()) {
     // Found at the top of a volume, and readable only by root.
     if (folder === 'lost+found') continue
     const archive = new Archive(store, folder)
@@ -181,7 +181,7 @@ export async function clustersIn(store: ObjectStore): Promise<Archive[]> {
   return archives
 }
 
-async function* unlessDamaged(
+async function* ignoreDamage(
   records: AsyncIterable<RevisionRecord>,
 ): AsyncGenerator<RevisionRecord, undefined> {
   try {

@@ -36,22 +36,22 @@ const SEGMENT = /(?:^|\/)changes-(\d{16})-(\d{16})-(\d{13})-[\da-f]{12}\.seg$/
 
 /** Builds a unique name for a base from six random bytes. */
 export function baseName(revision: number, timeMs: number, random: Uint8Array): string {
-  return `base-${digits(revision, 16)}-${stamp(timeMs, random)}.gz`
+  return `base-${zeroPad(revision, 16)}-${uniqueSuffix(timeMs, random)}.gz`
 }
 
 /** Builds a unique name for a segment from six random bytes. */
 export function segmentName({ first, last }: Span, timeMs: number, random: Uint8Array): string {
-  return `changes-${digits(first, 16)}-${digits(last, 16)}-${stamp(timeMs, random)}.seg`
+  return `changes-${zeroPad(first, 16)}-${zeroPad(last, 16)}-${uniqueSuffix(timeMs, random)}.seg`
 }
 
 /**
  * Names are never reused, so a delayed delete from a former leader cannot remove an object that its successor wrote.
  */
-function stamp(timeMs: number, random: Uint8Array): string {
-  return `${digits(Math.ceil(timeMs), 13)}-${Buffer.from(random).toString('hex')}`
+function uniqueSuffix(timeMs: number, random: Uint8Array): string {
+  return `${zeroPad(Math.ceil(timeMs), 13)}-${Buffer.from(random).toString('hex')}`
 }
 
-function digits(value: number, count: number): string {
+function zeroPad(value: number, count: number): string {
   return String(value).padStart(count, '0')
 }
 

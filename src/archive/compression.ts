@@ -17,12 +17,12 @@ const OPTIONS = Object.freeze({ level: constants.Z_BEST_SPEED, chunkSize: 256 * 
 export const ZLIB: Compression = Object.freeze({
   deflate: (block: Buffer) => promisify(deflateRaw)(block, OPTIONS),
   inflate: (block: Buffer) => promisify(inflateRaw)(block, OPTIONS),
-  gzip: (content: Content) => through(content, createGzip),
-  gunzip: (content: Content) => through(content, createGunzip),
+  gzip: (content: Content) => pipeThrough(content, createGzip),
+  gunzip: (content: Content) => pipeThrough(content, createGunzip),
 })
 
 /** Errors propagate to the consumer of the result, so the pipeline callback is empty. */
-async function* through(
+async function* pipeThrough(
   content: Content,
   create: (options: object) => Transform,
 ): AsyncGenerator<Uint8Array> {

@@ -11,14 +11,14 @@ interface Cursor {
  *
  * @param segments in catalog order
  */
-export async function* revisionsIn(
+export async function* readRevisions(
   segments: readonly Segment[],
   read: (segment: Segment) => AsyncIterator<RevisionRecord, undefined>,
 ): AsyncGenerator<RevisionRecord[]> {
   let cursors: Cursor[] = []
   for (let opened = 0; ;) {
     cursors = cursors.filter(({ next }) => next !== undefined)
-    const revision = cursors.reduce((least, { next }) => Math.min(least, next!.revision), Infinity)
+    const revision = cursors.reduce((min, { next }) => Math.min(min, next!.revision), Infinity)
     if (opened < segments.length && segments[opened]!.first - 1 <= revision) {
       const rest = read(segments[opened++]!)
       cursors.push({ rest, next: (await rest.next()).value })
@@ -32,7 +32,7 @@ export async function* revisionsIn(
         copy.push(cursor.next)
       if (copy.length > 0) copies.push(copy)
     }
-    yield copies.length === 1 ? copies[0]! : united(copies)
+    yield copies.length === 1 ? copies[0]! : mergeCopies(copies)
   }
 }
 
@@ -40,7 +40,7 @@ export async function* revisionsIn(
  * Merges the copies of a revision. They agree on its changes and on numbered events, but possibly only one writer
  * knew the timestamps. All unnumbered events are kept, in timestamp order.
  */
-function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
+function mergeCopies(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
   const parts = candidates.find(([first]) => first!.timeMs !== undefined) ?? candidates[0] ?? []
   const others = new Map<string, { readonly other: RevisionRecord; readonly timeMs: number }>()

@@ -25,11 +25,11 @@ export async function* encodeSegment(
   records: Records,
   compression = ZLIB,
 ): AsyncGenerator<Uint8Array> {
-  const head = headOf(span)
-  const hash = createHash('sha256').update(head)
-  yield head
+  const header = headerOf(span)
+  const hash = createHash('sha256').update(header)
+  yield header
   for await (const block of blocksOf(span, records)) {
-    const bytes = framed(await compression.deflate(block))
+    const bytes = toFrame(await compression.deflate(block))
     hash.update(bytes)
     yield bytes
   }
@@ -46,7 +46,7 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
         `Revision ${record.revision} is out of order in the segment from ${first} to ${last}.`,
       )
     previous = record
-    const frame = framed(revisionRecord.encode(record))
+    const frame = toFrame(revisionRecord.encode(record))
     frames.push(frame)
     bytes += frame.length
     if (bytes < BLOCK_BYTES) continue
@@ -77,35 +77,35 @@ export async function* decodeSegment(
     )
   }
   const content = bytes.subarray(0, -HASH_BYTES)
-  const damaged = (what: string): Error =>
+  const damaged = (reason: string): Error =>
     new DamagedDataError(
-      `${name} is damaged: ${what}. Choose a revision before ${span.first - 1}, or one at or after a later base.`,
+      `${name} is damaged: ${reason}. Choose a revision before ${span.first - 1}, or one at or after a later base.`,
     )
   if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
     throw damaged('SHA-256 mismatch')
-  const head = headOf(span)
-  if (!head.equals(content.subarray(0, head.length)))
+  const header = headerOf(span)
+  if (!header.equals(content.subarray(0, header.length)))
     throw damaged('its revisions do not match its name')
-  for (const block of framesOf(content.subarray(head.length))) {
+  for (const block of framesOf(content.subarray(header.length))) {
     const records = await compression.inflate(block)
     for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
   }
 }
 
-function headOf({ first, last }: Span): Buffer {
+function headerOf({ first, last }: Span): Buffer {
   return Buffer.from(`balsa changes ${FORMAT}\n${first} ${last}\n`)
 }
 
-function framed(content: Uint8Array): Buffer {
+function toFrame(content: Uint8Array): Buffer {
   const frame = Buffer.allocUnsafe(4 + content.length)
   frame.set(content, frame.writeUInt32BE(content.length))
   return frame
 }
 
 function* framesOf(bytes: Buffer): Generator<Buffer> {
-  for (let at = 0; at < bytes.length;) {
-    const start = at + 4
-    at = start + bytes.readUInt32BE(at)
-    yield bytes.subarray(start, at)
+  for (let offset = 0; offset < bytes.length;) {
+    const start = offset + 4
+    offset = start + bytes.readUInt32BE(offset)
+    yield bytes.subarray(start, offset)
   }
 }

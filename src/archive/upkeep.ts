@@ -1,10 +1,10 @@
 import { DamagedDataError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
-import { partsOf } from '../storage/backup/format.ts'
+import { readParts } from '../storage/backup/format.ts'
 import type { RevisionRecord } from '../wire/revision-record.ts'
 import type { Archive } from './archive.ts'
 import type { Base, Catalog, Segment } from './catalog.ts'
-import { revisionsIn } from './overlaps.ts'
+import { readRevisions } from './overlaps.ts'
 import { MissingObjectError } from './stores/object-store.ts'
 
 // An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
@@ -44,8 +44,8 @@ export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: n
 export async function mergeSegments(archive: Archive, nowMs: number): Promise<void> {
   const failures: unknown[] = []
   for (const run of runsOf(await archive.catalog(), nowMs)) {
-    const last = run.reduce((most, segment) => Math.max(most, segment.last), 0)
-    const timeMs = run.reduce((most, segment) => Math.max(most, segment.timeMs), 0)
+    const last = run.reduce((max, segment) => Math.max(max, segment.last), 0)
+    const timeMs = run.reduce((max, segment) => Math.max(max, segment.timeMs), 0)
     try {
       await archive.writeSegment({ first: run[0]!.first, last, timeMs }, recordsOf(archive, run))
       for (const { name } of run) await archive.delete(name)
@@ -76,7 +76,7 @@ function runsOf({ segments }: Catalog, nowMs: number): Segment[][] {
 }
 
 async function* recordsOf(archive: Archive, run: readonly Segment[]): AsyncGenerator<RevisionRecord> {
-  for await (const records of revisionsIn(run, (segment) => archive.readSegment(segment))) yield* records
+  for await (const records of readRevisions(run, (segment) => archive.readSegment(segment))) yield* records
 }
 
 /**
@@ -87,31 +87,31 @@ async function* recordsOf(archive: Archive, run: readonly Segment[]): AsyncGener
 export async function prune(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
   const { bases, segments } = await archive.catalog()
   // Stop at the first recent base: any old timestamp after it must come from an incorrect clock.
-  const young = bases.findIndex(({ timeMs }) => timeMs > nowMs - keepMs)
-  const old = bases.slice(0, young === -1 ? undefined : young)
+  const firstRecent = bases.findIndex(({ timeMs }) => timeMs > nowMs - keepMs)
+  const old = bases.slice(0, firstRecent === -1 ? undefined : firstRecent)
   const kept = old.pop()
   if (kept === undefined) return
   // Delete bases first, so that a crash never leaves a base without its changes.
-  const needless = [...old, ...segments.filter(({ last }) => last < kept.revision)]
+  const obsolete = [...old, ...segments.filter(({ last }) => last < kept.revision)]
   try {
     const ending = segments.filter(({ last, timeMs }) => last === kept.revision && timeMs < kept.timeMs)
-    for await (const segment of replacedBy(archive, kept, ending)) needless.push(segment)
-    if (needless.length === 0) return
-    const parts = partsOf(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
+    for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
+    if (obsolete.length === 0) return
+    const parts = readParts(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
     while (!(await parts.next()).done);
   } catch (error) {
     // Another writer has already pruned past this base.
     if (error instanceof MissingObjectError) return
     throw error
   }
-  for (const { name } of needless) await archive.delete(name)
+  for (const { name } of obsolete) await archive.delete(name)
 }
 
 /**
  * Among the segments that end at a base's revision, finds those whose events the base includes. Timestamps cannot
  * decide this: an event can occur between the snapshot and the base's timestamp, and leaders' clocks differ.
  */
-async function* replacedBy(
+async function* supersededBy(
   archive: Archive,
   base: Base,
   segments: readonly Segment[],

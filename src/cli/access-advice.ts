@@ -57,6 +57,6 @@ const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
 /** Returns the advice for a TLS or authentication error, or undefined for any other message. */
 export function accessAdvice(message: string): string | undefined {
   // Quoted keys and names can contain arbitrary text.
-  const words = message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
-  return ADVICE.find(([cause]) => cause.test(words))?.[1]
+  const unquoted = message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
+  return ADVICE.find(([cause]) => cause.test(unquoted))?.[1]
 }

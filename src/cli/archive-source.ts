@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs'
 import { type Command, Option } from 'commander'
 import type { OnRead } from '../archive/reader/rebuilding.ts'
-import type { Moment, Timeline } from '../archive/reader/timeline.ts'
+import type { RestorePoint, Timeline } from '../archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../errors.ts'
 import type { CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
@@ -11,14 +11,14 @@ import { quote } from './shell-words.ts'
 import { formatTime, parseTime } from './times.ts'
 
 /** The options that select a restore point in an archive. */
-export interface MomentFlags {
+export interface RestorePointFlags {
   readonly at?: number
   readonly revision?: number
   readonly base?: number
 }
 
 /** Adds `--at`, `--revision` and `--base` to a command. */
-export function addMomentOptions(command: Command): Command {
+export function addRestorePointOptions(command: Command): Command {
   return command
     .addOption(timeOption('--at <time>', 'restore point as a time').conflicts('revision'))
     .option('--revision <revision>', 'restore point as the last revision to include', parseRevision)
@@ -38,42 +38,42 @@ export function timeOption(flags: string, description: string): Option {
 }
 
 /** Distinguishes an archive, which is a URL or a directory, from a backup file. */
-export function isArchive(place: string): boolean {
-  if (place === '-') return false
+export function isArchive(target: string): boolean {
+  if (target === '-') return false
   try {
-    return statSync(place).isDirectory()
+    return statSync(target).isDirectory()
   } catch {
-    return /^[a-z][a-z\d]+:\/\//i.test(place)
+    return /^[a-z][a-z\d]+:\/\//i.test(target)
   }
 }
 
 /** Opens the archive at a location. Throws UsageError unless there is exactly one. */
 export async function openTimeline(
-  place: string,
+  target: string,
   { env }: CliContext,
   signal: AbortSignal,
 ): Promise<Timeline> {
   const { openStore } = await import('../archive/stores/open.ts')
-  const { clustersIn } = await import('../archive/archive.ts')
+  const { findArchives: clustersIn } = await import('../archive/archive.ts')
   const { Timeline } = await import('../archive/reader/timeline.ts')
-  const store = await openStore(place, { env, signal })
-  const found = await Promise.all(
+  const store = await openStore(target, { env, signal })
+  const timelines = await Promise.all(
     (await clustersIn(store)).map((archive) => Timeline.of(archive, formatTime)),
   )
-  if (found.length === 1) return found[0]!
-  if (found.length === 0) {
+  if (timelines.length === 1) return timelines[0]!
+  if (timelines.length === 0) {
     throw new UsageError(
       `${store.location} has no archive, or its first base backup is not complete yet. ` + 'Specify the target of `balsa archive start`, as seen from this machine',
     )
   }
-  const lines = found
+  const lines = timelines
     .sort((a, b) => b.end.timeMs - a.end.timeMs)
     .map(({ archive, extent }) => `\n  ${quote(archive.location)}  ${extent}`)
-  throw new UsageError(`${store.location} has ${found.length} archives. Specify one:${lines.join('')}`)
+  throw new UsageError(`${store.location} has ${timelines.length} archives. Specify one:${lines.join('')}`)
 }
 
 /** Finds the restore point that the options select, by default the latest. */
-export async function chooseMoment(timeline: Timeline, { at, revision, base }: MomentFlags): Promise<Moment> {
+export async function chooseRestorePoint(timeline: Timeline, { at, revision, base }: RestorePointFlags): Promise<RestorePoint> {
   if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
   if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
   throw new InvalidArgumentError(
@@ -85,18 +85,18 @@ export async function chooseMoment(timeline: Timeline, { at, revision, base }: M
 }
 
 /** Describes the selected revision, and how the time was interpreted. */
-export function momentWords({ end }: Timeline, { revision }: Moment, { at }: MomentFlags): string {
+export function describeRestorePoint({ end }: Timeline, { revision }: RestorePoint, { at }: RestorePointFlags): string {
   // An idle cluster is indistinguishable from a stopped archive, so show where the archive ends.
-  const newest =
+  const latestNote =
     revision === end.revision ? ` (the latest: the archive ends at ${formatTime(end.timeMs)})` : ''
-  return `${at === undefined ? '' : `${formatTime(at)}, which is `}revision ${revision}${newest}`
+  return `${at === undefined ? '' : `${formatTime(at)}, which is `}revision ${revision}${latestNote}`
 }
 
 /** Describes the restore point for `--json`. */
-export function momentJson(
+export function restorePointJson(
   { archive, end }: Timeline,
-  { revision, base }: Moment,
-  { at }: MomentFlags,
+  { revision, base }: RestorePoint,
+  { at }: RestorePointFlags,
 ): object {
   return {
     location: archive.location,
@@ -108,10 +108,10 @@ export function momentJson(
 }
 
 /** Returns a callback that reports read progress, and throws once the signal aborts. */
-export function reporting(progress: Progress, signal: AbortSignal): OnRead {
+export function progressReporter(progress: Progress, signal: AbortSignal): OnRead {
   let total = 0
   return (bytes) => {
     signal.throwIfAborted()
-    progress.at((total += bytes))
+    progress.update((total += bytes))
   }
 }

@@ -29,31 +29,31 @@ export async function openBackupFile(
   if (path === '-' || path === '/dev/stdin') {
     const stdin = standardInput(context)
     if (stdin.isTTY === true) throw new UsageError('cannot read a backup from a terminal: specify a file')
-    return { name: 'standard input', size: 0, bytes: until(stdin as AsyncIterable<Uint8Array>, signal) }
+    return { name: 'standard input', size: 0, bytes: untilAborted(stdin as AsyncIterable<Uint8Array>, signal) }
   }
   try {
     const { size } = await stat(path)
-    return { name: path, size, bytes: until(readable(path), signal) }
+    return { name: path, size, bytes: untilAborted(readFileChunks(path), signal) }
   } catch (error) {
-    throw unreadable(path, error)
+    throw unreadableError(path, error)
   }
 }
 
-async function* readable(path: string): AsyncGenerator<Uint8Array> {
+async function* readFileChunks(path: string): AsyncGenerator<Uint8Array> {
   try {
     yield* createReadStream(path, { highWaterMark: 1024 * 1024 }) as AsyncIterable<Uint8Array>
   } catch (error) {
-    throw error instanceof Error && 'syscall' in error ? unreadable(path, error) : error
+    throw error instanceof Error && 'syscall' in error ? unreadableError(path, error) : error
   }
 }
 
 /** Reads until the signal aborts. Does not wait for a pending read, because a pipe may never deliver any data. */
-async function* until(
+async function* untilAborted(
   source: AsyncIterable<Uint8Array>,
   signal = new AbortController().signal,
 ): AsyncGenerator<Uint8Array> {
   signal.throwIfAborted()
-  const pieces = source[Symbol.asyncIterator]()
+  const chunks = source[Symbol.asyncIterator]()
   let interrupt: (reason: unknown) => void = () => {}
   signal.addEventListener('abort', () => interrupt(signal.reason), { once: true })
   try {
@@ -62,13 +62,13 @@ async function* until(
       // Racing every read against one shared abort promise would retain every chunk in memory.
       const next = await new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
         interrupt = reject
-        pieces.next().then(resolve, reject)
+        chunks.next().then(resolve, reject)
       })
       if (next.done === true) return
       yield next.value
     }
   } finally {
-    void pieces.return?.()
+    void chunks.return?.()
   }
 }
 
@@ -77,18 +77,18 @@ export async function peek(
   source: BackupSource,
   count: number,
 ): Promise<{ start: Buffer; source: BackupSource & AsyncDisposable }> {
-  const pieces = source.bytes[Symbol.asyncIterator]()
-  const close = async () => void (await pieces.return?.())
+  const chunks = source.bytes[Symbol.asyncIterator]()
+  const close = async () => void (await chunks.return?.())
   let start = Buffer.alloc(0)
   while (start.length < count) {
-    const next = await pieces.next()
+    const next = await chunks.next()
     if (next.done === true) break
     start = Buffer.concat([start, next.value])
   }
   async function* bytes(): AsyncGenerator<Uint8Array> {
     try {
       yield start
-      yield* { [Symbol.asyncIterator]: () => pieces }
+      yield* { [Symbol.asyncIterator]: () => chunks }
     } finally {
       await close()
     }
@@ -117,14 +117,14 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
 }
 
 /** Passes the bytes through, reporting the running total after each chunk. */
-export async function* counted(
+export async function* withByteCount(
   bytes: AsyncIterable<Uint8Array>,
-  at: (bytes: number) => void,
+  onProgress: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   let count = 0
-  for await (const piece of bytes) {
-    yield piece
-    at((count += piece.length))
+  for await (const chunk of bytes) {
+    yield chunk
+    onProgress((count += chunk.length))
   }
 }
 
@@ -151,7 +151,7 @@ export function summaryJson({ head, meta, tally }: BackupSummary): Record<string
 }
 
 /** A human-readable, one-line summary. */
-export function summaryWords({ head, meta, tally }: BackupSummary): string {
+export function formatSummary({ head, meta, tally }: BackupSummary): string {
   const keys = `${tally.keys.toLocaleString('en')} ${tally.keys === 1 ? 'key' : 'keys'}`
   const sessions = `${tally.sessions} ${tally.sessions === 1 ? 'session' : 'sessions'}`
   return (
@@ -160,6 +160,6 @@ export function summaryWords({ head, meta, tally }: BackupSummary): string {
   )
 }
 
-function unreadable(path: string, error: unknown): UsageError {
+function unreadableError(path: string, error: unknown): UsageError {
   return new UsageError(`${path} cannot be read: ${(error as Error).message}`)
 }

@@ -10,20 +10,20 @@ import { explainWait } from './progress.ts'
  * @param signal aborts the backup at any point
  * @throws BalsaError if no node starts a backup
  */
-export async function askForBackup(
+export async function requestBackup(
   context: CliContext,
   { endpoints, timeoutMs, tls, login, isTimeoutGiven }: GlobalOptions,
   signal?: AbortSignal,
 ): Promise<BackupStream> {
-  let waitsFor = 'Waiting for a node to respond'
-  const wait = explainWait(context.stderr, () => waitsFor)
+  let waitMessage = 'Waiting for a node to respond'
+  const wait = explainWait(context.stderr, () => waitMessage)
   try {
     return await context.openBackup(endpoints, {
       timeoutMs: isTimeoutGiven ? timeoutMs : undefined,
       signal,
       tls,
       login,
-      onAccepted: (endpoint) => (waitsFor = `${endpoint} is preparing the backup by writing its state to disk`),
+      onAccepted: (endpoint) => (waitMessage = `${endpoint} is preparing the backup by writing its state to disk`),
     })
   } finally {
     wait[Symbol.dispose]()

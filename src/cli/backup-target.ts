@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path'
 import type { Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { writeFailure } from '../storage/disk-failure.ts'
-import { PRIVATE_FILE } from '../storage/private-directory.ts'
+import { PRIVATE_FILE_MODE } from '../storage/private-directory.ts'
 import { syncDirectory } from '../storage/sync.ts'
 import { resolveLink } from './files.ts'
 import { write, type CliContext } from './context.ts'
@@ -16,13 +16,13 @@ import { UsageError } from './failure.ts'
 const PIPE_POLL_MS = 100
 
 /** The group read and write permission bits. */
-const GROUP = 0o060
+const GROUP_READ_WRITE = 0o060
 
 /** A partial backup that has not been written to for this long is considered abandoned. */
 const ABANDONED_MS = 60 * 60_000
 
 /** Matches a path to one of this process's file descriptors. */
-const DESCRIPTOR = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
+const DESCRIPTOR_PATH = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
 
 /** The destination of a backup. */
 export interface BackupTarget {
@@ -55,20 +55,20 @@ export async function openBackupTarget(
   context: CliContext,
   options: TargetOptions,
 ): Promise<BackupTarget> {
-  const descriptor = name === '-' || name === '/dev/stdout' ? 1 : Number(DESCRIPTOR.exec(name)?.[1] ?? -1)
+  const descriptor = name === '-' || name === '/dev/stdout' ? 1 : Number(DESCRIPTOR_PATH.exec(name)?.[1] ?? -1)
   if (descriptor === 1) {
     if (context.stdout.isTTY !== true) return new StreamTarget(context.stdout, options.signal, true)
     throw new UsageError('cannot write a backup to a terminal: specify a file, or use a pipe')
   }
-  if (descriptor >= 0) return new StreamTarget(streamOn(descriptor, name), options.signal)
+  if (descriptor >= 0) return new StreamTarget(streamForDescriptor(descriptor, name), options.signal)
   const path = await resolveLink(name)
-  const found = await stat(path).catch(() => undefined)
-  if (found?.isDirectory()) throw new UsageError(`${name} is a directory: specify a file name`)
-  if (found?.isFIFO()) return new StreamTarget(await openPipe(path, context, options.signal), options.signal)
-  if (found !== undefined && !found.isFile()) {
-    return new StreamTarget(createWriteStream('', { fd: openOr(path, constants.O_WRONLY) }), options.signal)
+  const stats = await stat(path).catch(() => undefined)
+  if (stats?.isDirectory()) throw new UsageError(`${name} is a directory: specify a file name`)
+  if (stats?.isFIFO()) return new StreamTarget(await openPipe(path, context, options.signal), options.signal)
+  if (stats !== undefined && !stats.isFile()) {
+    return new StreamTarget(createWriteStream('', { fd: openOrThrow(path, constants.O_WRONLY) }), options.signal)
   }
-  if (found !== undefined && !options.force) throw taken(name)
+  if (stats !== undefined && !options.force) throw alreadyExistsError(name)
   return FileTarget.open(path, options.force)
 }
 
@@ -76,22 +76,22 @@ export async function openBackupTarget(
 class FileTarget implements BackupTarget {
   readonly isStandardOutput = false
   readonly #path: string
-  readonly #partial: string
+  readonly #partialPath: string
   readonly #file: FileHandle
   readonly #force: boolean
 
-  private constructor(path: string, partial: string, file: FileHandle, force: boolean) {
+  private constructor(path: string, partialPath: string, file: FileHandle, force: boolean) {
     this.#path = path
-    this.#partial = partial
+    this.#partialPath = partialPath
     this.#file = file
     this.#force = force
   }
 
   static async open(path: string, force: boolean): Promise<FileTarget> {
     await removeAbandoned(path)
-    const partial = `${path}.${randomBytes(4).toString('hex')}.partial`
+    const partialPath = `${path}.${randomBytes(4).toString('hex')}.partial`
     try {
-      return new FileTarget(path, partial, await openLike(path, partial), force)
+      return new FileTarget(path, partialPath, await createPrivateFile(path, partialPath), force)
     } catch (error) {
       throw new UsageError(`${path} cannot be written: ${(error as Error).message}`)
     }
@@ -102,27 +102,27 @@ class FileTarget implements BackupTarget {
   }
 
   write(bytes: Uint8Array): Promise<void> {
-    return this.#attempt(async () => {
+    return this.#withWriteErrors(async () => {
       for (let done = 0; done < bytes.length;) done += (await this.#file.write(bytes, done)).bytesWritten
     })
   }
 
   finish(): Promise<void> {
-    return this.#attempt(async () => {
+    return this.#withWriteErrors(async () => {
       await this.#file.sync()
       await this.#file.close()
-      if (this.#force) await rename(this.#partial, this.#path)
-      else await nameIt(this.#partial, this.#path)
+      if (this.#force) await rename(this.#partialPath, this.#path)
+      else await renameExclusive(this.#partialPath, this.#path)
       await syncDirectory(dirname(this.#path))
     })
   }
 
   async abandon(): Promise<void> {
     await this.#file.close()
-    await rm(this.#partial, { force: true })
+    await rm(this.#partialPath, { force: true })
   }
 
-  async #attempt(work: () => Promise<void>): Promise<void> {
+  async #withWriteErrors(work: () => Promise<void>): Promise<void> {
     try {
       await work()
     } catch (error) {
@@ -135,13 +135,13 @@ class FileTarget implements BackupTarget {
  * Creates a file that only its owner can read. If it replaces another file, that file's group permissions are
  * preserved.
  */
-async function openLike(path: string, partial: string): Promise<FileHandle> {
-  const file = await open(partial, 'wx', PRIVATE_FILE)
-  const old = await stat(path).catch(() => undefined)
-  if (old === undefined || (old.mode & GROUP) === 0) return file
+async function createPrivateFile(path: string, partialPath: string): Promise<FileHandle> {
+  const file = await open(partialPath, 'wx', PRIVATE_FILE_MODE)
+  const existing = await stat(path).catch(() => undefined)
+  if (existing === undefined || (existing.mode & GROUP_READ_WRITE) === 0) return file
   try {
-    await file.chown(-1, old.gid)
-    await file.chmod(PRIVATE_FILE | (old.mode & GROUP))
+    await file.chown(-1, existing.gid)
+    await file.chmod(PRIVATE_FILE_MODE | (existing.mode & GROUP_READ_WRITE))
   } catch {
     // The user is not in that group, so the file stays private.
   }
@@ -163,11 +163,11 @@ class StreamTarget implements BackupTarget {
   }
 
   write(bytes: Uint8Array): Promise<void> {
-    return this.#until((done) => this.#stream.write(bytes, done))
+    return this.#waitForWrite((done) => this.#stream.write(bytes, done))
   }
 
   async finish(): Promise<void> {
-    if (!this.isStandardOutput) await this.#until((done) => this.#stream.end(done))
+    if (!this.isStandardOutput) await this.#waitForWrite((done) => this.#stream.end(done))
   }
 
   async abandon(): Promise<void> {
@@ -175,13 +175,13 @@ class StreamTarget implements BackupTarget {
   }
 
   /** Waits for a write. The signal aborts the wait, because the reader may have stopped reading. */
-  #until(begin: (done: (error?: Error | null) => void) => void): Promise<void> {
+  #waitForWrite(startWrite: (done: (error?: Error | null) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const end = () => reject(this.#signal.reason as Error)
-      if (this.#signal.aborted) return end()
-      this.#signal.addEventListener('abort', end, { once: true })
-      begin((error) => {
-        this.#signal.removeEventListener('abort', end)
+      const onAbort = () => reject(this.#signal.reason as Error)
+      if (this.#signal.aborted) return onAbort()
+      this.#signal.addEventListener('abort', onAbort, { once: true })
+      startWrite((error) => {
+        this.#signal.removeEventListener('abort', onAbort)
         if (error) reject(writeFailure(error, 'Cannot write the backup'))
         else resolve()
       })
@@ -198,25 +198,25 @@ async function openPipe(path: string, { stderr }: CliContext, signal: AbortSigna
       const fd = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK)
       return new Socket({ fd, readable: false, writable: true })
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw notWritable(path, error)
+      if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw notWritableError(path, error)
     }
     if (tries === 0) await write(stderr, `Waiting for a reader of ${path} …\n`)
     await sleep(PIPE_POLL_MS, undefined, { signal })
   }
 }
 
-function openOr(path: string, flags: number): number {
+function openOrThrow(path: string, flags: number): number {
   try {
     return openSync(path, flags)
   } catch (error) {
-    throw notWritable(path, error)
+    throw notWritableError(path, error)
   }
 }
 
-function streamOn(fd: number, name: string): Writable {
+function streamForDescriptor(fd: number, name: string): Writable {
   try {
-    const found = fstatSync(fd)
-    if (found.isFIFO() || found.isSocket()) return new Socket({ fd, readable: false, writable: true })
+    const stats = fstatSync(fd)
+    if (stats.isFIFO() || stats.isSocket()) return new Socket({ fd, readable: false, writable: true })
     return createWriteStream('', { fd })
   } catch (error) {
     throw new UsageError(
@@ -232,32 +232,32 @@ async function removeAbandoned(path: string): Promise<void> {
   for (const name of names) {
     const suffix = name.startsWith(`${basename(path)}.`) ? name.slice(basename(path).length) : ''
     if (!/^\.[0-9a-f]{8}\.partial$/.test(suffix)) continue
-    const partial = join(directory, name)
-    const found = await stat(partial).catch(() => undefined)
-    if (found !== undefined && Date.now() - found.mtimeMs > ABANDONED_MS) await rm(partial, { force: true })
+    const partialPath = join(directory, name)
+    const stats = await stat(partialPath).catch(() => undefined)
+    if (stats !== undefined && Date.now() - stats.mtimeMs > ABANDONED_MS) await rm(partialPath, { force: true })
   }
 }
 
-async function nameIt(partial: string, path: string): Promise<void> {
+async function renameExclusive(partialPath: string, path: string): Promise<void> {
   try {
     // Unlike a rename, a link never overwrites a file that was created in the meantime.
-    await link(partial, path)
+    await link(partialPath, path)
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code
-    if (code === 'EEXIST') throw taken(path)
+    if (code === 'EEXIST') throw alreadyExistsError(path)
     if (code === 'ENOENT') throw error
     // Not every file system supports links.
-    if ((await stat(path).catch(() => undefined)) !== undefined) throw taken(path)
-    await rename(partial, path)
+    if ((await stat(path).catch(() => undefined)) !== undefined) throw alreadyExistsError(path)
+    await rename(partialPath, path)
     return
   }
-  await rm(partial)
+  await rm(partialPath)
 }
 
-function taken(path: string): UsageError {
+function alreadyExistsError(path: string): UsageError {
   return new UsageError(`${path} already exists. Choose another file, or use --force to overwrite it`)
 }
 
-function notWritable(path: string, error: unknown): UsageError {
+function notWritableError(path: string, error: unknown): UsageError {
   return new UsageError(`${path} cannot be written: ${(error as Error).message}`)
 }

@@ -10,31 +10,31 @@ import { UsageError } from './failure.ts'
 export class TextArgument extends Argument {}
 
 /** An option that takes the place of such an operand, as in `cas KEY --absent NEW`. */
-export class OptionInPlace extends Option {}
+export class OperandOption extends Option {}
 
 /** A `--prefix` that replaces the key operand. As in etcdctl, it can also be a switch that turns the key into a prefix. */
 export class PrefixOption extends Option {}
 
 /** Matches arguments that look like an option. `-5` and `-----BEGIN` do not. */
-const OPTION = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
+const OPTION_PATTERN = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
 
 /** Options that print something instead of running the command. */
-const ASKS_FOR_HELP = /^(?:-[hV].*|--help|--version)$/
+const HELP_OPTION = /^(?:-[hV].*|--help|--version)$/
 
 /** An option with its value, or an operand. */
-interface Part {
+interface Token {
   /** The option's name, or undefined for an operand. */
   readonly flag: string | undefined
   readonly words: readonly string[]
   /** The index of its first word in the command line. */
   readonly at: number
   /** True for an option that requires a value but is the last argument. */
-  readonly lacksValue: boolean
+  readonly isMissingValue: boolean
 }
 
 /** The command name in a command line, with aliases resolved. Undefined if there is none. */
-export function commandIn(args: readonly string[], program: Command): string | undefined {
-  return operandsOf(partsOf(expandAliases(args, program), program.options))[0]
+export function commandNameIn(args: readonly string[], program: Command): string | undefined {
+  return operandsOf(tokenize(expandAliases(args, program), program.options))[0]
 }
 
 /**
@@ -45,13 +45,13 @@ export function commandIn(args: readonly string[], program: Command): string | u
  * @param given the words without the names of Node and script
  * @throws UsageError if a word could be an option or an operand
  */
-export function readCommandLine(given: readonly string[], program: Command): string[] {
+export function normalizeArgs(given: readonly string[], program: Command): string[] {
   const args = expandAliases(given, program)
-  const lossy = args.find((word) => word.includes('\uFFFD'))
-  if (lossy !== undefined) throw notText(lossy)
-  const name = commandIn(args, program)
+  const lossy = args.find((arg) => arg.includes('\uFFFD'))
+  if (lossy !== undefined) throw invalidUtf8Error(lossy)
+  const name = commandNameIn(args, program)
   assertNoHint(args, program)
-  if (name === 'help') return helpOn(args, program)
+  if (name === 'help') return rewriteHelpArgs(args, program)
   const place = placeAfter(args, program)
   const { command } = place
   // Commander reports an unknown command, unless it is really the value of an unknown option.
@@ -69,82 +69,82 @@ export function readCommandLine(given: readonly string[], program: Command): str
 function separateOperands(args: readonly string[], command: Command, program: Command): string[] {
   const options: string[] = []
   const operands: string[] = []
-  let between: string | undefined
-  let asked: string | undefined
-  const [, ...parts] = withNameFirst(partsOf(args, [...program.options, ...command.options]))
-  for (const { flag, words, lacksValue } of parts) {
+  let flagBetweenOperands: string | undefined
+  let helpFlag: string | undefined
+  const [, ...tokens] = withNameFirst(tokenize(args, [...program.options, ...command.options]))
+  for (const { flag, words, isMissingValue } of tokens) {
     if (flag === undefined) {
-      if (between !== undefined) throw misplaced(between, command)
+      if (flagBetweenOperands !== undefined) throw ambiguousArgumentError(flagBetweenOperands, command)
       operands.push(...words)
       continue
     }
-    const replaces = command.options.some((option) => option instanceof OptionInPlace && option.long === flag)
-    if (replaces && operands.length > 1) throw misplaced(flag, command)
-    if (!replaces && operands.length > 0) between ??= flag
-    if (ASKS_FOR_HELP.test(flag)) asked ??= flag
-    if (lacksValue) throw withoutValue(flag, command)
+    const isOperandOption = command.options.some((option) => option instanceof OperandOption && option.long === flag)
+    if (isOperandOption && operands.length > 1) throw ambiguousArgumentError(flag, command)
+    if (!isOperandOption && operands.length > 0) flagBetweenOperands ??= flag
+    if (HELP_OPTION.test(flag)) helpFlag ??= flag
+    if (isMissingValue) throw missingValueError(flag, command)
     options.push(...words)
   }
   if (operands.length === 0) return [command.name(), ...options]
-  if (asked !== undefined) throw misplaced(asked, command)
+  if (helpFlag !== undefined) throw ambiguousArgumentError(helpFlag, command)
   return [command.name(), ...options, '--', ...operands]
 }
 
 /** Splits a command line into options and operands. */
-function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
-  const parts: Part[] = []
-  for (let at = 0; at < args.length; at++) {
-    const word = args[at]!
-    if (word === '--') {
-      while (++at < args.length) parts.push({ flag: undefined, words: [args[at]!], at, lacksValue: false })
+function tokenize(args: readonly string[], options: readonly Option[]): Token[] {
+  const tokens: Token[] = []
+  for (let index = 0; index < args.length; index++) {
+    const arg = args[index]!
+    if (arg === '--') {
+      while (++index < args.length) tokens.push({ flag: undefined, words: [args[index]!], at: index, isMissingValue: false })
       break
     }
-    const flag = OPTION.exec(word)?.[1]
+    const flag = OPTION_PATTERN.exec(arg)?.[1]
     const takesNext =
-      flag === word &&
+      flag === arg &&
       options.some(({ required, long, short }) => required && (long === flag || short === flag))
-    const lacksValue = takesNext && at + 1 === args.length
-    parts.push({ flag, words: args.slice(at, at + (takesNext ? 2 : 1)), at, lacksValue })
-    if (takesNext) at++
+    const isMissingValue = takesNext && index + 1 === args.length
+    tokens.push({ flag, words: args.slice(index, index + (takesNext ? 2 : 1)), at: index, isMissingValue })
+    if (takesNext) index++
   }
-  return parts
+  return tokens
 }
 
 /** Moves the command name, which is the first operand, ahead of the options. */
-function withNameFirst(parts: readonly Part[]): Part[] {
-  const at = parts.findIndex(({ flag }) => flag === undefined)
-  return [parts[at]!, ...parts.slice(0, at), ...parts.slice(at + 1)]
+function withNameFirst(tokens: readonly Token[]): Token[] {
+  const index = tokens.findIndex(({ flag }) => flag === undefined)
+  return [tokens[index]!, ...tokens.slice(0, index), ...tokens.slice(index + 1)]
 }
 
-function operandsOf(parts: readonly Part[]): string[] {
-  return parts.flatMap(({ flag, words }) => (flag === undefined ? words : []))
+function operandsOf(tokens: readonly Token[]): string[] {
+  return tokens.flatMap(({ flag, words }) => (flag === undefined ? words : []))
 }
 
 /** The operands that can name a command, which follow `help` if there is one. */
-function namesIn(args: readonly string[], program: Command): Part[] {
-  const operands = partsOf(args, program.options).filter(({ flag }) => flag === undefined)
+function namesIn(args: readonly string[], program: Command): Token[] {
+  const operands = tokenize(args, program.options).filter(({ flag }) => flag === undefined)
   return operands.slice(operands[0]?.words[0] === 'help' ? 1 : 0)
 }
 
 /** Looks up the first two names in a table, or else the first one. */
-function lookUp(table: ReadonlyMap<string, string>, names: readonly Part[]) {
-  for (const parts of [names.slice(0, 2), names.slice(0, 1)]) {
-    const name = operandsOf(parts).join(' ')
+function lookUp(table: ReadonlyMap<string, string>, names: readonly Token[]) {
+  for (const tokens of [names.slice(0, 2), names.slice(0, 1)]) {
+    const name = operandsOf(tokens).join(' ')
     const value = table.get(name)
-    if (value !== undefined) return { parts, name, value }
+    if (value !== undefined) return { parts: tokens, name, value }
   }
   return undefined
 }
 
 /** Replaces an alias such as `del` or `member list` with the command that it stands for. */
 export function expandAliases(args: readonly string[], program: Command): string[] {
-  const { parts = [], value = '' } = lookUp(ALIASES, namesIn(args, program)) ?? {}
-  return args.flatMap((word, at) =>
-    at === parts[0]?.at ? value.split(' ') : at === parts[1]?.at ? [] : word,
+  const { parts: tokens = [], value = '' } = lookUp(ALIASES, namesIn(args, program)) ?? {}
+  return args.flatMap((arg, index) =>
+    index === tokens[0]?.at ? value.split(' ') : index === tokens[1]?.at ? [] : arg,
   )
 }
 
-function commandOf(parent: Command, name: string): Command | undefined {
+function findCommand(parent: Command, name: string): Command | undefined {
   return parent.commands.find((command) => command.name() === name)
 }
 
@@ -154,7 +154,7 @@ interface Place {
   /** Its options, and those of the commands around it. */
   readonly options: readonly Option[]
   /** The operands that follow its name. */
-  readonly operands: readonly Part[]
+  readonly operands: readonly Token[]
   readonly awaitsValue: Option | undefined
 }
 
@@ -166,12 +166,12 @@ export function placeAfter(words: readonly string[], program: Command): Place {
       ...command.createHelp().visibleOptions(command),
       ...command.options.filter(({ hidden }) => hidden),
     )
-    const parts = partsOf(words, options)
-    const operands = parts.filter(({ flag }) => flag === undefined).slice(depth)
-    const inner = commandOf(command, operands[0]?.words[0] ?? '')
+    const tokens = tokenize(words, options)
+    const operands = tokens.filter(({ flag }) => flag === undefined).slice(depth)
+    const inner = findCommand(command, operands[0]?.words[0] ?? '')
     if (inner === undefined) {
-      const last = parts.at(-1)
-      const awaitsValue = last?.lacksValue
+      const last = tokens.at(-1)
+      const awaitsValue = last?.isMissingValue
         ? options.find(({ long, short }) => [long, short].includes(last.flag))
         : undefined
       return { command, options, operands, awaitsValue }
@@ -182,7 +182,7 @@ export function placeAfter(words: readonly string[], program: Command): Place {
 
 /** Rewrites `P --prefix`, `--prefix P` and `--prefix=P` to the form that the command declares. */
 function normalizePrefix(args: string[], { command, options, operands }: Place): string[] {
-  const [prefix, another] = partsOf(args, options).filter(({ flag }) => flag === '--prefix')
+  const [prefix, another] = tokenize(args, options).filter(({ flag }) => flag === '--prefix')
   if (prefix === undefined || another !== undefined) return args
   const isSwitch = args[prefix.at] === '--prefix'
   const others = args.toSpliced(prefix.at, 1)
@@ -190,14 +190,14 @@ function normalizePrefix(args: string[], { command, options, operands }: Place):
   // Without an operand, `--prefix` always takes a value. So the switch never changes what `delete --prefix X` deletes.
   if (command.options.some((option) => option instanceof PrefixOption)) {
     if (!isSwitch || operands.length === 0) return args
-    const [key, ...more] = operandsOf(partsOf(others, options)).slice(1)
+    const [key, ...more] = operandsOf(tokenize(others, options)).slice(1)
     if (key === undefined || more.length > 0) throw new UsageError('--prefix needs exactly one prefix')
-    const rest = partsOf(others, options).filter(({ flag }) => flag !== undefined)
+    const rest = tokenize(others, options).filter(({ flag }) => flag !== undefined)
     return [command.name(), `--prefix=${key}`, ...rest.flatMap(({ words }) => words)]
   }
 
   if (!['prefix', 'from'].includes(command.registeredArguments[0]?.name() ?? '')) return args
-  const before = operands.filter(({ at }) => at < prefix.at).length
+  const before = operands.filter(({ at: index }) => index < prefix.at).length
   if (before === 0 && !isSwitch) {
     const value = args[prefix.at]!.slice('--prefix='.length)
     if (!value.startsWith('-')) return args.with(prefix.at, value)
@@ -208,8 +208,8 @@ function normalizePrefix(args: string[], { command, options, operands }: Place):
 }
 
 function assertKnownOptions(args: readonly string[], { command, options }: Place): void {
-  const flags = partsOf(args, options).flatMap(({ flag }) => flag ?? [])
-  if (flags.some((flag) => ASKS_FOR_HELP.test(flag))) return
+  const flags = tokenize(args, options).flatMap(({ flag }) => flag ?? [])
+  if (flags.some((flag) => HELP_OPTION.test(flag))) return
   const unknown = flags.find((flag) => !options.some(({ long, short }) => long === flag || short === flag))
   if (unknown === undefined) return
   const known = options.flatMap(({ long, hidden }) => (hidden ? [] : (long ?? [])))
@@ -227,15 +227,15 @@ function assertKnownOptions(args: readonly string[], { command, options }: Place
  * Rewrites `help cluster start` as `cluster start --help`. An unknown name is passed on without `--help`, for
  * commander to reject.
  */
-function helpOn(args: readonly string[], program: Command): string[] {
-  const [, ...names] = partsOf(args, program.options).flatMap(({ flag, words }) => (flag ? [] : words))
+function rewriteHelpArgs(args: readonly string[], program: Command): string[] {
+  const [, ...names] = tokenize(args, program.options).flatMap(({ flag, words }) => (flag ? [] : words))
   let command = program
-  for (const [at, name] of names.entries()) {
-    const next = commandOf(command, name)
+  for (const [index, name] of names.entries()) {
+    const next = findCommand(command, name)
     if (next === undefined) {
       // A command that takes operands would treat the name as one, and run.
       const isUnknown = command.commands.length > 0 && command.registeredArguments.length === 0
-      return isUnknown ? names.slice(0, at + 1) : [...names.slice(0, at), '--help']
+      return isUnknown ? names.slice(0, index + 1) : [...names.slice(0, index), '--help']
     }
     command = next
   }
@@ -247,25 +247,25 @@ function assertNoHint(args: readonly string[], program: Command): void {
   if (hint) throw new UsageError(`unknown command '${hint.name}': ${hint.value}`)
 }
 
-function notText(word: string): UsageError {
+function invalidUtf8Error(arg: string): UsageError {
   return new UsageError(
-    `"${word}" is not UTF-8, or contains the replacement character U+FFFD. Pass keys and values ` + 'with --hex or --base64, or use - to read the value from standard input. If it is a file, rename it',
+    `"${arg}" is not UTF-8, or contains the replacement character U+FFFD. Pass keys and values ` + 'with --hex or --base64, or use - to read the value from standard input. If it is a file, rename it',
   )
 }
 
-function withoutValue(flag: string, command: Command): UsageError {
+function missingValueError(flag: string, command: Command): UsageError {
   const name = command.name()
   return new UsageError(
     `${flag} requires a value: see balsa help ${name}. If it is meant as a key or value, use: balsa ${name} -- KEY …`,
   )
 }
 
-function misplaced(flag: string, command: Command): UsageError {
+function ambiguousArgumentError(flag: string, command: Command): UsageError {
   const name = command.name()
-  const way = ASKS_FOR_HELP.test(flag)
+  const hint = HELP_OPTION.test(flag)
     ? `For help, run: balsa help ${name}`
     : 'Options go before the first key or after the last argument'
   return new UsageError(
-    `${flag} could be either an option or a key or value, so nothing was done. ${way}. ` + `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
+    `${flag} could be either an option or a key or value, so nothing was done. ${hint}. ` + `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
   )
 }

@@ -5,29 +5,29 @@ import { DamagedDataError } from '../errors.ts'
 import { type BackupSource, openSeekable, peek } from './backup-file.ts'
 import { UsageError } from './failure.ts'
 
-const GZIP_START = '1f8b'
+const GZIP_MAGIC = '1f8b'
 /** The header of the first file, or the end record of an empty zip file. */
-const ZIP_STARTS = Object.freeze(['504b0304', '504b0506'])
+const ZIP_MAGICS = Object.freeze(['504b0304', '504b0506'])
 
 /** Directories, and the metadata that macOS adds. */
 const NOT_A_FILE = /\/$|^__MACOSX\//
 
 // Loaded lazily, so that other commands start quickly.
-const zipLibrary = () => import('yauzl')
+const loadZipLibrary = () => import('yauzl')
 
 /**
  * Decompresses a gzip file, or the only file in a zip file, as it is read. Passes other content through. Reading
  * throws DamagedDataError, or UsageError for a zip file that must be unpacked manually.
  */
-export async function decompressed(given: BackupSource, signal?: AbortSignal): Promise<BackupSource> {
-  const { start, source } = await peek(given, 4)
+export async function decompressed(input: BackupSource, signal?: AbortSignal): Promise<BackupSource> {
+  const { start, source } = await peek(input, 4)
   const magic = start.toString('hex', 0, 4)
-  const decompress = magic.startsWith(GZIP_START) ? gunzip : ZIP_STARTS.includes(magic) ? unzip : undefined
+  const decompress = magic.startsWith(GZIP_MAGIC) ? gunzip : ZIP_MAGICS.includes(magic) ? unzip : undefined
   if (decompress === undefined) return source
-  async function* bytes(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    for await (const piece of pieces) {
+  async function* bytes(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
       signal?.throwIfAborted()
-      yield piece
+      yield chunk
     }
   }
   return { name: source.name, size: 0, bytes: bytes(decompress(source)) }
@@ -39,13 +39,13 @@ async function* gunzip({ name, bytes }: BackupSource): AsyncGenerator<Uint8Array
     yield* pipeline(Readable.from(bytes, { objectMode: false }), createGunzip(), () => {})
   } catch (error) {
     throw String((error as NodeJS.ErrnoException).code).startsWith('Z_')
-      ? damaged(name, 'gzip', error)
+      ? damagedError(name, 'gzip', error)
       : error
   }
 }
 
 async function* unzip(source: BackupSource & AsyncDisposable): AsyncGenerator<Uint8Array> {
-  const { fromFdPromise } = await zipLibrary()
+  const { fromFdPromise } = await loadZipLibrary()
   await using input = source
   // A zip file's index is at its end.
   await using file = await openSeekable(input)
@@ -53,31 +53,31 @@ async function* unzip(source: BackupSource & AsyncDisposable): AsyncGenerator<Ui
     const zip = await fromFdPromise(file.fd)
     const entry = await onlyFile(zip, source.name)
     let checksum = 0
-    for await (const piece of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
-      checksum = crc32(piece, checksum)
-      yield piece
+    for await (const chunk of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
+      checksum = crc32(chunk, checksum)
+      yield chunk
     }
     // The library does not check this, and etcd's database file has no checksum of its own.
     if (checksum !== entry.crc32) throw new Error('CRC-32 mismatch')
   } catch (error) {
-    throw error instanceof UsageError ? error : damaged(source.name, 'zip', error)
+    throw error instanceof UsageError ? error : damagedError(source.name, 'zip', error)
   }
 }
 
 async function onlyFile(zip: ZipFile, name: string): Promise<Entry> {
-  const refused = (why: string) => new UsageError(`${name} ${why}: unzip it, and specify the backup or snapshot file`)
+  const unsupportedError = (reason: string) => new UsageError(`${name} ${reason}: unzip it, and specify the backup or snapshot file`)
   let found: Entry | undefined
   for await (const entry of zip.eachEntry()) {
     if (NOT_A_FILE.test(entry.fileName)) continue
-    if (found !== undefined) throw refused('contains more than one file')
+    if (found !== undefined) throw unsupportedError('contains more than one file')
     found = entry
   }
   if (found === undefined) throw new UsageError(`${name} is an empty zip file`)
-  if (!found.canDecodeFileData()) throw refused('is encrypted, or uses an unsupported compression method')
+  if (!found.canDecodeFileData()) throw unsupportedError('is encrypted, or uses an unsupported compression method')
   return found
 }
 
-function damaged(name: string, format: string, cause: unknown): DamagedDataError {
+function damagedError(name: string, format: string, cause: unknown): DamagedDataError {
   return new DamagedDataError(
     `${name} is a damaged or incomplete ${format} file (${(cause as Error).message}). Use another copy.`,
     { cause },

@@ -4,7 +4,7 @@
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
-const SHORT: Readonly<Record<string, string>> = Object.freeze({ '\n': '\\n', '\r': '\\r', '\t': '\\t' })
+const SHORT_ESCAPES: Readonly<Record<string, string>> = Object.freeze({ '\n': '\\n', '\r': '\\r', '\t': '\\t' })
 
 /** Where text is written: a terminal, a pipe or a file. */
 export interface Destination {
@@ -14,7 +14,7 @@ export interface Destination {
 /** Escapes control characters for a terminal, except newlines and tabs. Text for pipes and files is unchanged. */
 export function escapeText(text: string, { isTTY }: Destination): string {
   if (isTTY !== true) return text
-  return text.replace(CONTROLS, (found) => (found === '\n' || found === '\t' ? found : escapeOf(found)))
+  return text.replace(CONTROLS, (match) => (match === '\n' || match === '\t' ? match : escapeOf(match)))
 }
 
 /**
@@ -25,5 +25,5 @@ export function escapeField(text: string, { isTTY }: Destination): string {
 }
 
 function escapeOf(character: string): string {
-  return SHORT[character] ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
+  return SHORT_ESCAPES[character] ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 }

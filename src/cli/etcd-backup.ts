@@ -3,7 +3,7 @@ import type { BackupStream } from '../client/backup.ts'
 import { type BackupSummary, readBackup, writeBackup } from '../storage/backup/content.ts'
 import { BACKUP_WITH_PACKS } from '../storage/backup/format.ts'
 import { EtcdSnapshotWriter } from '../storage/etcd-snapshot/writer.ts'
-import { counted, openBackupFile } from './backup-file.ts'
+import { withByteCount, openBackupFile } from './backup-file.ts'
 import type { BackupTarget } from './backup-target.ts'
 import { type CliContext, write } from './context.ts'
 import { decompressed } from './decompression.ts'
@@ -36,7 +36,7 @@ export function convertStream(
       createdAt: new Date(),
       destination: writer.destination,
       write: async () => {},
-      progress: (bytes, keys) => progress.at(bytes, keys),
+      progress: (bytes, keys) => progress.update(bytes, keys),
     })
   })
 }
@@ -47,11 +47,11 @@ export function convertFile(path: string, conversion: Conversion): Promise<Backu
   return convert(conversion, async (writer) => {
     const { name, size, bytes } = await decompressed(await openBackupFile(path, context, signal), signal)
     using progress = showProgress(context.stderr, 'Converting', size)
-    const source = counted(bytes, (count) => progress.at(count))
+    const source = withByteCount(bytes, (count) => progress.update(count))
     return await readBackup(source, {
       name,
       destination: writer.destination,
-      begun(head, format, { mirroring }) {
+      onHead(head, format, { mirroring }) {
         checkComplete(mirroring, name, conversion)
         if (format === BACKUP_WITH_PACKS)
           throw new UsageError(`${name} is in an older format: restore it, then back up the new cluster`)
@@ -68,7 +68,7 @@ async function convert(
   const directory = target.directory ?? tmpdir()
   await using writer = new EtcdSnapshotWriter({ directory, reserveBytes: 0, signal, disableAuth })
   const summary = await fill(writer)
-  for await (const piece of writer.pieces()) await target.write(piece)
+  for await (const chunk of writer.chunks()) await target.write(chunk)
   if (writer.authEnabled) {
     await write(
       context.stderr,

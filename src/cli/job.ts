@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { constants } from 'node:os'
 import { readdirSync, readFileSync } from 'node:fs'
 import { type CliContext, write } from './context.ts'
-import { SAME_SIGNAL_MS } from './signals.ts'
+import { DUPLICATE_SIGNAL_MS } from './signals.ts'
 
 /** Time between SIGTERM and SIGKILL, in milliseconds. Docker gives a container twice as long. */
 const GRACE_MS = 5000
@@ -12,13 +12,13 @@ const GRACE_MS = 5000
  * The variable that holds the markers of a command and its enclosing commands, as in `balsa lock a -- balsa lock b --
  * …`.
  */
-const MARK = 'BALSA_COMMAND_ID'
+const MARKER_VARIABLE = 'BALSA_COMMAND_ID'
 
 /** The signals that terminate a command. */
-const ENDING = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT'] as const
+const TERMINATION_SIGNALS = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT'] as const
 
 /** Signals generated from the keyboard, such as by Ctrl-C. The terminal sends them to the command, too. */
-const KEYS: readonly string[] = ['SIGINT', 'SIGQUIT']
+const KEYBOARD_SIGNALS: readonly string[] = ['SIGINT', 'SIGQUIT']
 
 interface JobOptions {
   readonly context: CliContext
@@ -30,7 +30,7 @@ interface JobOptions {
 
 type Exit = [code: number | null, signal: NodeJS.Signals | null]
 
-export interface JobEnd {
+export interface JobResult {
   readonly exitCode: number
   /** The last termination signal that this process received while the command was running. */
   readonly signal: string | undefined
@@ -42,93 +42,93 @@ export interface JobEnd {
  */
 export class Job {
   /** Resolves when the command has exited. Rejects if it cannot be started. */
-  readonly ended: Promise<JobEnd>
+  readonly exited: Promise<JobResult>
   readonly #context: CliContext
   readonly #descendants: Descendants
   /** When to kill any processes that are still running. */
   #killAt = Infinity
-  #ending: Promise<void> | undefined
-  #hurry = (): void => {}
+  #termination: Promise<void> | undefined
+  #wake = (): void => {}
 
   constructor([program, ...args]: readonly string[], { context, env, input }: JobOptions) {
-    const mark = randomUUID()
-    const marks = [process.env[MARK], mark].filter(Boolean).join(' ')
+    const marker = randomUUID()
+    const markers = [process.env[MARKER_VARIABLE], marker].filter(Boolean).join(' ')
     const child = spawn(program!, args, {
-      env: { ...process.env, ...env, [MARK]: marks },
+      env: { ...process.env, ...env, [MARKER_VARIABLE]: markers },
       stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
     })
     // The command is not required to read its input.
     child.stdin?.on('error', () => {}).end(input)
     this.#context = context
-    this.#descendants = new Descendants(child, mark)
+    this.#descendants = new Descendants(child, marker)
     const exit = new Promise<Exit>((resolve, reject) => {
       child.once('error', reject)
-      child.once('exit', (...end) => resolve(end))
+      child.once('exit', (...status) => resolve(status))
     })
-    this.ended = this.#untilEnded(exit, input === undefined && context.stdin.isTTY === true)
+    this.exited = this.#waitForExit(exit, input === undefined && context.stdin.isTTY === true)
   }
 
   /**
    * Sends SIGTERM to all processes, and kills any that remain after the grace period. A later call can only shorten
    * it.
    */
-  end(graceMs: number): void {
+  terminate(graceMs: number): void {
     this.#killAt = Math.min(this.#killAt, performance.now() + graceMs)
-    this.#ending ??= this.#endAll()
-    this.#hurry()
+    this.#termination ??= this.#terminateAll()
+    this.#wake()
   }
 
   /** @param isInteractive leave Ctrl-C to the command: an editor, for example, keeps running */
-  async #untilEnded(exit: Promise<Exit>, isInteractive: boolean): Promise<JobEnd> {
-    let last: string | undefined
-    let askedAt: number | undefined
-    const listeners = ENDING.map((name) => {
-      const heard = (): void => {
-        last = name
-        if (isInteractive && KEYS.includes(name)) return
-        askedAt ??= performance.now()
-        const isRepeated = performance.now() - askedAt > SAME_SIGNAL_MS
-        this.end(isRepeated ? 0 : GRACE_MS)
+  async #waitForExit(exit: Promise<Exit>, isInteractive: boolean): Promise<JobResult> {
+    let lastSignal: string | undefined
+    let firstSignalAt: number | undefined
+    const listeners = TERMINATION_SIGNALS.map((name) => {
+      const onSignal = (): void => {
+        lastSignal = name
+        if (isInteractive && KEYBOARD_SIGNALS.includes(name)) return
+        firstSignalAt ??= performance.now()
+        const isRepeated = performance.now() - firstSignalAt > DUPLICATE_SIGNAL_MS
+        this.terminate(isRepeated ? 0 : GRACE_MS)
       }
-      this.#context.signals.on(name, heard)
-      return { name, heard }
+      this.#context.signals.on(name, onSignal)
+      return { name, heard: onSignal }
     })
     try {
       const [code, signal] = await exit
       // The command did not exit on its own, so it could not clean up its descendants.
-      if (signal !== null || last !== undefined) this.end(GRACE_MS)
-      await this.#ending
+      if (signal !== null || lastSignal !== undefined) this.terminate(GRACE_MS)
+      await this.#termination
       // As in shells, a signal is reported as 128 plus its number.
-      return { exitCode: code ?? 128 + constants.signals[signal!], signal: last }
+      return { exitCode: code ?? 128 + constants.signals[signal!], signal: lastSignal }
     } finally {
-      for (const { name, heard } of listeners) this.#context.signals.off(name, heard)
+      for (const { name, heard: onSignal } of listeners) this.#context.signals.off(name, onSignal)
     }
   }
 
-  async #endAll(): Promise<void> {
-    this.#askAll()
-    let isTold = false
+  async #terminateAll(): Promise<void> {
+    this.#signalAll()
+    let hasWarned = false
     for (let pauseMs = 5; ; pauseMs = Math.min(2 * pauseMs, 100)) {
       const running = this.#running()
       if (running.length === 0) return
-      const leftMs = this.#killAt - performance.now()
+      const remainingMs = this.#killAt - performance.now()
       // Processes started after the signal are doing cleanup, and get the same deadline. SIGCONT is needed because
       // `su` suspends itself when it sees its child suspended.
-      for (const pid of running) send(pid, leftMs <= 0 ? 'SIGKILL' : 'SIGCONT')
-      if (leftMs < -1000 && !isTold) {
-        isTold = true
-        const which = running.join(', ')
-        await write(this.#context.stderr, `balsa: waiting for processes that cannot be killed: ${which}\n`)
+      for (const pid of running) send(pid, remainingMs <= 0 ? 'SIGKILL' : 'SIGCONT')
+      if (remainingMs < -1000 && !hasWarned) {
+        hasWarned = true
+        const pids = running.join(', ')
+        await write(this.#context.stderr, `balsa: waiting for processes that cannot be killed: ${pids}\n`)
       }
       await new Promise<void>((resolve) => {
-        this.#hurry = resolve
-        setTimeout(resolve, leftMs > 0 ? Math.min(pauseMs, leftMs) : pauseMs)
+        this.#wake = resolve
+        setTimeout(resolve, remainingMs > 0 ? Math.min(pauseMs, remainingMs) : pauseMs)
       })
     }
   }
 
   /** Sends SIGTERM to all processes. Suspends them all first, or one could spawn a child that misses the signal. */
-  #askAll(): void {
+  #signalAll(): void {
     const stopped = new Set<number>()
     for (let found = this.#running(); found.length > 0;) {
       for (const pid of found) send(pid, 'SIGSTOP')
@@ -178,59 +178,59 @@ interface RunningProcess {
  */
 class Descendants {
   readonly #command: ChildProcess
-  readonly #mark: string
+  readonly #marker: string
   /** The start time of each process found so far, by pid. */
   readonly #seen = new Map<number, string>()
   /** Processes known to be unrelated to the command. */
-  readonly #strangers = new Set<string>()
+  readonly #unrelated = new Set<string>()
 
   /** @param marker a string that appears only in the command's environment */
-  constructor(command: ChildProcess, mark: string) {
+  constructor(command: ChildProcess, marker: string) {
     this.#command = command
-    this.#mark = mark
+    this.#marker = marker
   }
 
   /** The pids of the command and its descendants that are currently running. */
   running(): readonly number[] {
     const { pid, exitCode, signalCode } = this.#command
     const command = exitCode === null && signalCode === null ? pid : undefined
-    const all = processes()
+    const all = listProcesses()
     if (all === undefined) return command === undefined ? [] : [command]
     const found = new Set(
       all.filter(
-        (one) => one.pid === command || this.#seen.get(one.pid) === one.startedAt || this.#isMarked(one),
+        (proc) => proc.pid === command || this.#seen.get(proc.pid) === proc.startedAt || this.#hasMarker(proc),
       ),
     )
     // The set grows during iteration until it contains all descendants.
-    for (const parent of found) for (const one of all) if (one.parent === parent.pid) found.add(one)
-    for (const one of found) this.#seen.set(one.pid, one.startedAt)
-    return Array.from(found, (one) => one.pid)
+    for (const parent of found) for (const proc of all) if (proc.parent === parent.pid) found.add(proc)
+    for (const proc of found) this.#seen.set(proc.pid, proc.startedAt)
+    return Array.from(found, (proc) => proc.pid)
   }
 
-  #isMarked({ pid, startedAt }: RunningProcess): boolean {
+  #hasMarker({ pid, startedAt }: RunningProcess): boolean {
     const name = `${pid} ${startedAt}`
-    if (process.platform !== 'linux' || this.#strangers.has(name)) return false
+    if (process.platform !== 'linux' || this.#unrelated.has(name)) return false
     try {
       const environment = readFileSync(`/proc/${pid}/environ`)
-      if (environment.includes(this.#mark)) return true
+      if (environment.includes(this.#marker)) return true
       // The environment is empty while a process is in the middle of an exec.
-      if (environment.length > 0) this.#strangers.add(name)
+      if (environment.length > 0) this.#unrelated.add(name)
     } catch {
       // It belongs to another user, or has just exited.
-      this.#strangers.add(name)
+      this.#unrelated.add(name)
     }
     return false
   }
 }
 
 /** All live processes on this machine. Undefined if the system cannot list them. */
-function processes(): RunningProcess[] | undefined {
-  if (process.platform === 'linux') return processesOfLinux()
-  return process.platform === 'win32' ? undefined : processesByPs()
+function listProcesses(): RunningProcess[] | undefined {
+  if (process.platform === 'linux') return listProcessesFromProc()
+  return process.platform === 'win32' ? undefined : listProcessesWithPs()
 }
 
 /** Reads /proc, because minimal containers have no `ps`. */
-function processesOfLinux(): RunningProcess[] {
+function listProcessesFromProc(): RunningProcess[] {
   return readdirSync('/proc').flatMap((name) => {
     if (!/^\d+$/.test(name)) return []
     try {
@@ -238,24 +238,24 @@ function processesOfLinux(): RunningProcess[] {
       // The program's name is in parentheses, and may itself contain parentheses and spaces.
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
       const [state, parent, startedAt] = [fields[0]!, Number(fields[1]), fields[19]!]
-      return hasEnded(state) ? [] : [{ pid: Number(name), parent, startedAt }]
+      return isZombie(state) ? [] : [{ pid: Number(name), parent, startedAt }]
     } catch {
       return [] // It has just exited.
     }
   })
 }
 
-function processesByPs(): RunningProcess[] | undefined {
+function listProcessesWithPs(): RunningProcess[] | undefined {
   const columns = ['pid=', 'ppid=', 'stat='].flatMap((column) => ['-o', column])
   const { stdout, status } = spawnSync('ps', ['-A', ...columns], { encoding: 'utf8' })
   if (status !== 0) return undefined
   return stdout.split('\n').flatMap((line) => {
     const [pid, parent, state = 'Z'] = line.trim().split(/\s+/)
-    return hasEnded(state) ? [] : [{ pid: Number(pid), parent: Number(parent), startedAt: '' }]
+    return isZombie(state) ? [] : [{ pid: Number(pid), parent: Number(parent), startedAt: '' }]
   })
 }
 
 /** A zombie has exited, but has not yet been reaped by its parent. */
-function hasEnded(state: string): boolean {
+function isZombie(state: string): boolean {
   return state.startsWith('Z')
 }

@@ -16,7 +16,7 @@ export const NO_PRETENURING = '--no-allocation-site-pretenuring'
  * V8 lets the young generation grow to 32 MiB, or 128 MiB with Node 24 on a large machine. More than 16 MiB does not
  * make a node faster.
  */
-const YOUNG_GENERATION = '--max-semi-space-size'
+const SEMI_SPACE_FLAG = '--max-semi-space-size'
 
 /**
  * The Node.js flags for the nodes of a local cluster.
@@ -26,9 +26,9 @@ const YOUNG_GENERATION = '--max-semi-space-size'
  * @param nodeOptions the value of `NODE_OPTIONS`. A command-line flag would override it, so the young generation size
  *   is set only if it is not specified there
  */
-export function nodeFlags(own: readonly string[], nodeOptions = ''): string[] {
-  const kept = own.filter((flag) => !flag.startsWith('--inspect'))
+export function nodeFlags(execArgv: readonly string[], nodeOptions = ''): string[] {
+  const inherited = execArgv.filter((flag) => !flag.startsWith('--inspect'))
   // V8 accepts dashes and underscores.
-  const chosen = nodeOptions.replaceAll('_', '-').includes(YOUNG_GENERATION)
-  return chosen ? kept : [`${YOUNG_GENERATION}=8`, ...kept]
+  const isSizeSet = nodeOptions.replaceAll('_', '-').includes(SEMI_SPACE_FLAG)
+  return isSizeSet ? inherited : [`${SEMI_SPACE_FLAG}=8`, ...inherited]
 }

@@ -10,7 +10,7 @@ export interface Column {
 }
 
 /** The left-aligned columns. All others are numeric. */
-const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
+const TEXT_COLUMNS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
 
 /** Builds a column for each title. A value that a node did not report is shown as a dash. */
 export function columnsOf(
@@ -25,12 +25,12 @@ export function columnsOf(
 
 /** True if this column is right-aligned. */
 export function isNumeric(title: string): boolean {
-  return !TEXTS.has(title)
+  return !TEXT_COLUMNS.has(title)
 }
 
 /** A node's health as a short, colored label. */
 export function healthCell(node: NodeStatus): Cell {
-  return { text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }
+  return { text: conditionOf(node), color: node.health === 'serving' ? 'good' : 'bad' }
 }
 
 /** One line for each problem in the cluster. */

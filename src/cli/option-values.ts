@@ -8,38 +8,38 @@ import { shellPath } from '../config/shell-path.ts'
  * Creates a parser for an integer option.
  * @param label describes the number in errors, if the option name does not
  */
-export function wholeNumber(lowest: number, highest = Infinity, what = ''): (text: string) => number {
+export function integerParser(min: number, max = Infinity, label = ''): (text: string) => number {
   return (text) => {
     const value = /^\d+$/.test(text) ? Number(text) : Number.NaN
-    if (Number.isSafeInteger(value) && value >= lowest && value <= highest) return value
-    const range = highest === Infinity ? `of at least ${lowest}` : `from ${lowest} to ${highest}`
-    throw new InvalidArgumentError(`Expected ${what}an integer ${range}.`)
+    if (Number.isSafeInteger(value) && value >= min && value <= max) return value
+    const range = max === Infinity ? `of at least ${min}` : `from ${min} to ${max}`
+    throw new InvalidArgumentError(`Expected ${label}an integer ${range}.`)
   }
 }
 
 /** Parses a positive count. */
-export const parseCount = wholeNumber(1)
+export const parseCount = integerParser(1)
 
 /** Parses a store revision, such as an entry's modRevision. */
-export const parseRevision = wholeNumber(1, Infinity, 'a revision: ')
+export const parseRevision = integerParser(1, Infinity, 'a revision: ')
 
 /**
  * Parses the name of a directory that may need to be created. Shells do not expand the `~` in `--dir=~/balsa`, which
  * would create a directory named `~`. Such a path is accepted only if it already exists.
  */
 export function parseDirectory(text: string): string {
-  const found = shellPath(text)
-  if (found === undefined || existsSync(text)) return text
-  throw new InvalidArgumentError(`It ${found.why}. Use ${found.meant}`)
+  const unexpanded = shellPath(text)
+  if (unexpanded === undefined || existsSync(text)) return text
+  throw new InvalidArgumentError(`It ${unexpanded.why}. Use ${unexpanded.expanded}`)
 }
 
 /**
  * An option that takes a duration of up to `maxDays`. Its value is in milliseconds.
  * @param minMs 0 or 1
  */
-export function durationOption(flags: string, description: string, longestDays = 1, leastMs = 1): Option {
+export function durationOption(flags: string, description: string, maxDays = 1, minMs = 1): Option {
   return new Option(flags, description).argParser((text) =>
-    checked(() => parseDuration(text, longestDays, leastMs)),
+    withOptionErrors(() => parseDuration(text, maxDays, minMs)),
   )
 }
 
@@ -51,12 +51,12 @@ export function formerName(option: Option, flags: string): Option {
 }
 
 /** Parses a duration with a unit, such as `500ms`, `5s` or `12h`, into milliseconds. Throws a SettingProblem. */
-function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
+function parseDuration(text: string, maxDays = 1, minMs = 1): number {
   const value = durationMs(text)
   if (value === undefined)
     throw new SettingProblem('Expected a number with a unit, such as 500ms, 5s, 1m, 4m30s, 7d or 2w.')
-  if (value < leastMs || value > longestDays * TIME_UNITS.d)
-    throw new SettingProblem(`Expected a duration from ${leastMs}ms to ${longestDays}d.`)
+  if (value < minMs || value > maxDays * TIME_UNITS.d)
+    throw new SettingProblem(`Expected a duration from ${minMs}ms to ${maxDays}d.`)
   return value
 }
 
@@ -64,7 +64,7 @@ function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
 export const MAX_TTL_DAYS = 36_500
 
 /** Converts a SettingProblem to commander's own error, which names the option. */
-export function checked<T>(parse: () => T): T {
+export function withOptionErrors<T>(parse: () => T): T {
   try {
     return parse()
   } catch (error) {

@@ -51,7 +51,7 @@ export const COMMANDS: Commands = Object.freeze({
     maelstrom: async () => (await import('./commands/maelstrom.ts')).addMaelstrom,
   }),
   ...group('Interactive use:', {
-    shell: async () => (await import('./commands/shell.ts')).shellOf(CLIENT_COMMANDS),
-    completion: async () => (await import('./commands/completion.ts')).completionOf(COMMANDS),
+    shell: async () => (await import('./commands/shell.ts')).shellCommand(CLIENT_COMMANDS),
+    completion: async () => (await import('./commands/completion.ts')).completionCommand(COMMANDS),
   }),
 })

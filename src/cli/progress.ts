@@ -13,7 +13,7 @@ const WAIT_MS = 1000
 /** Shows the progress of one task. Disposing of it clears the display and restores the terminal. */
 export interface Progress extends Disposable {
   /** @param keys the number of keys so far, if known */
-  at(bytes: number, keys?: number): void
+  update(bytes: number, keys?: number): void
 }
 
 /**
@@ -23,29 +23,29 @@ export interface Progress extends Disposable {
  */
 export function showProgress(
   stream: Writable & { readonly isTTY?: boolean },
-  what: string,
+  label: string,
   total: number,
 ): Progress {
-  return stream.isTTY === true ? new Bar(stream, what, total) : new Lines(stream, what, total)
+  return stream.isTTY === true ? new ProgressBar(stream, label, total) : new ProgressLines(stream, label, total)
 }
 
 /** Prints the reason for a delay after WAIT_MS, then every LINE_MS until disposed. */
-export function explainWait(stream: Writable, words: () => string): Disposable {
-  const tell = () => {
-    void write(stream, `${words()} …\n`)
-    timer = setTimeout(tell, LINE_MS)
+export function explainWait(stream: Writable, getMessage: () => string): Disposable {
+  const report = () => {
+    void write(stream, `${getMessage()} …\n`)
+    timer = setTimeout(report, LINE_MS)
   }
-  let timer = setTimeout(tell, WAIT_MS)
+  let timer = setTimeout(report, WAIT_MS)
   return { [Symbol.dispose]: () => clearTimeout(timer) }
 }
 
-class Bar implements Progress {
+class ProgressBar implements Progress {
   readonly #bar: cliProgress.SingleBar
 
-  constructor(stream: Writable, what: string, total: number) {
+  constructor(stream: Writable, label: string, total: number) {
     this.#bar = new cliProgress.SingleBar({
       stream,
-      format: total === 0 ? `${what} {text}` : `${what} {bar} {percentage}% {text}`,
+      format: total === 0 ? `${label} {text}` : `${label} {bar} {percentage}% {text}`,
       barCompleteChar: '\u2588',
       barIncompleteChar: '\u2591',
       barsize: 30,
@@ -57,9 +57,9 @@ class Bar implements Progress {
     this.#bar.start(Math.max(total, 1), 0, { text: '' })
   }
 
-  at(bytes: number, keys?: number): void {
+  update(bytes: number, keys?: number): void {
     // The total may be an estimate, so clamp the bar to it.
-    this.#bar.update(Math.min(bytes, this.#bar.getTotal()), { text: textOf(bytes, keys) })
+    this.#bar.update(Math.min(bytes, this.#bar.getTotal()), { text: formatProgress(bytes, keys) })
   }
 
   [Symbol.dispose](): void {
@@ -67,29 +67,29 @@ class Bar implements Progress {
   }
 }
 
-class Lines implements Progress {
+class ProgressLines implements Progress {
   readonly #stream: Writable
-  readonly #what: string
+  readonly #label: string
   readonly #total: number
-  #next = performance.now() + LINE_MS
+  #nextLineAt = performance.now() + LINE_MS
 
-  constructor(stream: Writable, what: string, total: number) {
+  constructor(stream: Writable, label: string, total: number) {
     this.#stream = stream
-    this.#what = what
+    this.#label = label
     this.#total = total
   }
 
-  at(bytes: number, keys?: number): void {
-    if (performance.now() < this.#next) return
-    this.#next = performance.now() + LINE_MS
-    const of = this.#total > bytes ? ` of about ${Math.ceil(this.#total / MB).toLocaleString('en')} MB` : ''
-    void write(this.#stream, `${this.#what}: ${textOf(bytes, keys)}${of}\n`)
+  update(bytes: number, keys?: number): void {
+    if (performance.now() < this.#nextLineAt) return
+    this.#nextLineAt = performance.now() + LINE_MS
+    const totalSuffix = this.#total > bytes ? ` of about ${Math.ceil(this.#total / MB).toLocaleString('en')} MB` : ''
+    void write(this.#stream, `${this.#label}: ${formatProgress(bytes, keys)}${totalSuffix}\n`)
   }
 
   [Symbol.dispose](): void {}
 }
 
-function textOf(bytes: number, keys: number | undefined): string {
+function formatProgress(bytes: number, keys: number | undefined): string {
   const mb = `${Math.floor(bytes / MB).toLocaleString('en')} MB`
   return keys === undefined ? mb : `${keys.toLocaleString('en')} keys, ${mb}`
 }

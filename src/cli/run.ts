@@ -1,6 +1,6 @@
 import { Command, CommanderError, Help } from 'commander'
 import { formatBuild } from './build.ts'
-import { commandIn, readCommandLine } from './command-line.ts'
+import { commandNameIn, normalizeArgs } from './command-line.ts'
 import { write, type CliContext, type Invocation } from './context.ts'
 import { examplesOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
@@ -37,11 +37,11 @@ export async function run(
 ): Promise<number> {
   const invocation: Invocation = { context, exitCode: ExitCode.Ok }
   try {
-    const name = commandIn(args, program) ?? ''
+    const name = commandNameIn(args, program) ?? ''
     const load = Object.hasOwn(commands, name) ? commands[name] : undefined
     // Help and unknown command names need all commands loaded.
     await addCommands(program, invocation, load ? { [name]: load } : commands)
-    await program.parseAsync(readCommandLine(args, program), { from: 'user' })
+    await program.parseAsync(normalizeArgs(args, program), { from: 'user' })
     return invocation.exitCode
   } catch (error) {
     if (error instanceof CommanderError && isHelp(error)) return error.exitCode === 0 ? 0 : ExitCode.Usage
@@ -95,13 +95,13 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
 }
 
 /** With a longer term, the descriptions would not fit in 80 columns. */
-const LONGEST_TERM = 29
+const MAX_TERM_LENGTH = 29
 
 /** The top-level list shows only command names, so that most entries fit on one line. */
 function subcommandTerm(command: Command): string {
   if (!command.parent?.parent) return command.name()
   const term = new Help().subcommandTerm(command)
-  return term.length > LONGEST_TERM ? `${command.name()} ...` : term
+  return term.length > MAX_TERM_LENGTH ? `${command.name()} ...` : term
 }
 
 /** In the top-level list, the text after a semicolon is omitted. It appears in the command's own help. */

@@ -7,7 +7,7 @@ import { UsageError } from './failure.ts'
  * @throws UsageError if a quote is unterminated or the line ends in a backslash
  */
 export function splitWords(line: string): string[] {
-  const { words, last, openQuote, quoteColumn, endsInBackslash } = readLine(line)
+  const { words, last, openQuote, quoteColumn, endsInBackslash } = parseLine(line)
   if (openQuote !== undefined) throw new UsageError(`unterminated ${openQuote} in column ${quoteColumn}`)
   if (endsInBackslash) throw new UsageError('the line ends in a backslash; use \\\\ for a literal one')
   return last === undefined ? words : [...words, last]
@@ -20,21 +20,21 @@ export interface TypedLine {
   /** The unfinished word at the end of the line, if any. */
   last?: string
   /** The index at which that word starts, or would start. */
-  lastAt: number
+  lastWordIndex: number
   openQuote?: "'" | '"'
   quoteColumn?: number
   endsInBackslash?: boolean
 }
 
 /** Parses a partially typed line by the rules of `splitWords`. */
-export function readLine(text: string): TypedLine {
-  const line: TypedLine = { words: [], lastAt: 0 }
-  for (let at = 0; at < text.length; at++) {
-    const char = text[at]!
+export function parseLine(text: string): TypedLine {
+  const line: TypedLine = { words: [], lastWordIndex: 0 }
+  for (let index = 0; index < text.length; index++) {
+    const char = text[index]!
     if (line.openQuote === undefined && /\s/.test(char)) {
       if (line.last !== undefined) line.words.push(line.last)
       line.last = undefined
-      line.lastAt = at + 1
+      line.lastWordIndex = index + 1
       continue
     }
     if (char === '#' && line.last === undefined) break
@@ -43,9 +43,9 @@ export function readLine(text: string): TypedLine {
       line.openQuote = undefined
     } else if (line.openQuote === undefined && (char === "'" || char === '"')) {
       line.openQuote = char
-      line.quoteColumn = at + 1
+      line.quoteColumn = index + 1
     } else if (char === '\\' && line.openQuote !== "'") {
-      const next = text[++at]
+      const next = text[++index]
       if (next === undefined) line.endsInBackslash = true
       else line.last += line.openQuote === undefined ? next : (ESCAPES[next] ?? next)
     } else {

@@ -7,7 +7,7 @@ export const SIGNALS = Object.freeze(['SIGINT', 'SIGTERM'] as const)
 /** Reports the termination signals that this process receives. */
 export interface StopSignal extends Disposable {
   /** Resolves to the name of the first signal, or to `disconnect` if the parent process has exited. */
-  readonly asked: Promise<string>
+  readonly received: Promise<string>
   /** Calls `run` for every signal after the first, ignoring duplicate deliveries of the same one. */
   onRepeat(run: () => void): void
 }
@@ -21,32 +21,32 @@ export function stopSignal(
   source: EventEmitter,
   options: { readonly withParent?: boolean; readonly withHangup?: boolean } = {},
 ): StopSignal {
-  let answer: (name: string) => void
-  const asked = new Promise<string>((resolve) => (answer = resolve))
+  let resolveReceived: (name: string) => void
+  const received = new Promise<string>((resolve) => (resolveReceived = resolve))
   let repeat = () => {}
-  let askedAt: number | undefined
+  let firstSignalAt: number | undefined
   const names = [
     ...SIGNALS,
     ...(options.withHangup ? (['SIGHUP'] as const) : []),
     ...(options.withParent ? (['disconnect'] as const) : []),
   ]
   const listeners = names.map((name) => {
-    const heard = () => {
-      if (askedAt === undefined) {
-        askedAt = performance.now()
-        answer(name)
-      } else if (performance.now() - askedAt > SAME_SIGNAL_MS) repeat()
+    const onSignal = () => {
+      if (firstSignalAt === undefined) {
+        firstSignalAt = performance.now()
+        resolveReceived(name)
+      } else if (performance.now() - firstSignalAt > DUPLICATE_SIGNAL_MS) repeat()
     }
-    source.on(name, heard)
-    return { name, heard }
+    source.on(name, onSignal)
+    return { name, heard: onSignal }
   })
   return {
-    asked,
+    received,
     onRepeat(run) {
       repeat = run
     },
     [Symbol.dispose]() {
-      for (const { name, heard } of listeners) source.off(name, heard)
+      for (const { name, heard: onSignal } of listeners) source.off(name, onSignal)
     },
   }
 }
@@ -55,7 +55,7 @@ export function stopSignal(
  * Makes PID 1 in a container exit on a termination signal. The kernel terminates any other process by default, but
  * ignores signals that PID 1 does not handle. A command with its own listener takes precedence.
  */
-export function endProcessOne(source: EventEmitter, exit: (code: number) => void): void {
+export function handleSignalsAsPid1(source: EventEmitter, exit: (code: number) => void): void {
   for (const name of SIGNALS) {
     source.on(name, () => {
       if (source.listenerCount(name) === 1) exit(128 + constants.signals[name])
@@ -64,7 +64,7 @@ export function endProcessOne(source: EventEmitter, exit: (code: number) => void
 }
 
 /** A second signal within this time is the same Ctrl-C, delivered by both the terminal and npm. */
-export const SAME_SIGNAL_MS = 1000
+export const DUPLICATE_SIGNAL_MS = 1000
 
 /** A signal interrupted the command. The message names the signal. */
 export class InterruptedError extends Error {
@@ -90,14 +90,14 @@ export async function interruptible<T>(
   options: { readonly withHangup?: boolean } = {},
 ): Promise<T> {
   using stop = stopSignal(source, options)
-  const ended = new AbortController()
-  void stop.asked.then((name) => {
-    ended.abort(new InterruptedError(name))
-    setTimeout(() => stop[Symbol.dispose](), SAME_SIGNAL_MS).unref()
+  const controller = new AbortController()
+  void stop.received.then((name) => {
+    controller.abort(new InterruptedError(name))
+    setTimeout(() => stop[Symbol.dispose](), DUPLICATE_SIGNAL_MS).unref()
   })
   try {
-    return await work(ended.signal)
+    return await work(controller.signal)
   } catch (error) {
-    throw ended.signal.aborted ? ended.signal.reason : error
+    throw controller.signal.aborted ? controller.signal.reason : error
   }
 }

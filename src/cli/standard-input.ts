@@ -12,12 +12,12 @@ export function standardInput({ stdin, shellClient }: CliContext): CliContext['s
     throw new UsageError(
       '"-" cannot read standard input in the shell; for a literal dash, use --hex 2d',
     )
-  if (stdin.isTTY === true || stdin.fd === undefined || isSource(stdin.fd)) return stdin
+  if (stdin.isTTY === true || stdin.fd === undefined || isReadable(stdin.fd)) return stdin
   throw new UsageError('"-" reads from standard input, but it is closed or not readable')
 }
 
 /** Maximum size of standard input in bytes. Far larger than any request can be. */
-const LONGEST_INPUT = 256 * 1024 * 1024
+const MAX_INPUT_BYTES = 256 * 1024 * 1024
 
 /** Reads all of standard input. Throws UsageError if it is unavailable or too large. */
 export async function readStandardInput(context: CliContext): Promise<Buffer> {
@@ -30,17 +30,17 @@ export async function readStandardInput(context: CliContext): Promise<Buffer> {
   for await (const chunk of stdin) {
     const bytes = Buffer.from(chunk as Uint8Array | string)
     length += bytes.length
-    if (length > LONGEST_INPUT) throw new UsageError('standard input is too large for a value')
+    if (length > MAX_INPUT_BYTES) throw new UsageError('standard input is too large for a value')
     chunks.push(bytes)
   }
   return Buffer.concat(chunks)
 }
 
 /** True if the descriptor is readable. Node replaces a closed standard input with /dev/null. */
-function isSource(fd: number): boolean {
+function isReadable(fd: number): boolean {
   try {
-    const found = fstatSync(fd)
-    return found.isCharacterDevice() ? found.rdev !== statSync(devNull).rdev : !found.isDirectory()
+    const stats = fstatSync(fd)
+    return stats.isCharacterDevice() ? stats.rdev !== statSync(devNull).rdev : !stats.isDirectory()
   } catch {
     return false
   }

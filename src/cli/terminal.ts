@@ -3,7 +3,7 @@ import type { CliContext } from './context.ts'
 import { escapeField } from './escape.ts'
 
 /** Escapes and colors a field for a terminal. Text for pipes and files is unchanged. */
-export interface Colours {
+export interface Colors {
   plain(text: string): string
   good(text: string): string
   bad(text: string): string
@@ -11,28 +11,28 @@ export interface Colours {
 }
 
 /** Uses colors only on a terminal, and only if NO_COLOR is not set (https://no-color.org). */
-export function colours(context: Pick<CliContext, 'stdout' | 'env'>): Colours {
-  const wanted = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
+export function createColors(context: Pick<CliContext, 'stdout' | 'env'>): Colors {
+  const useColor = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
   const plain = (text: string) => escapeField(text, context.stdout)
   const paint = (code: number) => (text: string) =>
-    wanted ? `\u001b[${code}m${plain(text)}\u001b[0m` : plain(text)
+    useColor ? `\u001b[${code}m${plain(text)}\u001b[0m` : plain(text)
   return { plain, good: paint(32), bad: paint(31), strong: paint(1) }
 }
 
 /** No colors and no escaping. */
-export const UNPAINTED: Colours = Object.freeze({ plain: String, good: String, bad: String, strong: String })
+export const NO_COLORS: Colors = Object.freeze({ plain: String, good: String, bad: String, strong: String })
 
 /** The text of a table cell, optionally with a color. */
-export type Cell = string | { readonly text: string; readonly colour: keyof Colours }
+export type Cell = string | { readonly text: string; readonly color: keyof Colors }
 
 /**
  * Renders a human-readable table.
  * @param numeric the right-aligned columns
  */
-export function drawTable(
+export function formatTable(
   head: readonly string[],
   rows: readonly (readonly Cell[])[],
-  paint: Colours,
+  paint: Colors,
   numeric: ReadonlySet<string> = new Set(),
 ): string {
   const table = new Table({
@@ -42,7 +42,7 @@ export function drawTable(
     style: { head: [], border: [] },
   })
   const painted = (cell: Cell) =>
-    typeof cell === 'string' ? paint.plain(cell) : paint[cell.colour](cell.text)
+    typeof cell === 'string' ? paint.plain(cell) : paint[cell.color](cell.text)
   table.push(...rows.map((cells) => cells.map(painted)))
   return table.toString()
 }

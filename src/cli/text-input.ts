@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { shellPath } from '../config/shell-path.ts'
-import { TextError, textIn, TextReader } from '../text.ts'
+import { TextError, decodeText, TextReader } from '../text.ts'
 import type { CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 import { readStandardInput, standardInput } from './standard-input.ts'
@@ -16,37 +16,37 @@ export function sourceName(path: string): string {
  * encoding.
  */
 export async function readText(path: string, context: CliContext): Promise<string> {
-  return usable(path, async () =>
-    textIn(path === '-' ? await readStandardInput(context) : await readFile(path)),
+  return withInputErrors(path, async () =>
+    decodeText(path === '-' ? await readStandardInput(context) : await readFile(path)),
   )
 }
 
 /** Like `readText`, but streams the text in chunks, for input that may be large. */
-export async function* textPieces(path: string, context: CliContext): AsyncGenerator<string> {
+export async function* textChunks(path: string, context: CliContext): AsyncGenerator<string> {
   const reader = new TextReader()
   const bytes = path === '-' ? standardInput(context) : createReadStream(path)
-  const pieces = bytes[Symbol.asyncIterator]()
+  const chunks = bytes[Symbol.asyncIterator]()
   try {
     for (;;) {
-      const next = await usable(path, () => pieces.next())
+      const next = await withInputErrors(path, () => chunks.next())
       if (next.done === true) break
-      yield await usable(path, () => reader.read(Buffer.from(next.value as Uint8Array | string)))
+      yield await withInputErrors(path, () => reader.read(Buffer.from(next.value as Uint8Array | string)))
     }
-    yield await usable(path, () => reader.end())
+    yield await withInputErrors(path, () => reader.end())
   } finally {
-    await pieces.return?.()
+    await chunks.return?.()
   }
 }
 
 /** Converts errors about the source or its encoding to a UsageError, because the user can fix them. */
-async function usable<T>(path: string, work: () => T | Promise<T>): Promise<T> {
+async function withInputErrors<T>(path: string, work: () => T | Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
     if (error instanceof TextError) throw new UsageError(`${sourceName(path)}: ${error.message}`)
     if (!(error instanceof Error && 'syscall' in error)) throw error
-    const found = shellPath(path)
-    const hint = found === undefined ? '' : `. The name ${found.why}: use ${found.meant}`
+    const unexpanded = shellPath(path)
+    const hint = unexpanded === undefined ? '' : `. The name ${unexpanded.why}: use ${unexpanded.expanded}`
     throw new UsageError(`${sourceName(path)} cannot be read: ${error.message}${hint}`)
   }
 }

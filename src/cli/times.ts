@@ -12,8 +12,8 @@ const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.so
  * to the local time zone.
  */
 export function parseTime(text: string, nowMs = Date.now()): number {
-  const plain = text.trim().toLowerCase()
-  const ageMs = durationMs(plain.replace(/ago$/, ''))
+  const normalized = text.trim().toLowerCase()
+  const ageMs = durationMs(normalized.replace(/ago$/, ''))
   if (ageMs !== undefined) {
     // Grafana and systemd read M as months. After hours, as in 1H30M, it can only be minutes.
     if (/^[^hH]*\d ?M(?![sSiI])/.test(text))
@@ -28,7 +28,7 @@ export function parseTime(text: string, nowMs = Date.now()): number {
     zone,
     zoneHours = '+0',
     zoneMinutes = 0,
-  } = TIME.exec(plain)?.groups ?? {}
+  } = TIME.exec(normalized)?.groups ?? {}
   if (day === undefined && hour === undefined) {
     throw new InvalidArgumentError(
       "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " + "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
@@ -39,8 +39,8 @@ export function parseTime(text: string, nowMs = Date.now()): number {
       `${zone} could be a time of day or a time zone. Put a space before a time ('${day} 10:31'), and a time before a zone ('${day} 00:00+01:00').`,
     )
   }
-  const givenOffset = Number(zoneHours) * UNITS.h + Number(`${zoneHours[0]}${zoneMinutes}`) * UNITS.m
-  const offsetAt = zone === undefined ? localOffset : () => givenOffset
+  const explicitOffset = Number(zoneHours) * UNITS.h + Number(`${zoneHours[0]}${zoneMinutes}`) * UNITS.m
+  const offsetAt = zone === undefined ? localOffset : () => explicitOffset
   const clockMs =
     Number(hour ?? 0) * UNITS.h + Number(minute) * UNITS.m + Math.round(Number(second) * UNITS.s)
   const wallNow = nowMs + offsetAt(nowMs)
@@ -63,10 +63,10 @@ function parseDay(day: string): number {
  */
 function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
   const offsets = [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
-  const fitting = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
-  if (fitting.length === 1) return wallMs - fitting[0]!
+  const matching = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
+  if (matching.length === 1) return wallMs - matching[0]!
   throw new InvalidArgumentError(
-    `This time ${fitting.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` + `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
+    `This time ${matching.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` + `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
   )
 }
 

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaError, OutcomeUnknownError, UnavailableError, InvalidArgumentError } from '../errors.ts'
 import { accessAdvice } from './access-advice.ts'
-import { type CliClient, draw, type Invocation, write } from './context.ts'
+import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
@@ -29,55 +29,55 @@ export async function withClient(
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
   if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
   const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
-  const ended = new AbortController()
-  const hopeless = new AbortController()
+  const finished = new AbortController()
+  const noMajority = new AbortController()
   let problem: string | undefined
-  const watch = missingMajority(client, ended.signal).then(async (found) => {
-    if (found === undefined || ended.signal.aborted) return
+  const majorityCheck = checkMajority(client, finished.signal).then(async (found) => {
+    if (found === undefined || finished.signal.aborted) return
     problem = found
-    if (!options.isTimeoutGiven) hopeless.abort(new UnavailableError(found))
+    if (!options.isTimeoutGiven) noMajority.abort(new UnavailableError(found))
     else if (!options.json) await write(context.stderr, `balsa: ${found}; still trying\n`)
   })
   try {
     invocation.exitCode = await action({
       invocation,
       client,
-      options: { ...options, signal: hopeless.signal },
+      options: { ...options, signal: noMajority.signal },
     })
   } catch (error) {
-    throw problem === undefined ? error : explained(error, problem)
+    throw problem === undefined ? error : withClusterProblem(error, problem)
   } finally {
-    ended.abort()
+    finished.abort()
     if (client !== context.shellClient) await client.close()
-    await watch
+    await majorityCheck
   }
 }
 
 /** Replaces an error from one node with the more informative problem found in the status of all nodes. */
-function explained(error: unknown, problem: string): unknown {
+function withClusterProblem(error: unknown, problem: string): unknown {
   if (!(error instanceof BalsaError)) return error
   if (!error.outcomeUnknown) return new UnavailableError(problem, { cause: error })
   return new OutcomeUnknownError(`${problem}. The write may or may not have been applied`, { cause: error })
 }
 
 /** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
-export async function printResult(call: Call, result: unknown, words: string): Promise<void> {
-  const text = call.options.json ? JSON.stringify(result) : words
+export async function printResult(call: Call, result: unknown, message: string): Promise<void> {
+  const text = call.options.json ? JSON.stringify(result) : message
   await write(call.invocation.context.stdout, `${text}\n`)
 }
 
 /** Like `printResult`, for a colored table. All untrusted text in it must have been escaped through `Colors`. */
 export async function printTable(call: Call, result: unknown, table: string): Promise<void> {
   if (call.options.json) await printResult(call, result, '')
-  else await draw(call.invocation.context.stdout, `${table}\n`)
+  else await writeRaw(call.invocation.context.stdout, `${table}\n`)
 }
 
 /**
  * Explains a nonzero exit code on standard error. Prints nothing with `--json`, where the result already shows it.
  */
-export async function printMiss(call: Call, words: string): Promise<void> {
+export async function printExitReason(call: Call, message: string): Promise<void> {
   const { stderr } = call.invocation.context
-  if (!call.options.json) await write(stderr, `balsa: ${escapeField(words, stderr)}\n`)
+  if (!call.options.json) await write(stderr, `balsa: ${escapeField(message, stderr)}\n`)
 }
 
 /** Mentions `--prefix` if a missing key is a prefix of other keys. A failed lookup only omits the hint. */
@@ -92,18 +92,18 @@ export async function suggestPrefix(
   const options = { consistency, revision, limit: 1, keysOnly: true, timeoutMs: Math.min(timeoutMs, 1000) }
   try {
     const { done } = await call.client.scan({ prefix }, options)[Symbol.asyncIterator]().next()
-    if (!done) await printMiss(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
+    if (!done) await printExitReason(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
   }
 }
 
 /** Delays before the first check and between the first and second checks, in milliseconds. */
-const FIRST_LOOK_MS = 1000
-const SECOND_LOOK_MS = 700
+const FIRST_CHECK_MS = 1000
+const SECOND_CHECK_MS = 700
 
 /** Timeout for a node to respond to a check, in milliseconds. */
-const LOOK_MS = 1500
+const CHECK_TIMEOUT_MS = 1500
 
 /**
  * Checks whether a slow call can succeed at all. Nodes may be briefly unreachable, so a problem counts only if both
@@ -113,13 +113,13 @@ const LOOK_MS = 1500
  * @returns why a majority is unreachable, or a message that no endpoint is a client address. Undefined if a majority
  *   is reachable or the checks were canceled
  */
-async function missingMajority(client: CliClient, signal: AbortSignal): Promise<string | undefined> {
+async function checkMajority(client: CliClient, signal: AbortSignal): Promise<string | undefined> {
   try {
-    await sleep(FIRST_LOOK_MS, undefined, { signal })
-    const first = problemOf(await client.status({ timeoutMs: LOOK_MS }))
+    await sleep(FIRST_CHECK_MS, undefined, { signal })
+    const first = problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
     if (first === undefined) return undefined
-    await sleep(SECOND_LOOK_MS, undefined, { signal })
-    return problemOf(await client.status({ timeoutMs: LOOK_MS }))
+    await sleep(SECOND_CHECK_MS, undefined, { signal })
+    return problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
   } catch (error) {
     // The user did not request the status, so drop that prefix.
     if (error instanceof InvalidArgumentError) return error.message.replace(/^status: /, '')
@@ -129,19 +129,19 @@ async function missingMajority(client: CliClient, signal: AbortSignal): Promise<
 }
 
 function problemOf({ nodes }: ClusterStatus): string | undefined {
-  const silent = nodes.filter(({ reachable }) => !reachable)
-  const answering = nodes.length - silent.length
-  const needed = Math.floor(nodes.length / 2) + 1
-  if (answering >= needed) return undefined
-  const names = silent.map(({ id, clientAddress }) =>
+  const unreachable = nodes.filter(({ reachable }) => !reachable)
+  const reachableCount = nodes.length - unreachable.length
+  const majority = Math.floor(nodes.length / 2) + 1
+  if (reachableCount >= majority) return undefined
+  const names = unreachable.map(({ id, clientAddress }) =>
     [id, clientAddress].filter((part) => part !== '').join(' at '),
   )
   // With a single address, the node behind it is unknown until it responds.
   if (nodes.length === 1 && nodes[0]!.id === '')
     return nodes[0]!.health.replace(/^unreachable: /, 'no node is reachable: ')
   // A running node that fails TLS is more informative than nodes that are down.
-  const refused = silent.find(({ health }) => accessAdvice(health) !== undefined)
+  const refused = unreachable.find(({ health }) => accessAdvice(health) !== undefined)
   const cause = refused?.health.replace(/^unreachable:/, ';') ?? ''
-  if (answering === 0) return `no node is reachable: ${names.join(', ')}${cause}`
-  return `${answering} of ${nodes.length} nodes reachable, ${needed} required; unreachable: ${names.join(', ')}${cause}`
+  if (reachableCount === 0) return `no node is reachable: ${names.join(', ')}${cause}`
+  return `${reachableCount} of ${nodes.length} nodes reachable, ${majority} required; unreachable: ${names.join(', ')}${cause}`
 }

@@ -9,7 +9,7 @@ import { type CallOptions, checkTimeout, signalOf } from './arguments.ts'
  * @param label names the call in the TimeoutError
  */
 export async function withDeadline<Result>(
-  what: string,
+  label: string,
   clock: Clock,
   options: CallOptions,
   run: (signal: AbortSignal | undefined) => Promise<Result>,
@@ -23,7 +23,7 @@ export async function withDeadline<Result>(
     return await run(signal === undefined ? expiry.signal : AbortSignal.any([signal, expiry.signal]))
   } catch (error) {
     if (!expiry.signal.aborted || !(error instanceof BalsaError)) throw error
-    throw new TimeoutError(`${what}: timed out after ${timeoutMs} ms`, { cause: error })
+    throw new TimeoutError(`${label}: timed out after ${timeoutMs} ms`, { cause: error })
   } finally {
     timer.cancel()
   }

@@ -1,6 +1,6 @@
 import { BalsaError, InvalidArgumentError, LockLostError } from '../errors.ts'
 import type { Value } from './arguments.ts'
-import type { Leadership, Lock, QueueCalls } from './locks.ts'
+import type { Leadership, Lock, QueueClient } from './locks.ts'
 
 export interface LeadOptions {
   /** The value that `leaderOf` returns. */
@@ -16,7 +16,7 @@ export type LeaderTask = (term: Pick<Leadership, 'key' | 'token' | 'signal'>) =>
 
 /** @internal */
 export async function runLocked<Result>(
-  client: QueueCalls,
+  client: QueueClient,
   name: string,
   lock: Lock,
   task: (lock: Lock) => Result,

@@ -1,5 +1,5 @@
 import { Reader, Writer } from '../wire/protobuf.ts'
-import { ask } from './unary-call.ts'
+import { unaryCall } from './unary-call.ts'
 import { dialTls, type TlsOptions } from './credentials.ts'
 
 /** The grpc.health.v1 states, indexed by enum value. */
@@ -26,7 +26,7 @@ export function checkHealth(
   timeoutMs: number,
   tls?: TlsOptions,
 ): Promise<HealthState> {
-  return ask(endpoint, CHECK, service, timeoutMs, { tls: tls && dialTls(tls) })
+  return unaryCall(endpoint, CHECK, service, timeoutMs, { tls: tls && dialTls(tls) })
 }
 
 function encodeRequest(service: string): Buffer {

@@ -40,24 +40,24 @@ export function findLeases(
   defaultTimeoutMs: number,
 ): Promise<LeaseInfo[]> {
   return promiseOf('leases', undefined, (resolve, reject) => {
-    const given = checkOptions(options, LEASES_OPTIONS) ?? {}
-    const query = queryOf(given)
-    const timeoutMs = checkTimeout(given.timeoutMs ?? defaultTimeoutMs)
+    const checked = checkOptions(options, LEASES_OPTIONS) ?? {}
+    const query = queryOf(checked)
+    const timeoutMs = checkTimeout(checked.timeoutMs ?? defaultTimeoutMs)
     // The nodes would interpret an empty list as "all leases".
-    if (given.ids?.length === 0) return resolve([])
+    if (checked.ids?.length === 0) return resolve([])
     const infoOf = ({ id, ttlMs, leftMs, keys }: LeaseStatus, index: number): LeaseInfo => ({
       id: `${query.leases[index] ?? id}`,
       ttlMs,
       leftMs,
       ...(query.keys && { keys: keys.map((key) => new Uint8Array(key)) }),
     })
-    const signal = signalOf(given)
-    const complete = (found: readonly LeaseStatus[]): void =>
-      resolve(found.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
-    if (given.ids !== undefined) return requests.askLeases(query, timeoutMs, complete, reject, signal)
+    const signal = signalOf(checked)
+    const complete = (statuses: readonly LeaseStatus[]): void =>
+      resolve(statuses.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
+    if (checked.ids !== undefined) return requests.queryLeases(query, timeoutMs, complete, reject, signal)
     const request = (page: LeaseQuery): Promise<LeasePage> =>
-      new Promise((done, failed) =>
-        requests.askLeases(page, timeoutMs, (leases, more) => done({ leases, more }), failed, signal),
+      new Promise((resolvePage, rejectPage) =>
+        requests.queryLeases(page, timeoutMs, (leases, more) => resolvePage({ leases, more }), rejectPage, signal),
       )
     const list = async (): Promise<LeaseInfo[]> => {
       const all: LeaseInfo[] = []
@@ -78,7 +78,7 @@ export function revokeLease(
   options: CallOptions | undefined,
 ): Promise<{ revoked: boolean; revision: number }> {
   return promiseOf('revokeLease', id, (resolve, reject) => {
-    const operation = { type: 'revokeLease', lease: numberOf(id) } as const
+    const operation = { type: 'revokeLease', lease: parseLeaseId(id) } as const
     requests.write(
       operation,
       options,
@@ -92,10 +92,10 @@ function queryOf({ ids, keys = false }: LeasesOptions): LeaseQuery {
   if (ids === undefined && keys) throw new InvalidArgumentError('the keys option requires ids')
   if (ids !== undefined && (!Array.isArray(ids) || ids.length > MAX_REQUEST_ITEMS))
     throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} lease ids`)
-  return { leases: ids?.map(numberOf) ?? [], keys, renew: false }
+  return { leases: ids?.map(parseLeaseId) ?? [], keys, renew: false }
 }
 
-function numberOf(leaseId: string): bigint {
+function parseLeaseId(leaseId: string): bigint {
   const { lease } = leaseOf({ leaseId })
   if (lease === undefined) throw new InvalidArgumentError('a lease id is required')
   return lease

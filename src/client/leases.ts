@@ -55,24 +55,24 @@ export class Lease {
 }
 
 /** A lease is renewed after this fraction of its TTL, so two renewals can fail. */
-const RENEW_AFTER = 1 / 3
+const RENEW_FRACTION = 1 / 3
 
 /**
  * Renewals due within this fraction of the TTL are batched together. It also sets the retry delay after a failure.
  */
-const TOGETHER = 1 / 12
+const BATCH_FRACTION = 1 / 12
 
 /**
  * A lease is considered lost after this fraction of its TTL, to allow for clock drift and give the holder time to
  * stop.
  */
-const SURE_FOR = 0.9
+const SAFE_FRACTION = 0.9
 
 /** The maximum delay that a timer accepts, in milliseconds. */
-const LONGEST_WAIT_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** A lease that the client keeps alive. */
-interface Held {
+interface HeldLease {
   readonly id: bigint
   readonly ttlMs: number
   readonly ended: AbortController
@@ -90,7 +90,7 @@ interface Held {
 export class LeaseHolder {
   readonly #requests: Requests
   readonly #clock: Clock
-  readonly #held = new Set<Held>()
+  readonly #held = new Set<HeldLease>()
   #timer: Timer | undefined
   #timerAt = Infinity
   #closed = false
@@ -101,7 +101,7 @@ export class LeaseHolder {
     // The restored cluster may have given whatever these leases protect to another client.
     cluster.onRestored((cause) => {
       for (const held of this.#held)
-        this.#lose(held, new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }))
+        this.#abandon(held, new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }))
     })
   }
 
@@ -129,15 +129,15 @@ export class LeaseHolder {
 
   #hold(id: bigint, ttlMs: number, sentAt: number): Lease {
     const ended = new AbortController()
-    const held = { id, ttlMs, ended, sentAt, renewAt: sentAt + ttlMs * RENEW_AFTER }
+    const held = { id, ttlMs, ended, sentAt, renewAt: sentAt + ttlMs * RENEW_FRACTION }
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
     return new Lease(id, ttlMs, ended.signal, () => this.#revoke(held, `lease ${id} was revoked`))
   }
 
-  #revoke(held: Held, why: string): Promise<void> {
-    this.#lose(held, new AbortedError(why))
-    held.revoked ??= promiseOf('revoke', undefined, (resolve, reject) => this.#end(held, resolve, reject))
+  #revoke(held: HeldLease, message: string): Promise<void> {
+    this.#abandon(held, new AbortedError(message))
+    held.revoked ??= promiseOf('revoke', undefined, (resolve, reject) => this.#sendRevoke(held, resolve, reject))
     return held.revoked
   }
 
@@ -145,19 +145,19 @@ export class LeaseHolder {
    * Sends a revocation. If the cluster is unreachable, rejects but keeps retrying in the background: a new leader
    * restarts the lease's TTL, and other clients may be waiting for it to end.
    */
-  #end(held: Held, resolve: () => void, reject: (error: BalsaError) => void): void {
+  #sendRevoke(held: HeldLease, resolve: () => void, reject: (error: BalsaError) => void): void {
     const failed = (error: BalsaError): void => {
       reject(error)
       if (this.#closed || !(error.retryable || error.outcomeUnknown)) return
-      const nothing = (): void => {}
-      this.#clock.after(2 * held.ttlMs * TOGETHER, () => this.#end(held, nothing, nothing))
+      const noop = (): void => {}
+      this.#clock.after(2 * held.ttlMs * BATCH_FRACTION, () => this.#sendRevoke(held, noop, noop))
     }
     this.#requests.write({ type: 'revokeLease', lease: held.id }, undefined, resolve, failed)
   }
 
-  #lose(held: Held, why: BalsaError): void {
+  #abandon(held: HeldLease, reason: BalsaError): void {
     this.#held.delete(held)
-    held.ended.abort(why)
+    held.ended.abort(reason)
   }
 
   #wakeAt(at: number): void {
@@ -165,25 +165,25 @@ export class LeaseHolder {
     this.#timer?.cancel()
     this.#timerAt = at
     const waitMs = Math.max(1, Math.ceil(at - this.#clock.now()))
-    this.#timer = this.#clock.after(Math.min(waitMs, LONGEST_WAIT_MS), () => {
+    this.#timer = this.#clock.after(Math.min(waitMs, MAX_TIMER_MS), () => {
       this.#timerAt = Infinity
-      this.#look()
+      this.#checkLeases()
     })
   }
 
   /** Gives up the leases that were not renewed in time, and renews those that are due. */
-  #look(): void {
+  #checkLeases(): void {
     const now = this.#clock.now()
-    const due: Held[] = []
+    const due: HeldLease[] = []
     let next = Infinity
     for (const held of this.#held) {
-      const sureUntil = held.sentAt + held.ttlMs * SURE_FOR
-      if (sureUntil <= now) {
-        this.#lose(held, new TimeoutError(`lease ${held.id} could not be renewed in time`))
-      } else if (held.renewAt - held.ttlMs * TOGETHER <= now) {
+      const safeUntil = held.sentAt + held.ttlMs * SAFE_FRACTION
+      if (safeUntil <= now) {
+        this.#abandon(held, new TimeoutError(`lease ${held.id} could not be renewed in time`))
+      } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
         due.push(held)
-        next = Math.min(next, sureUntil)
-      } else next = Math.min(next, sureUntil, held.renewAt)
+        next = Math.min(next, safeUntil)
+      } else next = Math.min(next, safeUntil, held.renewAt)
     }
     // Renewals of long leases go through the log, so send short ones separately to avoid that wait.
     for (const isLong of [false, true]) {
@@ -194,37 +194,37 @@ export class LeaseHolder {
     this.#wakeAt(next)
   }
 
-  #renew(leases: readonly Held[]): void {
+  #renew(leases: readonly HeldLease[]): void {
     const sentAt = this.#clock.now()
-    let timeoutMs = LONGEST_WAIT_MS
+    let timeoutMs = MAX_TIMER_MS
     for (const held of leases) {
       held.renewAt = Infinity
-      timeoutMs = Math.min(timeoutMs, held.sentAt + held.ttlMs * SURE_FOR - sentAt)
+      timeoutMs = Math.min(timeoutMs, held.sentAt + held.ttlMs * SAFE_FRACTION - sentAt)
     }
     const query = { leases: leases.map(({ id }) => id), renew: true, keys: false }
-    this.#requests.askLeases(
+    this.#requests.queryLeases(
       query,
       timeoutMs,
-      (found) => this.#renewed(leases, found, sentAt),
-      () => this.#again(leases),
+      (statuses) => this.#renewed(leases, statuses, sentAt),
+      () => this.#retryLater(leases),
     )
   }
 
-  #renewed(leases: readonly Held[], found: readonly LeaseStatus[], sentAt: number): void {
+  #renewed(leases: readonly HeldLease[], statuses: readonly LeaseStatus[], sentAt: number): void {
     for (const [i, held] of leases.entries()) {
-      if (!found[i]?.ttlMs) this.#lose(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
+      if (!statuses[i]?.ttlMs) this.#abandon(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
       else {
         held.sentAt = sentAt
-        held.renewAt = sentAt + held.ttlMs * RENEW_AFTER
+        held.renewAt = sentAt + held.ttlMs * RENEW_FRACTION
         this.#wakeAt(held.renewAt)
       }
     }
   }
 
-  #again(leases: readonly Held[]): void {
+  #retryLater(leases: readonly HeldLease[]): void {
     const now = this.#clock.now()
     for (const held of leases) {
-      held.renewAt = now + 2 * held.ttlMs * TOGETHER
+      held.renewAt = now + 2 * held.ttlMs * BATCH_FRACTION
       this.#wakeAt(held.renewAt)
     }
   }

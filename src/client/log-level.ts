@@ -1,7 +1,7 @@
 import type { LogLevelRequest, LogLevelResponse } from '../wire/log-level.ts'
 import { logLevelMethod } from '../wire/services.ts'
 import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
-import { ask } from './unary-call.ts'
+import { unaryCall } from './unary-call.ts'
 
 interface LogLevelOptions {
   readonly timeoutMs: number
@@ -10,11 +10,11 @@ interface LogLevelOptions {
 }
 
 /** Gets one node's log level, or sets it if the request has one. Rejects like `unaryCall`. */
-export function askLogLevel(
+export function callLogLevel(
   endpoint: string,
   request: LogLevelRequest,
   { timeoutMs, tls, login }: LogLevelOptions,
 ): Promise<LogLevelResponse> {
   const dial = { tls: tls && dialTls(tls), headers: loginHeaders(login) }
-  return ask(withoutScheme(endpoint), logLevelMethod, request, timeoutMs, dial)
+  return unaryCall(withoutScheme(endpoint), logLevelMethod, request, timeoutMs, dial)
 }

@@ -1,7 +1,7 @@
 import { UnavailableError } from '../errors.ts'
 import type { MemberAction, MembersRequest, MembersResponse, MemberStatus } from '../wire/members.ts'
 import type { CallOptions } from './arguments.ts'
-import { UnreachedError } from './unary-call.ts'
+import { NotDeliveredError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
 /** A cluster member, as seen by the leader. */
@@ -33,26 +33,26 @@ export interface ChangeOptions extends CallOptions {
  * Lists or changes the members through the first reachable node. Rejects with UnavailableError if none is reachable
  * or the leader temporarily refuses, and with InvalidArgumentError if a change is invalid.
  */
-export async function askMembers(
+export async function requestMembers(
   connector: Pick<Connector, 'askMembers'>,
   endpoints: readonly string[],
   request: MembersRequest,
   timeoutMs: number,
 ): Promise<MembersResponse> {
-  let last: unknown = new UnavailableError('no endpoints specified')
+  let lastError: unknown = new UnavailableError('no endpoints specified')
   for (const endpoint of endpoints) {
     try {
       return await connector.askMembers(endpoint, request, timeoutMs)
     } catch (error) {
-      last = error
-      if (!(error instanceof UnreachedError)) break
+      lastError = error
+      if (!(error instanceof NotDeliveredError)) break
     }
   }
-  throw last
+  throw lastError
 }
 
 export function changeRequest(changes: readonly MemberChange[], force: boolean): MembersRequest {
-  const given = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
+  const wireChanges = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
     action,
     id,
     peerAddress,
@@ -60,5 +60,5 @@ export function changeRequest(changes: readonly MemberChange[], force: boolean):
     incarnation: 0,
     featureLevel: 0,
   }))
-  return { changes: given, force }
+  return { changes: wireChanges, force }
 }

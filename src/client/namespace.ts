@@ -1,7 +1,7 @@
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyAfter, type KeyRange, prefixEnd } from '../wire/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
-import { type Bytes, keyBytes, prefixBytes, type SizeLimits, soughtKey } from './arguments.ts'
+import { type Bytes, keyBytes, prefixBytes, type SizeLimits, lookupKey } from './arguments.ts'
 import { type Change, changeOf, Entry, type OwnBytes } from './results.ts'
 import { keyRange, type Range } from './scan.ts'
 
@@ -27,23 +27,23 @@ export class Namespace {
 
   /** Converts a key to be written. The prefix counts toward the key size limit. */
   key(key: Bytes): Uint8Array {
-    const own = keyBytes(key, this.limits)
-    return this.prefix.length === 0 ? own : keyBytes(this.#prefixed(own), this.limits)
+    const relative = keyBytes(key, this.limits)
+    return this.prefix.length === 0 ? relative : keyBytes(this.#prefixed(relative), this.limits)
   }
 
   /** Converts a key that is only looked up. */
-  soughtKey(key: Bytes): Uint8Array {
-    return this.#prefixed(soughtKey(key, this.limits))
+  lookupKey(key: Bytes): Uint8Array {
+    return this.#prefixed(lookupKey(key, this.limits))
   }
 
   /** Converts a range. Open bounds are clamped to the namespace. */
   range(range: Range): KeyRange {
-    const own = keyRange(range, this.limits)
-    if (this.prefix.length === 0) return own
+    const relative = keyRange(range, this.limits)
+    if (this.prefix.length === 0) return relative
     // Exclude the key that equals the prefix: in this namespace it would be the empty key, which no call accepts.
     const bound = (key: Uint8Array): Uint8Array =>
       key.length === 0 ? keyAfter(this.prefix) : this.#prefixed(key)
-    return { from: bound(own.from), to: own.to === undefined ? prefixEnd(this.prefix) : bound(own.to) }
+    return { from: bound(relative.from), to: relative.to === undefined ? prefixEnd(this.prefix) : bound(relative.to) }
   }
 
   #prefixed(key: Uint8Array): Uint8Array {
@@ -52,24 +52,24 @@ export class Namespace {
 
   // ---- to the caller ----
 
-  keyOf(found: KeyEntry): OwnBytes {
-    return new Uint8Array(this.#stripped(found).key)
+  keyOf(stored: KeyEntry): OwnBytes {
+    return new Uint8Array(this.#stripped(stored).key)
   }
 
-  entry(found: KeyEntry): Entry {
-    return new Entry(this.#stripped(found))
+  entry(stored: KeyEntry): Entry {
+    return new Entry(this.#stripped(stored))
   }
 
   /** Converts the entries of a read, keeping undefined for each missing key. */
-  entries(found: readonly (KeyEntry | undefined)[]): (Entry | undefined)[] {
-    return found.map((each) => each && this.entry(each))
+  entries(stored: readonly (KeyEntry | undefined)[]): (Entry | undefined)[] {
+    return stored.map((item) => item && this.entry(item))
   }
 
-  change(found: KeyEntry): Change {
-    return changeOf(this.#stripped(found))
+  change(stored: KeyEntry): Change {
+    return changeOf(this.#stripped(stored))
   }
 
-  #stripped(found: KeyEntry): KeyEntry {
-    return this.prefix.length === 0 ? found : { ...found, key: found.key.subarray(this.prefix.length) }
+  #stripped(stored: KeyEntry): KeyEntry {
+    return this.prefix.length === 0 ? stored : { ...stored, key: stored.key.subarray(this.prefix.length) }
   }
 }

@@ -3,7 +3,7 @@ import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { followMethod, setArchiveMethod, type UnaryMethod } from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
 import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
-import { ask, UnreachedError } from './unary-call.ts'
+import { unaryCall, NotDeliveredError } from './unary-call.ts'
 
 export type { ArchiveStatus }
 
@@ -17,19 +17,19 @@ interface OperatorOptions {
 
 /** Starts, reconfigures or stops the archive. Rejects like `unaryCall`. */
 export function setArchive(request: SetArchiveRequest, options: OperatorOptions): Promise<ArchiveStatus> {
-  return askAsOperator(setArchiveMethod, request, options)
+  return callAsOperator(setArchiveMethod, request, options)
 }
 
 /** Makes a cluster a standby of another one, or promotes it. Rejects like `unaryCall`. */
-export function askFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
-  return askAsOperator(followMethod, request, options)
+export function callFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
+  return callAsOperator(followMethod, request, options)
 }
 
 /**
  * Calls an operator method. Tries every endpoint, because the local node may be the only one that allows it. Rejects
  * like `unaryCall`.
  */
-async function askAsOperator<Request, Response>(
+async function callAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
   { endpoints, timeoutMs, tls, login }: OperatorOptions,
@@ -38,10 +38,10 @@ async function askAsOperator<Request, Response>(
   let failure: unknown
   for (const endpoint of endpoints) {
     try {
-      return await ask(withoutScheme(endpoint), method, request, timeoutMs, dial)
+      return await unaryCall(withoutScheme(endpoint), method, request, timeoutMs, dial)
     } catch (error) {
       if (error instanceof PermissionDeniedError) failure = error
-      else if (error instanceof UnreachedError) failure ??= error
+      else if (error instanceof NotDeliveredError) failure ??= error
       else throw error
     }
   }

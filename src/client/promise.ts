@@ -3,7 +3,7 @@ import { types } from 'node:util'
 import { BalsaError } from '../errors.ts'
 
 /** Keys in messages are truncated to this many characters, or bytes if shown in hexadecimal. */
-const SHOWN = 48
+const MAX_SHOWN_LENGTH = 48
 
 /**
  * Creates the promise for a call. If it rejects, the error names the call and includes the caller in its stack trace.
@@ -16,14 +16,14 @@ const SHOWN = 48
 export function promiseOf<Result>(
   method: string,
   subject: unknown,
-  begin: (resolve: (result: Result) => void, reject: (error: Error) => void) => void,
+  start: (resolve: (result: Result) => void, reject: (error: Error) => void) => void,
 ): Promise<Result> {
   return new Promise((resolve, reject) => {
     try {
-      begin(resolve, (error) => resolve(rejection(error, method, subject)))
+      start(resolve, (error) => resolve(rejection(error, method, subject)))
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
-      name(error, method, subject)
+      prefixMessage(error, method, subject)
       // Omit this function from the stack trace, so that the caller comes first.
       Error.captureStackTrace(error, promiseOf)
       reject(error)
@@ -43,14 +43,14 @@ async function rejection(error: Error, method: string, subject: unknown): Promis
   await Promise.resolve()
   await Promise.resolve()
   const { stack } = error
-  name(error, method, subject)
+  prefixMessage(error, method, subject)
   Error.captureStackTrace(error, rejection)
   // If nothing awaits the call, keep the original stack.
   if (!error.stack?.includes('\n    at ')) error.stack = stack ?? ''
   throw error
 }
 
-function name(error: BalsaError, method: string, subject: unknown): void {
+function prefixMessage(error: BalsaError, method: string, subject: unknown): void {
   error.message = `${method}${subjectOf(subject)}: ${error.message}`
 }
 
@@ -68,11 +68,11 @@ function keyText(key: unknown): string {
   if (typeof key === 'string') return ` ${quoted(key)}`
   if (!types.isUint8Array(key)) return ''
   if (isUtf8(key)) return ` ${quoted(Buffer.from(key).toString())}`
-  return ` 0x${Buffer.from(key.subarray(0, SHOWN)).toString('hex')}${key.length > SHOWN ? '…' : ''}`
+  return ` 0x${Buffer.from(key.subarray(0, MAX_SHOWN_LENGTH)).toString('hex')}${key.length > MAX_SHOWN_LENGTH ? '…' : ''}`
 }
 
 function quoted(text: string): string {
-  const short = [...text.slice(0, 2 * SHOWN)].slice(0, SHOWN).join('')
+  const short = [...text.slice(0, 2 * MAX_SHOWN_LENGTH)].slice(0, MAX_SHOWN_LENGTH).join('')
   // JSON does not escape all terminal control characters and invisible characters.
   return JSON.stringify(short.length < text.length ? `${short}…` : text).replace(
     /[\p{C}\u2028\u2029]/gu,

@@ -25,7 +25,7 @@ export function refusalOf(endpoint: string, { code, details }: StreamStatus): Ba
  * Once a node has responded to this client, refusals become final only after this many milliseconds. A restarting
  * proxy may briefly respond as if it had no backend.
  */
-const PATIENCE_MS = 10_000
+const GRACE_MS = 10_000
 
 /**
  * After this many milliseconds without an attempt, earlier refusals are out of date. A silent node times out sooner
@@ -56,7 +56,7 @@ export class Refusals {
   /** Clears the refusals, because a node has responded. */
   end(): void {
     this.#refusals.clear()
-    this.#addresses.haveServed = true
+    this.#addresses.everConnected = true
   }
 
   /**
@@ -81,9 +81,9 @@ export class Refusals {
    * discovered address may still reach a node.
    */
   get final(): BalsaError | undefined {
-    const { given, haveServed } = this.#addresses
-    const patienceMs = haveServed ? PATIENCE_MS : 0
-    const areFinal = given.every((address) => this.#refusals.has(address))
-    return areFinal && this.#clock.now() - this.#since >= patienceMs ? this.any : undefined
+    const { configured, everConnected } = this.#addresses
+    const graceMs = everConnected ? GRACE_MS : 0
+    const allRefused = configured.every((address) => this.#refusals.has(address))
+    return allRefused && this.#clock.now() - this.#since >= graceMs ? this.any : undefined
   }
 }

@@ -1,13 +1,13 @@
 import { CompactedError, TimeoutError, UnavailableError } from '../errors.ts'
 
 /** The initial and maximum delay between attempts, in milliseconds. */
-const FIRST_MS = 20
-const LONGEST_MS = 500
+const INITIAL_DELAY_MS = 20
+const MAX_DELAY_MS = 500
 
 /** Exponential backoff. Jitter keeps clients that failed together from retrying together. */
 export class Backoff {
   readonly #random: () => number
-  #tries = 0
+  #attempts = 0
 
   /** @param random returns a number in [0, 1) */
   constructor(random: () => number) {
@@ -19,13 +19,13 @@ export class Backoff {
    * time.
    */
   next(): number {
-    const whole = Math.min(FIRST_MS * 2 ** this.#tries, LONGEST_MS)
-    if (whole < LONGEST_MS) this.#tries++
-    return whole / 2 + (this.#random() * whole) / 2
+    const baseMs = Math.min(INITIAL_DELAY_MS * 2 ** this.#attempts, MAX_DELAY_MS)
+    if (baseMs < MAX_DELAY_MS) this.#attempts++
+    return baseMs / 2 + (this.#random() * baseMs) / 2
   }
 
   reset(): void {
-    this.#tries = 0
+    this.#attempts = 0
   }
 }
 
@@ -35,15 +35,15 @@ export class Backoff {
  *
  * @param stopSignal stops further attempts once it is aborted
  */
-export async function throughTrouble<T>(read: () => Promise<T>, patience?: AbortSignal): Promise<T> {
+export async function retryRead<T>(read: () => Promise<T>, stopSignal?: AbortSignal): Promise<T> {
   for (;;) {
     try {
       return await read()
     } catch (error) {
       // A scan's revision may be compacted between two pages. The next scan uses a newer one.
-      const isTrouble =
+      const isTransient =
         error instanceof TimeoutError || error instanceof UnavailableError || error instanceof CompactedError
-      if (!isTrouble || patience?.aborted) throw error
+      if (!isTransient || stopSignal?.aborted) throw error
     }
   }
 }

@@ -12,7 +12,7 @@ import {
 } from '../wire/types.ts'
 import type { SizeLimits } from './arguments.ts'
 import type { CallBody } from './dispatch/calls.ts'
-import { operationOf, unfit } from './transaction.ts'
+import { operationOf, mismatchError } from './transaction.ts'
 
 type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
@@ -35,9 +35,9 @@ export function withTtl(
   return {
     ...body,
     operation: operationOf(casWithTtl(operation, ttlMs), limits),
-    complete(answer: CommandResult) {
-      const result = asCasResult(answer)
-      if (result === undefined) reject(unfit())
+    complete(response: CommandResult) {
+      const result = asCasResult(response)
+      if (result === undefined) reject(mismatchError())
       else complete(result)
     },
   }

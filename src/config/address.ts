@@ -11,15 +11,15 @@ interface HostPort {
  * @param minPort 0 if the OS may pick the port, otherwise 1
  * @throws SettingProblem
  */
-export function parseAddress(text: string, lowestPort: 0 | 1 = 1): HostPort {
+export function parseAddress(text: string, minPort: 0 | 1 = 1): HostPort {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_](?:[A-Za-z0-9._-]*))):(\d{1,5})$/.exec(text.trim())
   const host = match?.[1] ?? match?.[2]
   const port = Number(match?.[3])
   if (host === undefined) {
     throw new SettingProblem(`"${text}" is not host:port; use an address such as 127.0.0.1:7001 or [::1]:7001`)
   }
-  if (port > 65_535 || port < lowestPort) {
-    throw new SettingProblem(`"${text}" has invalid port ${port}; expected ${lowestPort} to 65535`)
+  if (port > 65_535 || port < minPort) {
+    throw new SettingProblem(`"${text}" has invalid port ${port}; expected ${minPort} to 65535`)
   }
   return { host, port }
 }

@@ -39,50 +39,50 @@ export function optional(
 }
 
 /** One of two choices. The first is the default. */
-export function either<T extends string>(words: readonly [T, T], description: string): Setting<T> {
-  const [first, second] = words
+export function oneOf<T extends string>(choices: readonly [T, T], description: string): Setting<T> {
+  const [first, second] = choices
   return {
-    placeholder: words.join('|'),
+    placeholder: choices.join('|'),
     description,
     defaultText: first,
     defaultValue: first,
-    parse(given) {
-      const word = words.find((each) => each === given)
-      if (word === undefined) throw new SettingProblem(`"${given}" is not a valid choice; expected ${first} or ${second}`)
-      return word
+    parse(input) {
+      const choice = choices.find((each) => each === input)
+      if (choice === undefined) throw new SettingProblem(`"${input}" is not a valid choice; expected ${first} or ${second}`)
+      return choice
     },
   }
 }
 
 /** A boolean, written as `on` or `off`. */
 export function onOff(value: boolean, description: string): Setting<boolean> {
-  const { parse, ...rest } = either(['on', 'off'], description)
+  const { parse, ...rest } = oneOf(['on', 'off'], description)
   const defaultText = value ? 'on' : 'off'
-  return { ...rest, defaultText, defaultValue: value, parse: (given) => parse(given) === 'on' }
+  return { ...rest, defaultText, defaultValue: value, parse: (input) => parse(input) === 'on' }
 }
 
 /** A positive integer. */
-export function count(value: number, highest: number, description: string): Setting<number> {
-  return wholeNumber('count', '', value, highest, description)
+export function count(value: number, max: number, description: string): Setting<number> {
+  return wholeNumber('count', '', value, max, description)
 }
 
 /** A number of milliseconds, at least `min` (default 1). Also accepts a duration with units. */
 export function milliseconds(
   value: number,
-  highest: number,
+  max: number,
   description: string,
-  lowest = 1,
+  min = 1,
 ): Setting<number> {
-  return wholeNumber('ms', ' of milliseconds', value, highest, description, lowest)
+  return wholeNumber('ms', ' of milliseconds', value, max, description, min)
 }
 
 function wholeNumber(
   placeholder: string,
   unit: string,
   value: number,
-  highest: number,
+  max: number,
   description: string,
-  lowest = 1,
+  min = 1,
 ): Setting<number> {
   const isTime = placeholder === 'ms'
   return {
@@ -90,14 +90,14 @@ function wholeNumber(
     description,
     defaultText: `${value}`,
     defaultValue: value,
-    parse(given) {
-      const number = /^\d+$/.test(given.trim()) ? Number(given) : isTime ? durationMs(given) : undefined
+    parse(input) {
+      const number = /^\d+$/.test(input.trim()) ? Number(input) : isTime ? durationMs(input) : undefined
       if (number === undefined)
         throw new SettingProblem(
-          `"${given}" is not a whole number${unit}${isTime ? ' or a duration such as 4m30s' : ''}`,
+          `"${input}" is not a whole number${unit}${isTime ? ' or a duration such as 4m30s' : ''}`,
         )
-      if (number < lowest || number > highest)
-        throw new SettingProblem(`${number} is out of range; expected a number${unit} from ${lowest} to ${highest}`)
+      if (number < min || number > max)
+        throw new SettingProblem(`${number} is out of range; expected a number${unit} from ${min} to ${max}`)
       return number
     },
   }
@@ -114,7 +114,7 @@ export function bytes(
     description,
     defaultText: formatBytes(value),
     defaultValue: value,
-    parse: (given) => parseBytes(given, ...range),
+    parse: (input) => parseBytes(input, ...range),
   }
 }
 
@@ -134,7 +134,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
 /** Accepted because progress reports use MB. */
 const DECIMAL_UNITS = Object.entries({ kB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 })
 
-function parseBytes(text: string, lowest: number, highest: number): number {
+function parseBytes(text: string, min: number, max: number): number {
   const [, digits, unit = ''] =
     /^(\d+(?:\.\d+)?|[1-9]\d{0,2}(?:,\d{3})+)\s*([A-Za-z]*)$/.exec(text.trim()) ?? []
   const scale = [...UNITS, ...DECIMAL_UNITS].find(([name]) => name.toLowerCase() === unit.toLowerCase())?.[1]
@@ -142,9 +142,9 @@ function parseBytes(text: string, lowest: number, highest: number): number {
     throw new SettingProblem(`"${text}" is not a valid size; use a value such as 1048576, 1MiB or 1.5GiB`)
   }
   const value = Math.round(Number(digits.replaceAll(',', '')) * scale)
-  if (value < lowest || value > highest) {
+  if (value < min || value > max) {
     throw new SettingProblem(
-      `${text.trim()} is out of range; expected ${formatBytes(lowest)} to ${formatBytes(highest)}`,
+      `${text.trim()} is out of range; expected ${formatBytes(min)} to ${formatBytes(max)}`,
     )
   }
   return value
@@ -157,9 +157,9 @@ function formatBytes(bytes: number): string {
 }
 
 /** Returns the string unchanged. Throws a SettingProblem if it is empty or has leading or trailing whitespace. */
-export function notEmpty(given: string): string {
-  const trimmed = given.trim()
+export function notEmpty(input: string): string {
+  const trimmed = input.trim()
   if (trimmed === '') throw new SettingProblem('must not be empty')
-  if (trimmed !== given) throw new SettingProblem(`"${given}" has leading or trailing whitespace; remove it`)
-  return given
+  if (trimmed !== input) throw new SettingProblem(`"${input}" has leading or trailing whitespace; remove it`)
+  return input
 }

@@ -1,10 +1,10 @@
 import type { NodeId } from '../raft/types.ts'
-import { LARGEST_REQUEST_BYTES, MAX_VALUE_BYTES } from '../wire/message-size.ts'
+import { MAX_REQUEST_BYTES, MAX_VALUE_BYTES } from '../wire/message-size.ts'
 import { formatAddress, isWildcard, parseAddress } from './address.ts'
 import {
   bytes,
   count,
-  either,
+  oneOf,
   GIB,
   KIB,
   MIB,
@@ -93,7 +93,7 @@ export const SETTINGS = Object.freeze({
     'Client address of any member of the cluster to join. Ignored once the node has data.',
     dialAddress,
   ),
-  joinAs: either(['voter', 'learner'], 'Role after `--join`. A learner receives all data but does not vote.'),
+  joinAs: oneOf(['voter', 'learner'], 'Role after `--join`. A learner receives all data but does not vote.'),
   clusterName: {
     ...text(
       'name',
@@ -110,7 +110,7 @@ export const SETTINGS = Object.freeze({
     defaultValue: new Set(),
     parse: parseOrigins,
   } satisfies Setting<ReadonlySet<string>>,
-  writeMode: either(['raft', 'nilext'], '`nilext` allows fast writes. Set it on all nodes.'),
+  writeMode: oneOf(['raft', 'nilext'], '`nilext` allows fast writes. Set it on all nodes.'),
   ...TLS_SETTINGS,
   followTlsCa: optional('file', 'none', "CA of a standby's source cluster."),
   followTlsCert: optional('file', 'none', 'Client certificate for the source cluster.'),
@@ -132,7 +132,7 @@ export const SETTINGS = Object.freeze({
   ),
   maxRequestBytes: bytes(
     4 * MIB,
-    [KIB, LARGEST_REQUEST_BYTES],
+    [KIB, MAX_REQUEST_BYTES],
     'Maximum request size. Must fit the largest key and value. If not set, the etcd API is limited to `--max-value-bytes`.',
   ),
   maxTxnOps: count(
@@ -297,7 +297,7 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
   const members = new Map<NodeId, string>()
   const owners = new Map<string, NodeId>()
   const problems: string[] = []
-  for (const part of text.split(',').filter((piece) => piece.trim() !== '')) {
+  for (const part of text.split(',').filter((item) => item.trim() !== '')) {
     try {
       const equals = part.indexOf('=')
       if (equals < 0) {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 /** A path that uses shell syntax but was never processed by a shell. */
 interface ShellPath {
   /** The path as a shell would have expanded it. */
-  readonly meant: string
+  readonly expanded: string
   /** A description of the mistake, such as "has quotes, which only a shell removes". */
   readonly why: string
 }
@@ -14,25 +14,25 @@ interface ShellPath {
  * path. Taken literally, such a path points to an unintended location under the current directory.
  */
 export function shellPath(path: string, home = homedir()): ShellPath | undefined {
-  const bare = withinQuotes(path)
-  if (bare !== undefined)
-    return { meant: shellPath(bare, home)?.meant ?? bare, why: 'has quotes, which only a shell removes' }
+  const unquoted = unquote(path)
+  if (unquoted !== undefined)
+    return { expanded: shellPath(unquoted, home)?.expanded ?? unquoted, why: 'has quotes, which only a shell removes' }
   const [start] = /^(?:~|\$HOME|\$\{HOME\})(?=$|[/\\])/.exec(path) ?? []
   if (start === undefined) return undefined
   return {
-    meant: join(home, path.slice(start.length)),
+    expanded: join(home, path.slice(start.length)),
     why: `starts with ${start}, which only a shell expands`,
   }
 }
 
 /** Strips the quotes that enclose the whole string. Returns undefined if there are none. */
-export function withinQuotes(text: string): string | undefined {
+export function unquote(text: string): string | undefined {
   return /^(["'])(.+)\1$/s.exec(text.trim())?.[2]
 }
 
 /** A suffix for the error message about a rejected value, if enclosing quotes may be the cause. */
 export function quotesHint(text: string): string {
-  return withinQuotes(text) === undefined
+  return unquote(text) === undefined
     ? ''
     : '. The quotes are treated as part of the value: remove them'
 }

@@ -1,30 +1,30 @@
 /** Returns the known name most similar to `given`, or undefined if none is close enough. */
 export function nearest(given: string, known: readonly string[]): string | undefined {
-  const plain = (name: string) => name.toLowerCase().replaceAll(/^balsa_|[-_]/g, '')
-  const wanted = plain(given)
+  const normalize = (name: string) => name.toLowerCase().replaceAll(/^balsa_|[-_]/g, '')
+  const target = normalize(given)
   let best: string | undefined
-  let least = Math.floor(wanted.length / 3) + 1
+  let bestDistance = Math.floor(target.length / 3) + 1
   for (const name of known) {
-    const distance = editDistance(wanted, plain(name))
-    if (distance < least) [best, least] = [name, distance]
+    const distance = editDistance(target, normalize(name))
+    if (distance < bestDistance) [best, bestDistance] = [name, distance]
   }
   // Also accepts a known name with a suffix, such as `dataDir` for `data`.
-  return best ?? known.find((name) => plain(name).length > 3 && wanted.startsWith(plain(name)))
+  return best ?? known.find((name) => normalize(name).length > 3 && target.startsWith(normalize(name)))
 }
 
 /** Names that other programs use for a setting. */
-const OTHER_NAMES: Readonly<Record<string, string>> = { BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' }
+const ALIASES: Readonly<Record<string, string>> = { BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' }
 
 /**
  * Guesses the intended variable: one whose words all appear in `given`, such as `BALSA_ID` in `BALSA_NODE_ID`, or
  * else one with a similar name.
  */
-export function meantVariable(given: string, known: readonly string[]): string | undefined {
+export function suggestVariable(given: string, known: readonly string[]): string | undefined {
   const words = given.split('_')
-  const within = known.filter((name) => name.split('_').every((word) => words.includes(word)))
-  const [longest] = within.sort((a, b) => b.length - a.length)
-  const other = OTHER_NAMES[given]
-  return longest ?? (other !== undefined && known.includes(other) ? other : nearest(given, known))
+  const contained = known.filter((name) => name.split('_').every((word) => words.includes(word)))
+  const [longest] = contained.sort((a, b) => b.length - a.length)
+  const alias = ALIASES[given]
+  return longest ?? (alias !== undefined && known.includes(alias) ? alias : nearest(given, known))
 }
 
 /**
@@ -36,8 +36,8 @@ function editDistance(from: string, to: string): number {
   for (let i = 1; i <= from.length; i++) {
     const next = [i]
     for (let j = 1; j <= to.length; j++) {
-      const changed = row[j - 1]! + (from[i - 1] === to[j - 1] ? 0 : 1)
-      next.push(Math.min(changed, row[j]! + 1, next[j - 1]! + 1))
+      const substituted = row[j - 1]! + (from[i - 1] === to[j - 1] ? 0 : 1)
+      next.push(Math.min(substituted, row[j]! + 1, next[j - 1]! + 1))
     }
     row = next
   }
@@ -50,7 +50,7 @@ function editDistance(from: string, to: string): number {
  */
 const INVISIBLE = /(?![\u200c\u200d])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u00a0\u202f]/u
 
-const NAMES: ReadonlyMap<string, string> = new Map([
+const CHARACTER_NAMES: ReadonlyMap<string, string> = new Map([
   ['\r', 'carriage return'],
   ['\n', 'line break'],
   ['\t', 'tab'],
@@ -62,15 +62,15 @@ const NAMES: ReadonlyMap<string, string> = new Map([
 /**
  * Describes the first invisible character in a string, such as "an invisible carriage return (U+000D) at the end".
  */
-export function invisibleIn(text: string): string | undefined {
+export function describeInvisible(text: string): string | undefined {
   const match = INVISIBLE.exec(text)
   if (match === null) return undefined
   const [character] = match
   const code = character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')
   const before = text.slice(0, match.index)
   const rest = text.slice(match.index + character.length)
-  const place = rest === '' ? 'at the end' : before === '' ? 'at the start' : `after "${before}"`
-  return `an invisible ${NAMES.get(character) ?? 'character'} (U+${code}) ${place}`
+  const location = rest === '' ? 'at the end' : before === '' ? 'at the start' : `after "${before}"`
+  return `an invisible ${CHARACTER_NAMES.get(character) ?? 'character'} (U+${code}) ${location}`
 }
 
 export function withoutInvisible(text: string): string {

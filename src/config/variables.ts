@@ -11,20 +11,20 @@ export const SHARED_FLAGS: readonly string[] = Object.freeze(['tls-ca', 'tls-cer
  * whose certificate it is: `BALSA_SERVER_TLS_CERT` or `BALSA_CLIENT_TLS_CERT`.
  */
 export function environmentName(flag: string, reader: Reader = 'server'): string {
-  return plainName(flag.startsWith('tls-') ? `${reader}-${flag}` : flag)
+  return toVariableName(flag.startsWith('tls-') ? `${reader}-${flag}` : flag)
 }
 
 /**
  * Returns a variable's legacy name, which still works: `BALSA_TLS_CERT` for both nodes and clients. Undefined if it
  * has none.
  */
-export function olderName(flag: string): string | undefined {
-  return flag.startsWith('tls-') ? plainName(flag) : undefined
+export function legacyName(flag: string): string | undefined {
+  return flag.startsWith('tls-') ? toVariableName(flag) : undefined
 }
 
 /** All variable names that set a flag on a node. */
 export function variableNames(flag: string): readonly string[] {
-  return [environmentName(flag), olderName(flag)].filter((name) => name !== undefined)
+  return [environmentName(flag), legacyName(flag)].filter((name) => name !== undefined)
 }
 
 /**
@@ -40,13 +40,13 @@ export function variableOf(
   const isSet = (name: string): boolean => (env[name] ?? '') !== ''
   const name = environmentName(flag, reader)
   if (isSet(name)) return { name, value: env[name]! }
-  const older = olderName(flag)
-  if (older === undefined || !isSet(older)) return undefined
+  const legacy = legacyName(flag)
+  if (legacy === undefined || !isSet(legacy)) return undefined
   if (SHARED_FLAGS.includes(flag) && SHARED_FLAGS.some((other) => isSet(environmentName(other, reader))))
     return undefined
-  return { name: older, value: env[older]! }
+  return { name: legacy, value: env[legacy]! }
 }
 
-function plainName(flag: string): string {
+function toVariableName(flag: string): string {
   return `BALSA_${flag.toUpperCase().replaceAll('-', '_')}`
 }

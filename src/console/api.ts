@@ -2,20 +2,20 @@
 import type { ErrorCode, ErrorReason } from '../errors.ts'
 import type { ClusterOverview, ClusterRequest } from './cluster/messages.ts'
 import type { KeysApi } from './keys/types.ts'
-import type { NodeAction, RaftAnswer } from './raft/types.ts'
+import type { NodeAction, RaftResponse } from './raft/types.ts'
 
 /** The methods by name. Each is served at `POST /console/api/NAME`, with a JSON request and response. */
 export interface Api extends KeysApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
   cluster(request: ClusterRequest): ClusterOverview
-  raft(request: object): RaftAnswer
+  raft(request: object): RaftResponse
   /** If the serving node is about to stop, `moveTo` is the address of another node. */
   controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }
 }
 
 export type RequestOf<Name extends keyof Api> = Parameters<Api[Name]>[0]
-export type AnswerOf<Name extends keyof Api> = ReturnType<Api[Name]>
+export type ResponseOf<Name extends keyof Api> = ReturnType<Api[Name]>
 
 /** The body of every non-200 response. */
 export interface Failure {

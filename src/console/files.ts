@@ -5,7 +5,7 @@ import { gzip } from 'node:zlib'
 import type { PlainRequest, PlainResponse } from '../rpc/plain-request.ts'
 
 /** The bundled browser code. The path is the same from `src` and from `dist`. */
-const FOLDER = new URL('../../dist/console/ui/', import.meta.url)
+const UI_DIR = new URL('../../dist/console/ui/', import.meta.url)
 
 const FILES = new Map([
   ['/console', { name: 'index.html', type: 'text/html; charset=utf-8' }],
@@ -18,7 +18,7 @@ const FILES = new Map([
  * The page may run only its own script, connect only to this node, never parse strings as markup, and never be
  * framed.
  */
-const POLICY = [
+const CONTENT_SECURITY_POLICY = [
   "default-src 'none'",
   ...['script', 'style', 'img', 'connect'].map((kind) => `${kind}-src 'self'`),
   ...['base-uri', 'form-action', 'frame-ancestors'].map((directive) => `${directive} 'none'`),
@@ -39,15 +39,15 @@ export function fileHandler(): (
 ) => Promise<void> {
   const contents = new Map<string, Content>()
   return async (path, { method, headers }, response) => {
-    const say = (status: number, text: string, more = {}): void => {
-      response.writeHead(status, { 'Content-Type': 'text/plain; charset=utf-8', ...more })
+    const sendText = (status: number, text: string, extraHeaders = {}): void => {
+      response.writeHead(status, { 'Content-Type': 'text/plain; charset=utf-8', ...extraHeaders })
       response.end(`${text}\n`)
     }
     // All links are relative, so that a proxy can add a path prefix.
-    if (path === '/console/') return say(302, 'The console is at /console.', { Location: '../console' })
+    if (path === '/console/') return sendText(302, 'The console is at /console.', { Location: '../console' })
     const file = FILES.get(path)
-    if (file === undefined) return say(404, 'Not found. The console is at /console.')
-    if (method !== 'GET' && method !== 'HEAD') return say(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
+    if (file === undefined) return sendText(404, 'Not found. The console is at /console.')
+    if (method !== 'GET' && method !== 'HEAD') return sendText(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
     if (!contents.has(path)) contents.set(path, await load(file.name))
     const { plain, gzipped, etag } = contents.get(path)!
     // Browsers revalidate every time, so an upgrade takes effect on the next reload.
@@ -64,7 +64,7 @@ export function fileHandler(): (
       ...(body === gzipped && { 'Content-Encoding': 'gzip' }),
       'Content-Type': file.type,
       'Content-Length': body.length,
-      'Content-Security-Policy': POLICY,
+      'Content-Security-Policy': CONTENT_SECURITY_POLICY,
       'X-Content-Type-Options': 'nosniff',
     })
     response.end(body)
@@ -72,7 +72,7 @@ export function fileHandler(): (
 }
 
 async function load(name: string): Promise<Content> {
-  const plain = await readFile(new URL(name, FOLDER))
+  const plain = await readFile(new URL(name, UI_DIR))
   const etag = `W/"${createHash('sha256').update(plain).digest('base64url')}"`
   return { plain, gzipped: await promisify(gzip)(plain), etag }
 }

@@ -1,15 +1,15 @@
 import { BalsaError, InvalidArgumentError } from '../errors.ts'
-import { NOTHING } from '../kv/rights.ts'
-import { bodyOf, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
+import { ANY_USER } from '../kv/rights.ts'
+import { readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
 import { toError } from '../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
-import type { ConsoleCaller, ConsoleParts } from './method.ts'
+import type { ConsoleCaller, ConsoleDeps } from './method.ts'
 import { consoleMethods } from './methods.ts'
 
 const API = '/console/api/'
 
-const WITHOUT_LOGIN: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
+const PUBLIC_METHODS: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
 
 /** The HTTP status for each error code. All others map to 503. */
 const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
@@ -27,13 +27,13 @@ const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/
 export type ConsoleHandler = (path: string, request: PlainRequest, response: PlainResponse) => Promise<void>
 
 /** Returns the handler for the console's static files and API methods. */
-export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
+export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
   const methods = new Map<string, (request: object, caller: ConsoleCaller) => unknown>(
-    Object.entries(consoleMethods(parts)),
+    Object.entries(consoleMethods(deps)),
   )
   const sendFile = fileHandler()
   // Leaves room for base64 and for the fields around a value.
-  const mostBytes = 2 * parts.config.maxRequestBytes + 64 * 1024
+  const maxBytes = 2 * deps.config.maxRequestBytes + 64 * 1024
 
   return async (path, request, response) => {
     if (!path.startsWith(API)) return sendFile(path, request, response)
@@ -52,13 +52,13 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
     if (request.headers.origin === undefined)
       return fail(response, { code: 'PERMISSION_DENIED', message: 'missing Origin header' })
     try {
-      const caller = await callerOf(request, response, parts)
-      const { standing, rights } = parts.replica
+      const caller = await callerOf(request, response, deps)
+      const { servingGuard, rights } = deps.replica
       // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
-        standing.refusal ?? (WITHOUT_LOGIN.has(name) ? undefined : rights.refusalOf(caller.user, NOTHING))
+        servingGuard.refusal ?? (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
-      send(response, 200, await method(await jsonOf(request, mostBytes), caller))
+      send(response, 200, await method(await readJson(request, maxBytes), caller))
     } catch (error) {
       fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: String(error) })
     }
@@ -68,20 +68,20 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
 async function callerOf(
   request: PlainRequest,
   response: PlainResponse,
-  { callers }: ConsoleParts,
+  { callers }: ConsoleDeps,
 ): Promise<ConsoleCaller> {
-  const gone = new AbortController()
-  const { signal } = gone
+  const controller = new AbortController()
+  const { signal } = controller
   response.once('close', () => {
-    if (!response.writableFinished) gone.abort()
+    if (!response.writableFinished) controller.abort()
   })
   const isLoopback = usesLoopback(request)
   const isSecure = isLoopback || request.headers.origin!.startsWith('https://')
   const authorization = isSecure ? request.headers.authorization : undefined
   const user = await callers.userOf({ authorization })
-  let cancelled: (() => void) | undefined
-  signal.addEventListener('abort', () => cancelled?.())
-  return { authorization, user, isSecure, isLoopback, signal, whenCancelled: (run) => void (cancelled = run) }
+  let onCanceled: (() => void) | undefined
+  signal.addEventListener('abort', () => onCanceled?.())
+  return { authorization, user, isSecure, isLoopback, signal, onCancel: (run) => void (onCanceled = run) }
 }
 
 /**
@@ -92,10 +92,10 @@ function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): bo
   return LOOPBACK.test(origin.replace(/^https?:\/\//, '')) && LOOPBACK.test(host)
 }
 
-async function jsonOf(request: PlainRequest, mostBytes: number): Promise<object> {
-  const text = await bodyOf(request, mostBytes)
+async function readJson(request: PlainRequest, maxBytes: number): Promise<object> {
+  const text = await readBody(request, maxBytes)
   if (text === undefined)
-    throw new InvalidArgumentError(`the request is larger than ${mostBytes} bytes`, {
+    throw new InvalidArgumentError(`the request is larger than ${maxBytes} bytes`, {
       reason: 'REQUEST_TOO_LARGE',
     })
   if (!text.trimStart().startsWith('{')) throw new InvalidArgumentError('the request must be a JSON object')
@@ -115,9 +115,9 @@ function fail(
   send(response, status, { code, reason, message, outcomeUnknown })
 }
 
-function send(response: PlainResponse, status: number, answer: unknown): void {
+function send(response: PlainResponse, status: number, body: unknown): void {
   if (response.destroyed) return
-  const text = JSON.stringify(answer)
+  const text = JSON.stringify(body)
   response.writeHead(status, {
     'Content-Type': 'application/json',
     'Content-Length': Buffer.byteLength(text),

@@ -6,12 +6,12 @@ import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { Router } from '../services/router.ts'
-import type { AnswerOf, Api, RequestOf } from './api.ts'
+import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 
 /** The node components that the console's methods depend on. */
-export interface ConsoleParts {
+export interface ConsoleDeps {
   readonly config: NodeConfig
   readonly description: NodeDescription
   readonly readStatus: ReadStatus
@@ -49,5 +49,5 @@ export type Methods<Names extends keyof Api = keyof Api> = {
   readonly [Name in Names]: (
     request: Unchecked<RequestOf<Name>>,
     caller: ConsoleCaller,
-  ) => AnswerOf<Name> | Promise<AnswerOf<Name>>
+  ) => ResponseOf<Name> | Promise<ResponseOf<Name>>
 }

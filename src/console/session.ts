@@ -1,8 +1,8 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../errors.ts'
-import { NOTHING, unauthenticated } from '../kv/rights.ts'
+import { ANY_USER, unauthenticated } from '../kv/rights.ts'
 import { toError } from '../wire/error-detail.ts'
 import { tokenFor } from '../wire/token.ts'
-import type { ConsoleParts, Methods } from './method.ts'
+import type { ConsoleDeps, Methods } from './method.ts'
 
 /** How long a login lasts. */
 const LOGIN_MS = 12 * 3600_000
@@ -13,13 +13,13 @@ export function sessionMethods({
   description,
   replica,
   callers,
-}: ConsoleParts): Methods<'session' | 'login'> {
+}: ConsoleDeps): Methods<'session' | 'login'> {
   return {
     session(_request, { user, isSecure }) {
       const { rights } = replica
       const node = { node: config.id, clusterName: description.clusterName, version: description.version }
       if (!rights.enabled) return { ...node, access: 'open' }
-      if (rights.refusalOf(user, NOTHING) === undefined) return { ...node, access: 'logged-in', user }
+      if (rights.refusalOf(user, ANY_USER) === undefined) return { ...node, access: 'logged-in', user }
       return { ...node, access: isSecure ? 'logged-out' : 'insecure' }
     },
 

@@ -1,4 +1,4 @@
-import { isInParts, type Outgoing } from '../rpc/message-framing.ts'
+import { isMultipart, type OutgoingMessage } from '../rpc/message-framing.ts'
 import { status } from '../rpc/status.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
@@ -11,7 +11,7 @@ import type { Caller, IncomingStream } from '../rpc/message-stream.ts'
  * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
  * fields. Rejects with EtcdError.
  */
-export type Answer<Request = never> = (
+export type MethodHandler<Request = never> = (
   request: Request,
   caller: Caller,
   /** The size of the encoded request. */
@@ -19,7 +19,7 @@ export type Answer<Request = never> = (
 ) => Promise<object>
 
 /** Creates the handler for a unary method. */
-export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
+export function unaryHandler(method: Method, handle: MethodHandler): UnaryHandler {
   return (call) => {
     let request: unknown
     try {
@@ -30,17 +30,17 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
     }
     // A failure to encode the response, such as one too large for JSON, also affects only this call.
     const respond = async (): Promise<void> => {
-      const response = await answer(request as never, call, call.request.length)
+      const response = await handle(request as never, call, call.request.length)
       if (response instanceof PacedResponse) await response.send(call)
-      else call.answer(encoded(method, response))
+      else call.respond(encodeResponse(method, response))
     }
     respond().catch((error: unknown) => call.fail(statusOf(error)))
   }
 }
 
 /** Encodes a response, unless it is already encoded. */
-export function encoded(method: Method, response: object): Outgoing {
-  return response instanceof Uint8Array || isInParts(response) ? response : method.responseSerialize(response)
+export function encodeResponse(method: Method, response: object): OutgoingMessage {
+  return response instanceof Uint8Array || isMultipart(response) ? response : method.responseSerialize(response)
 }
 
 /** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */
@@ -53,59 +53,59 @@ export function statusOf(error: unknown): CallStatus {
 export interface EtcdStream extends IncomingStream {
   readonly context: { readonly headers: { get(name: string): string | undefined } }
   /** Sends the response headers now instead of with the first message. */
-  begin(): void
-  send(message: Outgoing): void
+  sendHeaders(): void
+  send(message: OutgoingMessage): void
   /** Ends the stream after all queued messages. */
-  finish(last: CallStatus): void
+  finish(finalStatus: CallStatus): void
 }
 
 /** Sending pauses while more than this many bytes are unsent. */
-const ENOUGH_BYTES = 1024 * 1024
+const HIGH_WATER_BYTES = 1024 * 1024
 
 /** Sends a response. Resolves when there is room for the next one. Rejects if the client has disconnected. */
-export type Send = (response: Outgoing) => Promise<void>
+export type Send = (response: OutgoingMessage) => Promise<void>
 
 /** Creates the handler for a server-streaming method: one request, any number of responses. */
-export function responsesHandler<Request>(
+export function serverStreamHandler<Request>(
   method: Method,
   respond: (request: Request, caller: Caller, send: Send) => Promise<void>,
 ): (stream: EtcdStream) => void {
   return (stream) => {
-    let hasAsked = false
+    let hasRequest = false
     let isClosed = false
-    let goOn = (): void => {}
-    let gone = (): void => {}
+    let resume = (): void => {}
+    let cancelListener = (): void => {}
     const caller: Caller = {
       connection: stream.connection,
       peerName: stream.peerName,
       authorization: stream.authorization,
-      whenCancelled: (run) => void (gone = run),
+      onCancel: (listener) => void (cancelListener = listener),
     }
     const send: Send = async (response) => {
       if (isClosed) throw errors.canceled
       stream.send(response)
-      if (stream.unsentBytes > ENOUGH_BYTES) await new Promise<void>((resolve) => (goOn = resolve))
+      if (stream.unsentBytes > HIGH_WATER_BYTES) await new Promise<void>((resolve) => (resume = resolve))
     }
-    const answer = async (bytes: Uint8Array): Promise<void> =>
+    const handle = async (bytes: Uint8Array): Promise<void> =>
       respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
-    stream.hear({
+    stream.listen({
       message(bytes) {
         // A second request would violate the protocol.
-        if (hasAsked) return
-        hasAsked = true
-        answer(bytes).then(
+        if (hasRequest) return
+        hasRequest = true
+        handle(bytes).then(
           () => stream.end(),
           (error: unknown) => stream.finish(statusOf(error)),
         )
       },
       left() {
-        if (stream.unsentBytes <= ENOUGH_BYTES) goOn()
+        if (stream.unsentBytes <= HIGH_WATER_BYTES) resume()
       },
       ended() {},
       closed() {
         isClosed = true
-        gone()
-        goOn()
+        cancelListener()
+        resume()
       },
     })
   }

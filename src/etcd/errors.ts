@@ -14,7 +14,7 @@ export class EtcdError extends Error {
   }
 }
 
-const error = (code: number, words: string): EtcdError => new EtcdError(code, `etcdserver: ${words}`)
+const error = (code: number, text: string): EtcdError => new EtcdError(code, `etcdserver: ${text}`)
 const { CANCELLED, FAILED_PRECONDITION, INVALID_ARGUMENT, NOT_FOUND, OUT_OF_RANGE, UNAVAILABLE } = status
 
 /** The etcd 3.7 errors that Balsa uses (api/v3rpc/rpctypes/error.go). */
@@ -103,7 +103,7 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
  */
 export function errorOf(
   { code, reason, message, lasting, notExecuted }: ErrorDetail,
-  isNamed: boolean,
+  hasCredentials: boolean,
 ): EtcdError {
   const known = reason && BY_REASON[reason]
   if (known !== undefined) return known
@@ -115,7 +115,7 @@ export function errorOf(
     case 'RESOURCE_EXHAUSTED':
       return lasting ? errors.noSpace : errors.tooManyRequests
     case 'UNAUTHENTICATED':
-      return isNamed ? errors.invalidAuthToken : errors.userEmpty
+      return hasCredentials ? errors.invalidAuthToken : errors.userEmpty
     case 'PERMISSION_DENIED':
       return errors.permissionDenied
     case 'NOT_LEADER':

@@ -1,20 +1,20 @@
 import type { Caller } from '../rpc/message-stream.ts'
 import type { Callers } from '../services/callers.ts'
-import { RENEWED_MS } from '../wire/token.ts'
-import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
+import { RENEWABLE_TOKEN_TTL_MS } from '../wire/token.ts'
+import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 import type { CommandResult, Operation } from '../wire/types.ts'
 
 /** A token in use is renewed at this interval. */
-const INTERVAL_MS = 5 * 60_000
+const RENEW_INTERVAL_MS = 5 * 60_000
 
 /** Delay before retrying a failed renewal. */
-const AGAIN_MS = 10_000
+const RETRY_MS = 10_000
 
 /** Maximum number of tokens tracked. An evicted token is renewed immediately on its next use. */
-const MOST_TOKENS = 10_000
+const MAX_TOKENS = 10_000
 
 interface LeaseStore {
-  read(request: ReadRequest, caller: Caller): Promise<ReadAnswer>
+  read(request: ReadRequest, caller: Caller): Promise<ReadResponse>
   write(operation: Operation, caller: Caller): Promise<CommandResult>
 }
 
@@ -25,7 +25,7 @@ interface LeaseStore {
  * then on lives as long as that lease. All nodes therefore agree on its expiry, even after a restart, and the leader
  * renews leases without writing anything. A command that logs in, sends one request and exits costs nothing.
  */
-export class Logins {
+export class TokenRenewer {
   readonly #store: LeaseStore
   readonly #callers: Pick<Callers, 'tokenOf'>
   /**
@@ -40,18 +40,18 @@ export class Logins {
   }
 
   /** Records a use of the caller's token, and renews it if due. */
-  used({ authorization, peerName }: Caller): void {
+  touch({ authorization, peerName }: Caller): void {
     if (authorization === undefined || !/^bearer /i.test(authorization)) return
     const now = Date.now()
     if (now < (this.#renewAt.get(authorization) ?? 0)) return
     const token = this.#callers.tokenOf({ authorization })
     if (token === undefined) return
-    if (token.lease === undefined) return this.#remember(authorization, token.expiresAtMs)
-    const isNew = token.expiresAtMs - now > RENEWED_MS - INTERVAL_MS
-    this.#remember(authorization, isNew ? token.expiresAtMs - RENEWED_MS + INTERVAL_MS : now + INTERVAL_MS)
+    if (token.lease === undefined) return this.#setRenewAt(authorization, token.expiresAtMs)
+    const isNew = token.expiresAtMs - now > RENEWABLE_TOKEN_TTL_MS - RENEW_INTERVAL_MS
+    this.#setRenewAt(authorization, isNew ? token.expiresAtMs - RENEWABLE_TOKEN_TTL_MS + RENEW_INTERVAL_MS : now + RENEW_INTERVAL_MS)
     if (isNew) return
     this.#renew(token.lease, token.expiresAtMs, { authorization, peerName }).catch(() =>
-      this.#remember(authorization, Date.now() + AGAIN_MS),
+      this.#setRenewAt(authorization, Date.now() + RETRY_MS),
     )
   }
 
@@ -61,11 +61,11 @@ export class Logins {
     const [status] = (await this.#store.read(renewal, caller)).rest?.leases ?? []
     // An expired token without a lease must not be revived.
     if ((status?.ttlMs ?? 0) > 0 || Date.now() >= expiresAtMs) return
-    await this.#store.write({ type: 'grantLease', lease, ttlMs: RENEWED_MS }, caller)
+    await this.#store.write({ type: 'grantLease', lease, ttlMs: RENEWABLE_TOKEN_TTL_MS }, caller)
   }
 
-  #remember(authorization: string, renewAtMs: number): void {
-    if (this.#renewAt.size >= MOST_TOKENS) this.#renewAt.delete(this.#renewAt.keys().next().value!)
+  #setRenewAt(authorization: string, renewAtMs: number): void {
+    if (this.#renewAt.size >= MAX_TOKENS) this.#renewAt.delete(this.#renewAt.keys().next().value!)
     this.#renewAt.set(authorization, renewAtMs)
   }
 }

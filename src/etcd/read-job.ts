@@ -3,7 +3,7 @@ import { type BudgetUser, SMALL_BYTES } from '../rpc/response-budget.ts'
 import { status } from '../rpc/status.ts'
 import type { UnaryCall } from '../rpc/unary-call.ts'
 import type { RangeQuery } from '../wire/range.ts'
-import type { ReadAnswer } from '../wire/reads.ts'
+import type { ReadResponse } from '../wire/reads.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { EtcdNode } from './node.ts'
 
@@ -55,11 +55,11 @@ export class PacedResponse {
   /** Rejects with EtcdError, possibly after part of the response has been sent. */
   send(call: UnaryCall): Promise<void> {
     return ReadJob.run(this.#node, call, async (job) => {
-      const parts = await job.restarting(this.build)
+      const parts = await job.withRestarts(this.build)
       const length = lengthOf(parts)
       if (length > MAX_MESSAGE_BYTES) throw errors.responseTooLarge
-      if (length > SMALL_BYTES && job.isLarge && call.answerInSlices !== undefined) {
-        const body = call.answerInSlices(length)
+      if (length > SMALL_BYTES && job.isLarge && call.respondInSlices !== undefined) {
+        const body = call.respondInSlices(length)
         for await (const bytes of drain(parts))
           for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
             await job.awaitClient(body.write(bytes.subarray(at, at + SLICE_BYTES)))
@@ -67,14 +67,14 @@ export class PacedResponse {
           }
         return body.end()
       }
-      if (parts.every((part) => part instanceof Uint8Array)) return call.answer(parts)
-      if (job.isLarge) await job.keep(lengthOf(parts.filter((part) => !(part instanceof Uint8Array))))
-      const whole: Uint8Array[] = []
+      if (parts.every((part) => part instanceof Uint8Array)) return call.respond(parts)
+      if (job.isLarge) await job.reserve(lengthOf(parts.filter((part) => !(part instanceof Uint8Array))))
+      const chunks: Uint8Array[] = []
       for await (const bytes of drain(parts)) {
-        whole.push(bytes)
+        chunks.push(bytes)
         await job.pause()
       }
-      call.answer(whole)
+      call.respond(chunks)
     })
   }
 }
@@ -93,19 +93,19 @@ export class ReadJob implements BudgetUser {
   /** Total size of the pages read so far. */
   readBytes = 0
   #sortedBytes = 0
-  #stopped: EtcdError | undefined
+  #stopError: EtcdError | undefined
   #interrupt: ((error: EtcdError) => void) | undefined
   #cancelRead: (() => void) | undefined
-  #turnBegan: number
+  #turnStartedAt: number
   /** True if a revision that the job chose itself has been compacted. */
-  #isOvertaken = false
+  #wasCompacted = false
   /** The highest revision returned by a read of the latest state. */
-  #chosen = 0
+  #chosenRevision = 0
 
   private constructor(node: EtcdNode, caller: Caller) {
     this.node = node
     this.connection = caller.connection
-    this.#turnBegan = node.clock.now()
+    this.#turnStartedAt = node.clock.now()
     this.caller = {
       peerName: caller.peerName,
       authorization: caller.authorization,
@@ -114,10 +114,10 @@ export class ReadJob implements BudgetUser {
       deadline: caller.deadline ?? Infinity,
       needsLeader: caller.needsLeader ?? false,
       cancelled: false,
-      whenCancelled: (run) => void (this.#cancelRead = run),
+      onCancel: (listener) => void (this.#cancelRead = listener),
     }
     if (caller.cancelled === true) this.#stop(errors.canceled)
-    else caller.whenCancelled?.(() => this.#stop(errors.canceled))
+    else caller.onCancel?.(() => this.#stop(errors.canceled))
   }
 
   /** Runs `work` as a job, then releases its share of the budget. */
@@ -138,14 +138,14 @@ export class ReadJob implements BudgetUser {
    * Reruns `build` if its revision is compacted meanwhile: a client reading the latest state does not expect that
    * error.
    */
-  async restarting<Result>(build: (job: ReadJob) => Promise<Result>): Promise<Result> {
+  async withRestarts<Result>(build: (job: ReadJob) => Promise<Result>): Promise<Result> {
     for (let restarts = 0; ; restarts++) {
       try {
         return await build(this)
       } catch (error) {
-        if (!this.#isOvertaken || restarts === MAX_RESTARTS) throw error
+        if (!this.#wasCompacted || restarts === MAX_RESTARTS) throw error
         this.node.budget.release(this)
-        this.#isOvertaken = this.isLarge = false
+        this.#wasCompacted = this.isLarge = false
         this.readBytes = this.#sortedBytes = 0
       }
     }
@@ -156,35 +156,35 @@ export class ReadJob implements BudgetUser {
    *
    * @param revision 0 for the latest revision
    */
-  async read(range: RangeQuery, revision: number, isStale: boolean, pageBytes: number): Promise<ReadAnswer> {
+  async read(range: RangeQuery, revision: number, isStale: boolean, pageBytes: number): Promise<ReadResponse> {
     await this.pause()
     const consistency = isStale ? 'stale' : 'linearizable'
     try {
-      const answer = await this.node.store.read(
+      const response = await this.node.store.read(
         { keys: [], range, consistency, revision, pageBytes },
         this.caller,
       )
-      if (revision === 0) this.#chosen = Math.max(this.#chosen, answer.revision)
-      return answer
+      if (revision === 0) this.#chosenRevision = Math.max(this.#chosenRevision, response.revision)
+      return response
     } catch (error) {
-      this.#isOvertaken = error === errors.compacted && revision === this.#chosen
-      throw this.#stopped ?? error
+      this.#wasCompacted = error === errors.compacted && revision === this.#chosenRevision
+      throw this.#stopError ?? error
     }
   }
 
   /** Yields to other work if this job has used up its turn. */
   async pause(): Promise<void> {
     const { clock } = this.node
-    if (clock.now() - this.#turnBegan >= TURN_MS) {
+    if (clock.now() - this.#turnStartedAt >= TURN_MS) {
       await new Promise<void>((resolve) => clock.soon(resolve))
-      this.#turnBegan = clock.now()
+      this.#turnStartedAt = clock.now()
     }
-    if (this.#stopped !== undefined) throw this.#stopped
+    if (this.#stopError !== undefined) throw this.#stopError
   }
 
   /** Returns true if the job is admitted to the budget without waiting. */
   tryAdmit(): boolean {
-    if (this.#stopped !== undefined) throw this.#stopped
+    if (this.#stopError !== undefined) throw this.#stopError
     return (this.isLarge = this.node.budget.tryAdmit(this))
   }
 
@@ -197,13 +197,13 @@ export class ReadJob implements BudgetUser {
   }
 
   /** Returns true if the job may hold these bytes in memory instead of reading them again later. */
-  tryKeep(bytes: number): boolean {
-    if (this.#stopped !== undefined) throw this.#stopped
-    return !this.isLarge || this.node.budget.tryKeep(this, bytes)
+  tryReserve(bytes: number): boolean {
+    if (this.#stopError !== undefined) throw this.#stopError
+    return !this.isLarge || this.node.budget.tryReserve(this, bytes)
   }
 
   /** Waits until the job may hold these bytes in memory. */
-  async keep(bytes: number): Promise<void> {
+  async reserve(bytes: number): Promise<void> {
     if (this.isLarge && bytes > 0) await this.#wait((resolve) => this.node.budget.grow(this, bytes, resolve))
   }
 
@@ -211,10 +211,10 @@ export class ReadJob implements BudgetUser {
    * Like `reserve`, but for a sort, which cannot be sent in pages. Rejects if the job's sorts exceed the node's
    * memory limit.
    */
-  async keepSorted(bytes: number): Promise<void> {
+  async reserveForSort(bytes: number): Promise<void> {
     const { maxResponseBytes } = this.node.budget
     this.#sortedBytes += Math.max(0, bytes)
-    if (this.#sortedBytes <= maxResponseBytes) return this.keep(bytes)
+    if (this.#sortedBytes <= maxResponseBytes) return this.reserve(bytes)
     const available = `${Math.floor(maxResponseBytes / 2 ** 20)} MiB`
     throw new EtcdError(
       status.RESOURCE_EXHAUSTED,
@@ -227,14 +227,14 @@ export class ReadJob implements BudgetUser {
    *
    * @param drained undefined if there is no need to wait
    */
-  async awaitClient(room: Promise<void> | undefined): Promise<void> {
-    if (room === undefined) return
+  async awaitClient(drained: Promise<void> | undefined): Promise<void> {
+    if (drained === undefined) return
     const timer = this.node.budget.awaitClient(this)
     try {
-      await this.#wait((resolve, reject) => void room.then(resolve, reject))
+      await this.#wait((resolve, reject) => void drained.then(resolve, reject))
     } finally {
       timer.cancel()
-      room.catch(() => {})
+      drained.catch(() => {})
     }
   }
 
@@ -242,19 +242,19 @@ export class ReadJob implements BudgetUser {
     this.#stop(errors.stalled)
   }
 
-  #wait(begin: (resolve: () => void, reject: (error: unknown) => void) => void): Promise<void> {
+  #wait(start: (resolve: () => void, reject: (error: unknown) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#stopped !== undefined) return reject(this.#stopped)
+      if (this.#stopError !== undefined) return reject(this.#stopError)
       this.#interrupt = reject
-      begin(resolve, reject)
+      start(resolve, reject)
     })
   }
 
-  #stop(why: EtcdError): void {
-    this.#stopped ??= why
+  #stop(error: EtcdError): void {
+    this.#stopError ??= error
     this.caller.cancelled = true
     this.node.budget.release(this)
-    this.#interrupt?.(why)
+    this.#interrupt?.(error)
     this.#cancelRead?.()
   }
 }

@@ -5,23 +5,23 @@ import type { Callers } from '../services/callers.ts'
 import type { Router } from '../services/router.ts'
 import type { MemberStatus } from '../wire/members.ts'
 import { Writer } from '../wire/protobuf.ts'
-import { authAnswers } from './admin/auth.ts'
-import { clusterAnswers } from './admin/cluster.ts'
+import { authMethods } from './admin/auth.ts'
+import { clusterMethods } from './admin/cluster.ts'
 import { snapshotResponder, type WriteSnapshot } from './admin/snapshot.ts'
-import { electionAnswers, observeHandler } from './coordination/election.ts'
-import { kvAnswers } from './kv/kv.ts'
-import { keepAliveHandler, leaseAnswers } from './lease.ts'
-import { lockAnswers } from './coordination/lock.ts'
-import { maintenanceAnswers } from './admin/maintenance.ts'
+import { electionMethods, observeHandler } from './coordination/election.ts'
+import { kvMethods } from './kv/kv.ts'
+import { keepAliveHandler, leaseMethods } from './lease.ts'
+import { lockMethods } from './coordination/lock.ts'
+import { maintenanceMethods } from './admin/maintenance.ts'
 import { type RangeRequest, loadEtcdProtos, methodsOf, type Method } from './messages.ts'
-import { EtcdNode, memberIdOf, type EtcdNodeParts } from './node.ts'
-import { plainGets, plainPuts } from './kv/transcoding.ts'
+import { EtcdNode, memberIdOf, type EtcdNodeDeps } from './node.ts'
+import { simpleGetHandler, simplePutHandler } from './kv/transcoding.ts'
 import { streamRange } from './kv/range.ts'
 import { EtcdStore } from './store.ts'
-import { unaryHandler, type Answer, responsesHandler, type EtcdStream } from './calls.ts'
-import { etcdNews, WatchStream } from './watch.ts'
+import { unaryHandler, type MethodHandler, serverStreamHandler, type EtcdStream } from './calls.ts'
+import { etcdEventFormat, WatchStream } from './watch.ts'
 
-export interface EtcdServicesParts extends Omit<EtcdNodeParts, 'store' | 'callers'> {
+export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'> {
   readonly router: Router
   readonly callers: Callers
   readonly writeSnapshot: WriteSnapshot
@@ -44,24 +44,24 @@ export function etcdServices({
   callers,
   tls,
   writeSnapshot,
-  ...parts
-}: EtcdServicesParts): EtcdServices {
+  ...deps
+}: EtcdServicesDeps): EtcdServices {
   const protos = loadEtcdProtos()
   const store = new EtcdStore(router, callers)
   // Some clients only watch or request the status. Their tokens must be kept alive too.
   const users: Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'> = {
-    userOf(asking) {
-      store.used(asking)
-      return callers.userOf(asking)
+    userOf(caller) {
+      store.touchToken(caller)
+      return callers.userOf(caller)
     },
     userWith: (login) => callers.userWith(login),
     hash: (password) => callers.hash(password),
-    expiryOf: (asking, ifRenewed) => callers.expiryOf(asking, ifRenewed),
+    expiryOf: (caller, ifRenewed) => callers.expiryOf(caller, ifRenewed),
   }
-  const node = new EtcdNode({ ...parts, callers: users, store })
+  const node = new EtcdNode({ ...deps, callers: users, store })
   const url = (isSecure: boolean, address: string): string[] =>
     address === '' ? [] : [`${isSecure ? 'https' : 'http'}://${address}`]
-  const memberOf = ({ id, peerAddress, clientAddress, voter }: MemberStatus): object => ({
+  const toEtcdMember = ({ id, peerAddress, clientAddress, voter }: MemberStatus): object => ({
     ID: memberIdOf(id),
     // As in etcd, a member that has not started yet has no name.
     name: clientAddress === '' ? '' : id,
@@ -69,33 +69,33 @@ export function etcdServices({
     clientURLs: url(tls.clients, clientAddress),
     isLearner: !voter,
   })
-  const answers: Readonly<Record<string, Readonly<Record<string, Answer>>>> = {
-    'etcdserverpb.KV': kvAnswers(node),
-    'etcdserverpb.Lease': leaseAnswers(node),
-    'etcdserverpb.Cluster': clusterAnswers(node, memberOf),
-    'etcdserverpb.Maintenance': maintenanceAnswers(node),
-    'etcdserverpb.Auth': authAnswers(node, users),
-    'v3lockpb.Lock': lockAnswers(node, users),
-    'v3electionpb.Election': electionAnswers(node, users),
+  const methodsByService: Readonly<Record<string, Readonly<Record<string, MethodHandler>>>> = {
+    'etcdserverpb.KV': kvMethods(node),
+    'etcdserverpb.Lease': leaseMethods(node),
+    'etcdserverpb.Cluster': clusterMethods(node, toEtcdMember),
+    'etcdserverpb.Maintenance': maintenanceMethods(node),
+    'etcdserverpb.Auth': authMethods(node, users),
+    'v3lockpb.Lock': lockMethods(node, users),
+    'v3electionpb.Election': electionMethods(node, users),
   }
-  const unary = Object.entries(answers).flatMap(([service, byName]) => {
+  const unary = Object.entries(methodsByService).flatMap(([service, byName]) => {
     const methods = methodsOf(protos, service)
-    return Object.entries(byName).map(([name, answer]): [string, UnaryHandler] => {
+    return Object.entries(byName).map(([name, handler]): [string, UnaryHandler] => {
       const method = methods[name]!
-      return [method.path, unaryHandler(method, answer)]
+      return [method.path, unaryHandler(method, handler)]
     })
   })
   const handlers = new Map(unary)
   const { Range, Put } = methodsOf(protos, 'etcdserverpb.KV')
-  handlers.set(Range!.path, plainGets(node, handlers.get(Range!.path)!))
-  handlers.set(Put!.path, plainPuts(node, handlers.get(Put!.path)!))
-  const form = etcdNews(node)
+  handlers.set(Range!.path, simpleGetHandler(node, handlers.get(Range!.path)!))
+  handlers.set(Put!.path, simplePutHandler(node, handlers.get(Put!.path)!))
+  const format = etcdEventFormat(node)
   const turns = new Turns(node.clock)
   const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
   const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
     [
       methodsOf(protos, 'etcdserverpb.Watch').Watch!,
-      (stream, method) => stream.hear(new WatchStream({ node, callers: users, method, form, turns }, stream)),
+      (stream, method) => stream.listen(new WatchStream({ node, callers: users, method, format, turns }, stream)),
     ],
     [
       methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!,
@@ -108,11 +108,11 @@ export function etcdServices({
     [
       methodsOf(protos, 'etcdserverpb.KV').RangeStream!,
       (stream, method) =>
-        responsesHandler(method, (request: RangeRequest, caller, send) =>
-          streamRange(node, request, caller, (response) => send(wrapped(response))),
+        serverStreamHandler(method, (request: RangeRequest, caller, send) =>
+          streamRange(node, request, caller, (response) => send(wrapRangeResponse(response))),
         )(stream),
     ],
-    [snapshot, responsesHandler(snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
+    [snapshot, serverStreamHandler(snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
   ]
   return {
     protos,
@@ -125,7 +125,7 @@ export function etcdServices({
 }
 
 /** Wraps a RangeResponse in a RangeStreamResponse. */
-function wrapped(response: readonly Uint8Array[]): readonly Uint8Array[] {
+function wrapRangeResponse(response: readonly Uint8Array[]): readonly Uint8Array[] {
   const writer = new Writer(8)
   writer.head(
     1,

@@ -8,9 +8,9 @@ import { errorOf, errors, type EtcdError } from './errors.ts'
 import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
 import type { EtcdNode } from './node.ts'
 import { keyRangeOf, uint } from './kv/ranges.ts'
-import { isNamed } from './store.ts'
-import { encoded, statusOf, type EtcdStream } from './calls.ts'
-import type { NewsForm } from '../watch/events.ts'
+import { hasCredentials } from './store.ts'
+import { encodeResponse, statusOf, type EtcdStream } from './calls.ts'
+import type { EventFormat } from '../watch/events.ts'
 import type { OpenWatch, WatchSink } from '../watch/watches.ts'
 import { Writer, NO_BYTES, bytesFieldSize } from '../wire/protobuf.ts'
 import type { KeyRange } from '../wire/range.ts'
@@ -22,25 +22,25 @@ import type { WatchEvent } from '../wire/watch.ts'
 const NO_ID = '-1'
 
 /** Interval between progress notifications for idle watches that request them, in milliseconds. */
-const PROGRESS_MS = 5000
+const PROGRESS_INTERVAL_MS = 5000
 /**
  * A progress request waits until all watches on the stream have caught up. This is the polling interval, in
  * milliseconds.
  */
-const CATCH_UP_MS = 20
+const CATCH_UP_POLL_MS = 20
 /** A stream that requires a leader is closed once this node has had none for this long, in milliseconds. */
-const WITHOUT_LEADER_MS = 3000
-const CHECK_MS = 500
+const NO_LEADER_TIMEOUT_MS = 3000
+const LEADER_CHECK_MS = 500
 
 /** Delivery to a stream's watches pauses while more than this many bytes are unsent. */
-const MOST_UNSENT_BYTES = 4 * 1024 * 1024
+const MAX_UNSENT_BYTES = 4 * 1024 * 1024
 
 /** A stream is paused while this many requests, or this many bytes of requests, are queued. */
 const MAX_WAITING_REQUESTS = 64
 const MAX_WAITING_BYTES = 64 * 1024
 
 /** When a stream ends, its watches are closed in batches of this size. */
-const CLOSED_PER_STEP = 256
+const CLOSE_BATCH_SIZE = 256
 
 /**
  * How long a stream pauses after a watch is rejected for lack of capacity, so that the client cannot retry at full
@@ -48,24 +48,24 @@ const CLOSED_PER_STEP = 256
  */
 const FULL_DELAY_MS = 2
 
-export interface WatchParts {
+export interface WatchStreamDeps {
   /** Requests are handled after the turn in which they arrive, so they need their own turns. */
   readonly turns: Pick<Turns, 'result'>
   readonly node: EtcdNode
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly method: Method
-  readonly form: NewsForm<EtcdNews>
+  readonly format: EventFormat<EtcdEventBatch>
 }
 
 /** `Watch.Watch`: any number of watches on one stream. */
 export class WatchStream implements IncomingListener {
-  readonly #parts: WatchParts
+  readonly #deps: WatchStreamDeps
   readonly #stream: EtcdStream
   readonly #watchers = new Map<string, Watcher>()
   #nextId = 0
   #isClosed = false
   /** Requests are handled sequentially, because authenticating the caller is asynchronous. */
-  #last: Promise<void> = Promise.resolve()
+  #requestQueue: Promise<void> = Promise.resolve()
   #waiting = 0
   #waitingBytes = 0
   #wantsProgress = false
@@ -75,15 +75,15 @@ export class WatchStream implements IncomingListener {
   #wasCongested = false
   #timers: Timer[] = []
 
-  constructor(parts: WatchParts, stream: EtcdStream) {
-    this.#parts = parts
+  constructor(deps: WatchStreamDeps, stream: EtcdStream) {
+    this.#deps = deps
     this.#stream = stream
     // Clients wait for the response headers before sending requests.
-    stream.begin()
-    this.#every(PROGRESS_MS, () => {
-      for (const watcher of this.#watchers.values()) watcher.tellProgress()
+    stream.sendHeaders()
+    this.#every(PROGRESS_INTERVAL_MS, () => {
+      for (const watcher of this.#watchers.values()) watcher.notifyProgress()
     })
-    if (needsLeader(stream.context.headers)) this.#needLeader()
+    if (needsLeader(stream.context.headers)) this.#requireLeader()
   }
 
   message(bytes: Uint8Array): void {
@@ -92,7 +92,7 @@ export class WatchStream implements IncomingListener {
     const isBusy = this.#waiting >= MAX_WAITING_REQUESTS || this.#waitingBytes >= MAX_WAITING_BYTES
     // Every request produces a response, so stop reading while congested.
     if (this.#isCongested() || isBusy) this.#stream.pause()
-    this.#last = this.#last.then(async () => {
+    this.#requestQueue = this.#requestQueue.then(async () => {
       await this.#handle(bytes).catch((error: unknown) => this.#fail(error))
       this.#waitingBytes -= bytes.length
       if (--this.#waiting === 0 && !this.#isCongested()) this.#stream.resume()
@@ -100,10 +100,10 @@ export class WatchStream implements IncomingListener {
   }
 
   left(): void {
-    this.relieved()
+    this.backlogDrained()
   }
 
-  relieved(): void {
+  backlogDrained(): void {
     // Return early if possible: this is called often, and there may be thousands of watches.
     if (!this.#wasCongested || this.#isCongested()) return
     this.#wasCongested = false
@@ -112,7 +112,7 @@ export class WatchStream implements IncomingListener {
   }
 
   readonly #isCongested = (): boolean => {
-    const isCongested = this.#stream.unsentBytes > MOST_UNSENT_BYTES || this.#stream.congested
+    const isCongested = this.#stream.unsentBytes > MAX_UNSENT_BYTES || this.#stream.congested
     if (isCongested) this.#wasCongested = true
     return isCongested
   }
@@ -130,7 +130,7 @@ export class WatchStream implements IncomingListener {
   async #closeWatchers(): Promise<void> {
     const rest = this.#watchers.values()
     const closeSome = (): boolean => {
-      for (let count = 0; count < CLOSED_PER_STEP; count++) {
+      for (let count = 0; count < CLOSE_BATCH_SIZE; count++) {
         const { done, value } = rest.next()
         if (done === true) return false
         value.close()
@@ -138,18 +138,18 @@ export class WatchStream implements IncomingListener {
       return true
     }
     let hasMore = closeSome()
-    while (hasMore) hasMore = await this.#parts.turns.result(this.#stream.connection, closeSome)
+    while (hasMore) hasMore = await this.#deps.turns.result(this.#stream.connection, closeSome)
     this.#watchers.clear()
   }
 
   async #handle(bytes: Uint8Array): Promise<void> {
     if (this.#isClosed) return
-    const { node, callers, method, turns } = this.#parts
+    const { node, callers, method, turns } = this.#deps
     const { connection } = this.#stream
     const create = await turns.result(connection, () => {
       const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
       if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
-      else if (request.progress_request && !request.create_request) this.#progress()
+      else if (request.progress_request && !request.create_request) this.#requestProgress()
       return request.create_request
     })
     if (!create) return
@@ -159,13 +159,13 @@ export class WatchStream implements IncomingListener {
   }
 
   #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
-    const { node, callers, form, method } = this.#parts
+    const { node, callers, format, method } = this.#deps
     const { from, to } = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     // Copy the keys, because a small Buffer keeps 8 KiB of Node's pool alive.
     const range = { from: new Uint8Array(from), to: to && new Uint8Array(to) }
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
-    if (refusal !== undefined) return this.#refuse(inGo(errorOf(refusal, isNamed(this.#stream))))
+    if (refusal !== undefined) return this.#refuse(formatGoError(errorOf(refusal, hasCredentials(this.#stream))))
     if (request.start_revision.startsWith('-')) return this.#refuse(errors.compacted.message)
     if (range.to !== undefined && Buffer.compare(range.from, range.to) >= 0)
       return this.#refuse('mvcc: watcher range is empty')
@@ -176,13 +176,13 @@ export class WatchStream implements IncomingListener {
       this.#refuse(full.message)
       return new Promise((resolve) => node.clock.after(FULL_DELAY_MS, resolve))
     }
-    const id = request.watch_id === '0' ? this.#freeId() : request.watch_id
+    const id = request.watch_id === '0' ? this.#allocateId() : request.watch_id
     this.#send({ watch_id: id, created: true })
     const expiresAtMs = callers.expiryOf(this.#stream, Infinity)
     const watcher = new Watcher(
       {
         node,
-        form,
+        format,
         stream: this.#stream,
         request: { ...request, key: range.from, range_end: NO_BYTES },
         range,
@@ -191,17 +191,17 @@ export class WatchStream implements IncomingListener {
         id: new Uint8Array(method.responseSerialize(id === '0' ? {} : { watch_id: id })),
         isCongested: this.#isCongested,
       },
-      (last) => {
+      (cancellation) => {
         this.#watchers.delete(id)
-        if (last === undefined) this.#fail(errors.stopped)
-        else this.#send({ watch_id: id, canceled: true, ...last }, 0)
+        if (cancellation === undefined) this.#fail(errors.stopped)
+        else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
       },
     )
     this.#watchers.set(id, watcher)
     watcher.open()
   }
 
-  #freeId(): string {
+  #allocateId(): string {
     while (this.#watchers.has(String(this.#nextId))) this.#nextId++
     return String(this.#nextId++)
   }
@@ -218,17 +218,17 @@ export class WatchStream implements IncomingListener {
    * Reports the revision up to which all watches on the stream are complete, once they have caught up to the time of
    * the request.
    */
-  #progress(): void {
-    const { node } = this.#parts
+  #requestProgress(): void {
+    const { node } = this.#deps
     let wanted = node.revision
     this.#wantedRevision = wanted
     if (this.#wantsProgress || this.#watchers.size === 0) return
     this.#wantsProgress = true
-    const tell = (): void => {
+    const reportProgress = (): void => {
       if (this.#isClosed) return
       let revision = Infinity
       for (const watcher of this.#watchers.values()) {
-        if (watcher.beginsLater) {
+        if (watcher.startsInFuture) {
           // As in etcd, send no response: the client would resume from its revision and get changes from before the
           // watch's start.
           this.#wantsProgress = false
@@ -242,34 +242,34 @@ export class WatchStream implements IncomingListener {
         wanted = this.#wantedRevision
         this.#wantsProgress = revision < wanted
       }
-      if (this.#wantsProgress) node.clock.after(CATCH_UP_MS, tell)
+      if (this.#wantsProgress) node.clock.after(CATCH_UP_POLL_MS, reportProgress)
     }
-    tell()
+    reportProgress()
   }
 
   /**
    * Closes the stream if this node stays without a leader, as the client requested. The client then tries another
    * node.
    */
-  #needLeader(): void {
-    const { node } = this.#parts
-    let known = node.clock.now()
-    this.#every(CHECK_MS, () => {
+  #requireLeader(): void {
+    const { node } = this.#deps
+    let leaderSeenAt = node.clock.now()
+    this.#every(LEADER_CHECK_MS, () => {
       const now = node.clock.now()
-      if (node.replica.status.leader !== undefined) known = now
-      else if (now - known >= WITHOUT_LEADER_MS) this.#fail(errors.noLeader)
+      if (node.replica.status.leader !== undefined) leaderSeenAt = now
+      else if (now - leaderSeenAt >= NO_LEADER_TIMEOUT_MS) this.#fail(errors.noLeader)
     })
   }
 
   #every(milliseconds: number, run: () => void): void {
-    const place = this.#timers.length
-    const wait = (): void => {
-      this.#timers[place] = this.#parts.node.clock.after(milliseconds, () => {
+    const slot = this.#timers.length
+    const schedule = (): void => {
+      this.#timers[slot] = this.#deps.node.clock.after(milliseconds, () => {
         run()
-        if (!this.#isClosed) wait()
+        if (!this.#isClosed) schedule()
       })
     }
-    wait()
+    schedule()
   }
 
   /** Reports that a watch could not be created. The stream stays open. */
@@ -278,8 +278,8 @@ export class WatchStream implements IncomingListener {
   }
 
   #send(response: object, revision?: number): void {
-    const { node, method } = this.#parts
-    this.#stream.send(encoded(method, { header: node.header(revision), ...response }))
+    const { node, method } = this.#deps
+    this.#stream.send(encodeResponse(method, { header: node.header(revision), ...response }))
   }
 
   #fail(error: unknown): void {
@@ -289,7 +289,7 @@ export class WatchStream implements IncomingListener {
 }
 
 /** Formats an error the way grpc-go prints it, which is how etcd's server reports it. */
-function inGo({ code, message }: EtcdError): string {
+function formatGoError({ code, message }: EtcdError): string {
   const name = statusName(code).replaceAll(/_?([A-Z])([A-Z]*)/g, (_match, first: string, rest: string) => {
     return first + rest.toLowerCase()
   })
@@ -303,15 +303,15 @@ const FRAGMENT_BYTES = 1_500_000
 const SHARED_BYTES = 4096
 
 /** A watch is canceled if one revision's changes exceed this size, which only a very large delete can cause. */
-const MOST_HELD_BYTES = 128 * 1024 * 1024
+const MAX_BUFFERED_BYTES = 128 * 1024 * 1024
 
 /** Values of the `FilterType` enum. */
 const NO_PUTS = 0
 const NO_DELETIONS = 1
 
-export interface WatcherParts {
+export interface WatcherDeps {
   readonly node: EtcdNode
-  readonly form: NewsForm<EtcdNews>
+  readonly format: EventFormat<EtcdEventBatch>
   readonly stream: EtcdStream
   /** The watch ID, encoded as a WatchResponse field. */
   readonly id: Uint8Array
@@ -325,52 +325,52 @@ export interface WatcherParts {
 }
 
 /** The fields of a watch's final response, other than its ID. */
-export interface LastWords {
+export interface WatchCancellation {
   readonly compact_revision?: number
   readonly cancel_reason?: string
 }
 
 /** One watch on a stream. */
-export class Watcher implements WatchSink<EtcdNews> {
+export class Watcher implements WatchSink<EtcdEventBatch> {
   readonly user: string | undefined
-  readonly #parts: WatcherParts
+  readonly #deps: WatcherDeps
   /** Called when the server ends the watch: with the final response, or with nothing if the whole stream must end. */
-  readonly #over: (last?: LastWords) => void
+  readonly #onEnd: (cancellation?: WatchCancellation) => void
   #watch: OpenWatch | undefined
   /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
-  #held: Uint8Array[] = []
-  #heldBytes = 0
+  #buffered: Uint8Array[] = []
+  #bufferedBytes = 0
   #sentUpTo: number
-  #isOver = false
-  readonly #takesAll: boolean
+  #hasEnded = false
+  readonly #isUnfiltered: boolean
   /** True if nothing has been sent since the last progress interval. */
-  #isQuiet = false
+  #isIdle = false
 
-  constructor(parts: WatcherParts, over: (last?: LastWords) => void) {
-    this.#parts = parts
-    this.#over = over
-    this.user = parts.user
-    this.#takesAll = parts.request.filters.length === 0
-    const start = uint(parts.request.start_revision)
-    this.#sentUpTo = start === 0 ? parts.node.revision : start - 1
+  constructor(deps: WatcherDeps, onEnd: (cancellation?: WatchCancellation) => void) {
+    this.#deps = deps
+    this.#onEnd = onEnd
+    this.user = deps.user
+    this.#isUnfiltered = deps.request.filters.length === 0
+    const start = uint(deps.request.start_revision)
+    this.#sentUpTo = start === 0 ? deps.node.revision : start - 1
   }
 
   /** Starts the watch. */
   open(): void {
-    const { node, form, request, range } = this.#parts
+    const { node, format, request, range } = this.#deps
     const { prev_kv: previous } = request
-    this.#watch = node.replica.watches.open({ ...range, revision: this.#sentUpTo + 1, previous }, this, form)
+    this.#watch = node.replica.watches.open({ ...range, revision: this.#sentUpTo + 1, previous }, this, format)
   }
 
   /** The revision up to which all changes have been sent. */
   get revision(): number {
-    const { revision } = this.#parts.node.replica.machine
+    const { revision } = this.#deps.node.replica.machine
     return this.#watch?.isLive ? revision : Math.min(this.#sentUpTo, revision)
   }
 
   /** True if the watch starts beyond the next revision. */
-  get beginsLater(): boolean {
-    return this.#sentUpTo > this.#parts.node.revision
+  get startsInFuture(): boolean {
+    return this.#sentUpTo > this.#deps.node.revision
   }
 
   drained(): void {
@@ -378,29 +378,29 @@ export class Watcher implements WatchSink<EtcdNews> {
   }
 
   close(): void {
-    this.#isOver = true
+    this.#hasEnded = true
     this.#watch?.close()
   }
 
   /** Sends a progress notification if the watch is idle and the client requested them. */
-  tellProgress(): void {
-    if (!this.#parts.request.progress_notify) return
-    if (this.#isQuiet && this.#watch?.isLive && !this.beginsLater) this.#respond([], this.revision)
-    this.#isQuiet = true
+  notifyProgress(): void {
+    if (!this.#deps.request.progress_notify) return
+    if (this.#isIdle && this.#watch?.isLive && !this.startsInFuture) this.#respond([], this.revision)
+    this.#isIdle = true
   }
 
   // ---- sending to the client ----
 
   get connection(): unknown {
-    return this.#parts.stream.connection
+    return this.#deps.stream.connection
   }
 
   get congested(): boolean {
-    return this.#parts.isCongested()
+    return this.#deps.isCongested()
   }
 
-  send({ revision, events, error, response, unfinished }: EtcdNews): void {
-    const { expiresAtMs, id, request, stream } = this.#parts
+  send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
+    const { expiresAtMs, id, request, stream } = this.#deps
     // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
     if (expiresAtMs < Infinity && Date.now() >= expiresAtMs) return queueMicrotask(() => this.#end())
     if (error !== undefined) {
@@ -411,31 +411,31 @@ export class Watcher implements WatchSink<EtcdNews> {
     const { filters } = request
     if (
       response !== undefined &&
-      this.#takesAll &&
+      this.#isUnfiltered &&
       response.length <= FRAGMENT_BYTES &&
-      this.#held.length === 0
+      this.#buffered.length === 0
     ) {
       // The common case: the response was encoded once for all watches, and only needs the ID.
       this.#sentUpTo = revision
-      this.#isQuiet = false
+      this.#isIdle = false
       stream.send([id, response])
       return
     }
     const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))
-    const more = this.#takesAll ? unfinished : joined(wanted.filter((event) => event.revision > revision))
+    const incomplete = this.#isUnfiltered ? unfinished : concatEvents(wanted.filter((event) => event.revision > revision))
     // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
-      const whole = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
-      const all = [...this.#held, ...whole]
-      this.#held = []
-      this.#heldBytes = 0
+      const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
+      const all = [...this.#buffered, ...complete]
+      this.#buffered = []
+      this.#bufferedBytes = 0
       this.#sentUpTo = revision
       if (all.length > 0) this.#respond(all, revision)
     }
-    if (more.length === 0) return
-    this.#held.push(more)
-    this.#heldBytes += more.length
-    if (this.#heldBytes <= MOST_HELD_BYTES) return
+    if (incomplete.length === 0) return
+    this.#buffered.push(incomplete)
+    this.#bufferedBytes += incomplete.length
+    if (this.#bufferedBytes <= MAX_BUFFERED_BYTES) return
     // Report it as a compaction, so that the client rereads everything.
     const next = events.at(-1)!.revision + 1
     queueMicrotask(() => this.#end({ compact_revision: next }))
@@ -445,24 +445,24 @@ export class Watcher implements WatchSink<EtcdNews> {
     this.#end()
   }
 
-  #end(last?: LastWords): void {
-    if (this.#isOver) return
-    this.#isOver = true
+  #end(cancellation?: WatchCancellation): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
     this.#watch?.close()
-    this.#over(last)
+    this.#onEnd(cancellation)
   }
 
   #respond(events: readonly Uint8Array[], revision: number): void {
-    this.#isQuiet = false
+    this.#isIdle = false
     for (let from = 0, to: number; ; from = to) {
-      to = this.#parts.request.fragment ? endOfFragment(events, from) : events.length
-      this.#sendSome(events.slice(from, to), revision, to < events.length)
+      to = this.#deps.request.fragment ? endOfFragment(events, from) : events.length
+      this.#sendFragment(events.slice(from, to), revision, to < events.length)
       if (to >= events.length) return
     }
   }
 
-  #sendSome(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
-    const { id, node, stream } = this.#parts
+  #sendFragment(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
+    const { id, node, stream } = this.#deps
     const parts: Uint8Array[] = []
     let writer = new Writer(64)
     node.writeHeader(writer, revision)
@@ -497,7 +497,7 @@ export interface EncodedEvent {
 }
 
 /** A batch of events for etcd watches, encoded once for all watches of the same range. */
-export interface EtcdNews {
+export interface EtcdEventBatch {
   /** This batch completes all revisions up to this one. */
   readonly revision: number
   readonly events: readonly EncodedEvent[]
@@ -512,7 +512,7 @@ export interface EtcdNews {
 }
 
 /** Creates the format that encodes watch events for etcd clients. */
-export function etcdNews(node: EtcdNode): NewsForm<EtcdNews> {
+export function etcdEventFormat(node: EtcdNode): EventFormat<EtcdEventBatch> {
   const responseOf = (revision: number, events: readonly EncodedEvent[]): Uint8Array | undefined => {
     if (events.length === 0 || events.at(-1)!.revision > revision) return undefined
     const writer = new Writer(events.reduce((sum, { bytes }) => sum + bytes.length, 48))
@@ -522,44 +522,44 @@ export function etcdNews(node: EtcdNode): NewsForm<EtcdNews> {
   }
   return {
     name: 'etcd',
-    beginsAnew: true,
-    begin() {
+    omitsCompactedPrevious: true,
+    createBuilder() {
       const events: EncodedEvent[] = []
       let size = 0
       return {
         add(event) {
-          const encoded = encodedEvent(event)
+          const encoded = encodeEvent(event)
           events.push(encoded)
           return (size += encoded.bytes.length)
         },
         finish(revision) {
-          const unfinished = joined(events.filter((event) => event.revision > revision))
+          const unfinished = concatEvents(events.filter((event) => event.revision > revision))
           return { revision, events, error: undefined, response: responseOf(revision, events), unfinished }
         },
       }
     },
-    farewell: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: NO_BYTES }),
+    errorMessage: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: NO_BYTES }),
   }
 }
 
 /** Concatenates encoded events. */
-export function joined(events: readonly EncodedEvent[]): Uint8Array {
+export function concatEvents(events: readonly EncodedEvent[]): Uint8Array {
   return events.length === 0 ? NO_BYTES : Buffer.concat(events.map(({ bytes }) => bytes))
 }
 
-function encodedEvent({ entry, previous }: WatchEvent): EncodedEvent {
+function encodeEvent({ entry, previous }: WatchEvent): EncodedEvent {
   const { modRevision: revision, version } = entry
   const isDeletion = version === 0
   // A delete event carries only its mod revision.
-  const shown = isDeletion ? { ...entry, createRevision: 0, lease: 0n } : entry
+  const reported = isDeletion ? { ...entry, createRevision: 0, lease: 0n } : entry
   const size =
     (isDeletion ? 2 : 0) +
-    bytesFieldSize(keyEntrySize(shown)) +
+    bytesFieldSize(keyEntrySize(reported)) +
     (previous === undefined ? 0 : bytesFieldSize(keyEntrySize(previous)))
   const writer = new Writer(size + 8)
   writer.head(11, size)
   writer.optionalUint(1, isDeletion ? 1 : 0)
-  writeKeyValue(writer, 2, shown)
+  writeKeyValue(writer, 2, reported)
   if (previous !== undefined) writeKeyValue(writer, 3, previous)
   return { revision, isDeletion, bytes: writer.finish() }
 }

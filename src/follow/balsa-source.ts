@@ -46,7 +46,7 @@ export class BalsaSource implements Source {
     const watch = this.#client.watch(this.#range, { fromRevision: after + 1 })
     // Without an identity, the client would resume on any cluster with the same name, and that cluster would go
     // unverified.
-    if (clusterOf(this.#client).identity === undefined) endOnDisconnect(watch)
+    if (clusterOf(this.#client).identity === undefined) closeOnDisconnect(watch)
     try {
       yield* inBatches(recordsOf(watch), after, () => (watch.isOver ? after : watch.revision), this.#clock)
     } finally {
@@ -68,7 +68,7 @@ export class BalsaSource implements Source {
   }
 }
 
-function endOnDisconnect(watch: Watch): void {
+function closeOnDisconnect(watch: Watch): void {
   let wasConnected = false
   watch.connectionChanged = () => {
     if (wasConnected && !watch.connected)
@@ -83,7 +83,7 @@ async function* recordsOf(watch: Watch): AsyncIterable<RevisionRecord> {
     yield {
       ...EMPTY_RECORD,
       revision: events[0]!.entry.modRevision,
-      changes: events.map(recordedOf),
+      changes: events.map(recordedChangeOf),
       leases: [...leases.values()],
     }
   }
@@ -93,6 +93,6 @@ function keyEntryOf({ key, value, createRevision, modRevision, version, lease }:
   return { key, value, createRevision, modRevision, version, lease: BigInt(lease ?? 0) }
 }
 
-function recordedOf({ entry }: WatchEvent): RecordedChange {
+function recordedChangeOf({ entry }: WatchEvent): RecordedChange {
   return entry.version > 0 ? entry : { ...entry, value: undefined }
 }

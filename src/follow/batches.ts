@@ -3,7 +3,7 @@ import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/revis
 import { BATCH_BYTES } from './source.ts'
 
 /** How long changes are collected for one batch, in milliseconds. */
-const GATHER_MS = 50
+const BATCH_WINDOW_MS = 50
 
 /**
  * Groups the revisions after `after` into batches for `Source.changesAfter`. Reads at most one batch ahead.
@@ -16,28 +16,28 @@ export async function* inBatches(
   progress: () => number,
   clock: Clock,
 ): AsyncIterable<readonly RevisionRecord[]> {
-  const gathered: RevisionRecord[] = []
+  const pending: RevisionRecord[] = []
   let bytes = 0
-  let isOver = false
-  let taken = (): void => {}
-  const gather = async (): Promise<void> => {
+  let isDone = false
+  let resume = (): void => {}
+  const collect = async (): Promise<void> => {
     for await (const record of records) {
-      gathered.push(record)
+      pending.push(record)
       bytes += revisionRecord.sizeOf(record)
-      if (bytes >= BATCH_BYTES) await new Promise<void>((resolve) => (taken = resolve))
+      if (bytes >= BATCH_BYTES) await new Promise<void>((resolve) => (resume = resolve))
     }
   }
-  const ended = gather().finally(() => (isOver = true))
+  const collection = collect().finally(() => (isDone = true))
   // The error is rethrown below, once the changes that preceded it have been yielded.
-  ended.catch(() => {})
-  for (let last = after; !isOver || gathered.length > 0;) {
-    if (bytes < BATCH_BYTES) await new Promise<void>((resolve) => clock.after(GATHER_MS, resolve))
-    const batch = gathered.splice(0)
+  collection.catch(() => {})
+  for (let last = after; !isDone || pending.length > 0;) {
+    if (bytes < BATCH_BYTES) await new Promise<void>((resolve) => clock.after(BATCH_WINDOW_MS, resolve))
+    const batch = pending.splice(0)
     last = batch.at(-1)?.revision ?? last
     if (progress() > last) batch.push({ ...EMPTY_RECORD, revision: (last = progress()) })
     bytes = 0
-    taken()
+    resume()
     yield batch
   }
-  await ended
+  await collection
 }

@@ -20,12 +20,12 @@ import {
 import { errors } from '../etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
-import type { Access } from './source.ts'
+import type { SourceAccess } from './source.ts'
 
 /** The default timeout for a call, in milliseconds. */
-const CALL_MS = 8000
+const DEFAULT_TIMEOUT_MS = 8000
 
-const OPTIONS = Object.freeze({
+const CHANNEL_OPTIONS = Object.freeze({
   'grpc.max_receive_message_length': 64 * 1024 * 1024,
   // A new attempt must not inherit the previous one's dead socket or backoff.
   'grpc.use_local_subchannel_pool': 1,
@@ -37,29 +37,29 @@ const OPTIONS = Object.freeze({
 export class EtcdConnection {
   readonly #address: string
   readonly #client: Client
-  readonly #login: Access['login']
+  readonly #login: SourceAccess['login']
   readonly #calls = new Set<{ cancel(): void }>()
   #token: Promise<string | undefined> | undefined
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
-  constructor(address: string, { tls, login }: Access) {
+  constructor(address: string, { tls, login }: SourceAccess) {
     const { host } = splitAddress(address)
     // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
     // checked against the address.
-    const naming = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
+    const nameOverride = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
     const security = tls
       ? credentials.createFromSecureContext(dialTls(tls).context, {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : credentials.createInsecure()
     this.#address = address
-    this.#client = new Client(`dns:${address}`, security, { ...OPTIONS, ...naming })
+    this.#client = new Client(`dns:${address}`, security, { ...CHANNEL_OPTIONS, ...nameOverride })
     this.#login = login
   }
 
   /** Calls a unary method, such as `KV.Range`. */
-  async ask<Response>(method: string, request: object, timeoutMs = CALL_MS): Promise<Response> {
-    const login = this.#loggedIn()
+  async unary<Response>(method: string, request: object, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Response> {
+    const login = this.#getToken()
     const token = await login
     try {
       return await this.#call(method, request, token, timeoutMs)
@@ -67,7 +67,7 @@ export class EtcdConnection {
       if (token === undefined || !(error instanceof UnauthenticatedError)) throw error
       // The token has expired. Concurrent calls that notice this share one new token.
       if (this.#token === login) this.#token = undefined
-      return this.#call(method, request, await this.#loggedIn(), timeoutMs)
+      return this.#call(method, request, await this.#getToken(), timeoutMs)
     }
   }
 
@@ -78,7 +78,7 @@ export class EtcdConnection {
     responses: AsyncIterable<Response>
   }> {
     const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
-    const metadata = metadataOf(await this.#loggedIn())
+    const metadata = metadataOf(await this.#getToken())
     const stream = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata)
     this.#calls.add(stream)
     // Canceling also emits an error, possibly after the reader has gone.
@@ -100,11 +100,11 @@ export class EtcdConnection {
     try {
       yield* stream as AsyncIterable<Response>
     } catch (error) {
-      throw this.#errorOf(error as ServiceError)
+      throw this.#translateError(error as ServiceError)
     }
   }
 
-  #loggedIn(): Promise<string | undefined> {
+  #getToken(): Promise<string | undefined> {
     return (this.#token ??= this.#logIn())
   }
 
@@ -112,7 +112,7 @@ export class EtcdConnection {
     if (this.#login === undefined) return undefined
     const request = { name: this.#login.user, password: this.#login.password }
     try {
-      return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, CALL_MS)).token
+      return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, DEFAULT_TIMEOUT_MS)).token
     } catch (error) {
       const { cause } = error as { cause?: ServiceError }
       if (cause?.details === errors.authNotEnabled.message) return undefined
@@ -137,7 +137,7 @@ export class EtcdConnection {
         { deadline: timeOfDay() + timeoutMs },
         (error, response) => {
           this.#calls.delete(call)
-          if (error) reject(this.#errorOf(error))
+          if (error) reject(this.#translateError(error))
           else resolve(response as Response)
         },
       )
@@ -146,7 +146,7 @@ export class EtcdConnection {
   }
 
   /** Different etcd errors share a status code, so their exact text is part of etcd's API. */
-  #errorOf(cause: ServiceError): Error {
+  #translateError(cause: ServiceError): Error {
     const { code, details } = cause
     const message = `${this.#address}: ${details || cause.message}`.replace(/\.? Resolution note: $/, '')
     if (details === errors.compacted.message) return new CompactedError(message)

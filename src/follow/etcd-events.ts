@@ -1,5 +1,5 @@
 import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
-import { LARGEST_REQUEST_BYTES } from '../wire/message-size.ts'
+import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
 import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../wire/revision-record.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { KeyEntry } from '../wire/types.ts'
@@ -35,7 +35,7 @@ export interface WatchResponse {
 export async function* revisionsIn(
   responses: AsyncIterable<WatchResponse>,
   after: number,
-  progressed: (revision: number) => void,
+  onProgress: (revision: number) => void,
 ): AsyncIterable<RevisionRecord> {
   const pending: KeyEntry[] = []
   let bytes = 0
@@ -51,12 +51,12 @@ export async function* revisionsIn(
         yield recordOf(pending.splice(0))
       if (pending.push(entry) === 1) bytes = 0
       bytes += entry.key.length + entry.value.length
-      if (bytes > LARGEST_REQUEST_BYTES)
+      if (bytes > MAX_REQUEST_BYTES)
         throw new CompactedError(`revision ${entry.modRevision} is too large for one log entry`)
     }
     if (events.length > 0) {
       if (!fragment && pending.length > 0) yield recordOf(pending.splice(0))
-    } else if (!response.created && pending.length === 0) progressed(Number(response.header.revision))
+    } else if (!response.created && pending.length === 0) onProgress(Number(response.header.revision))
   }
   throw new UnavailableError('etcd closed the watch stream')
 }

@@ -7,14 +7,14 @@ import type { KeyEntry } from '../wire/types.ts'
 import { inBatches } from './batches.ts'
 import { EtcdConnection } from './etcd-connection.ts'
 import { keyEntryOf, type KeyValue, revisionsIn, type WatchResponse } from './etcd-events.ts'
-import type { Access, Head, Source } from './source.ts'
+import type { SourceAccess, Head, Source } from './source.ts'
 
 /** etcd limits a page only by key count, so the limit starts small and adapts to the size of the previous page. */
 const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024, timeoutMs: 60_000 })
 /** The maximum number of concurrent lease lookups. Each lease needs its own call. */
-const LEASES_AT_ONCE = 64
+const LEASE_CONCURRENCY = 64
 /** The interval between progress requests on a watch, in milliseconds. */
-const PROGRESS_MS = 250
+const PROGRESS_INTERVAL_MS = 250
 /**
  * Older etcd releases may report progress ahead of the events, and may omit deletions from a watch that starts
  * exactly at the compacted revision.
@@ -38,7 +38,7 @@ export class EtcdSource implements Source {
   #chosen: Promise<EtcdConnection> | undefined
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
-  constructor(access: Access, prefix: Uint8Array, clock: Clock) {
+  constructor(access: SourceAccess, prefix: Uint8Array, clock: Clock) {
     const unbounded = Uint8Array.of(0)
     this.#members = access.endpoints.map((address) => new EtcdConnection(address, access))
     this.#range = { key: prefix.length > 0 ? prefix : unbounded, range_end: prefixEnd(prefix) ?? unbounded }
@@ -70,13 +70,13 @@ export class EtcdSource implements Source {
         create_request: { ...this.#range, start_revision: isExact ? after + 1 : after, fragment: true },
       })
       let progress = after
-      let askedAt = this.#clock.now()
+      let requestedAt = this.#clock.now()
       const records = revisionsIn(watch.responses, after, (revision) => (progress = revision))
       for await (const batch of inBatches(records, after, () => progress, this.#clock)) {
         yield batch
-        if (!isExact || this.#clock.now() - askedAt < PROGRESS_MS) continue
+        if (!isExact || this.#clock.now() - requestedAt < PROGRESS_INTERVAL_MS) continue
         watch.send({ progress_request: {} })
-        askedAt = this.#clock.now()
+        requestedAt = this.#clock.now()
       }
     } finally {
       watch.cancel()
@@ -86,14 +86,14 @@ export class EtcdSource implements Source {
   async leases(ids: readonly bigint[]): Promise<RecordedLease[]> {
     const member = await this.#member()
     const leaseOf = async (id: bigint): Promise<RecordedLease> => {
-      const { grantedTTL } = await member.ask<{ grantedTTL: string }>('Lease.LeaseTimeToLive', {
+      const { grantedTTL } = await member.unary<{ grantedTTL: string }>('Lease.LeaseTimeToLive', {
         ID: String(id),
       })
       return { id, ttlMs: Number(grantedTTL) * 1000, isOwn: false }
     }
     const leases: RecordedLease[] = []
-    for (let i = 0; i < ids.length; i += LEASES_AT_ONCE)
-      leases.push(...(await Promise.all(ids.slice(i, i + LEASES_AT_ONCE).map(leaseOf))))
+    for (let i = 0; i < ids.length; i += LEASE_CONCURRENCY)
+      leases.push(...(await Promise.all(ids.slice(i, i + LEASE_CONCURRENCY).map(leaseOf))))
     return leases.filter(({ ttlMs }) => ttlMs > 0)
   }
 
@@ -120,7 +120,7 @@ export class EtcdSource implements Source {
 
   async #headOf(member: EtcdConnection): Promise<Head> {
     // Request a single key, because etcd counts every key in a range regardless of the limit.
-    const { header } = await member.ask<RangeResponse>('KV.Range', { key: this.#range.key, count_only: true })
+    const { header } = await member.unary<RangeResponse>('KV.Range', { key: this.#range.key, count_only: true })
     const clusterId = Buffer.alloc(8)
     clusterId.writeBigUInt64BE(BigInt(header.cluster_id))
     return { clusterId, ancestors: [], revision: Number(header.revision) }
@@ -129,7 +129,7 @@ export class EtcdSource implements Source {
   async #page(key: Uint8Array, revision: number, limit: number): Promise<RangeResponse> {
     const member = await this.#member()
     try {
-      return await member.ask('KV.Range', { ...this.#range, key, revision, limit }, PAGE.timeoutMs)
+      return await member.unary('KV.Range', { ...this.#range, key, revision, limit }, PAGE.timeoutMs)
     } catch (error) {
       if (!(error instanceof ResourceExhaustedError) || limit === 1) throw error
       return this.#page(key, revision, Math.ceil(limit / 8))
@@ -139,7 +139,7 @@ export class EtcdSource implements Source {
 
 async function hasExactWatch(member: EtcdConnection): Promise<boolean> {
   try {
-    const { version } = await member.ask<{ version: string }>('Maintenance.Status', {})
+    const { version } = await member.unary<{ version: string }>('Maintenance.Status', {})
     return version.localeCompare(EXACT_WATCH_SINCE, 'en', { numeric: true }) >= 0
   } catch (error) {
     // Some etcd releases reveal their version only to root.

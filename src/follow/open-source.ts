@@ -2,11 +2,11 @@ import { readFileSync } from 'node:fs'
 import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { InvalidArgumentError } from '../errors.ts'
-import type { Access, Source } from './source.ts'
-import { textIn } from '../text.ts'
+import type { SourceAccess, Source } from './source.ts'
+import { decodeText } from '../text.ts'
 
 /** The scheme of an etcd endpoint. `etcds` uses TLS. */
-const ETCD = /^etcds?:\/\//
+const ETCD_SCHEME = /^etcds?:\/\//
 
 /**
  * Opens the source at a comma-separated list of endpoints. Its code is loaded lazily, because most nodes never need
@@ -20,9 +20,9 @@ export async function openSource(
 ): Promise<Source> {
   const { followTlsCa: ca, followTlsCert: cert, followTlsKey: key } = config
   const endpoints = source.split(',')
-  const hasTls = (ca ?? cert ?? key) !== undefined || endpoints.some((each) => each.startsWith('etcds://'))
+  const hasTls = (ca ?? cert ?? key) !== undefined || endpoints.some((url) => url.startsWith('etcds://'))
   const access = { endpoints, tls: hasTls ? { ca, cert, key } : undefined, login: loginOf(config) }
-  if (ETCD.test(source)) {
+  if (ETCD_SCHEME.test(source)) {
     const { EtcdSource } = await import('./etcd-source.ts')
     return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock)
   }
@@ -32,7 +32,7 @@ export async function openSource(
 }
 
 function etcdAddressOf(endpoint: string): string {
-  const address = endpoint.replace(ETCD, '')
+  const address = endpoint.replace(ETCD_SCHEME, '')
   const port = Number(/^(?:\[[\da-f:.]+\]|[\w.-]+):(\d+)$/i.exec(address)?.[1])
   if (port > 0 && port <= 65_535) return address
   throw new InvalidArgumentError(
@@ -40,14 +40,14 @@ function etcdAddressOf(endpoint: string): string {
   )
 }
 
-function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): Access['login'] {
+function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): SourceAccess['login'] {
   if (user === undefined && file === undefined) return undefined
   if (user === undefined || file === undefined)
     throw new InvalidArgumentError(
       'start the nodes with both --follow-user and --follow-password-file, or neither',
     )
   try {
-    return { user, password: textIn(readFileSync(file)).replace(/\r?\n$/, '') }
+    return { user, password: decodeText(readFileSync(file)).replace(/\r?\n$/, '') }
   } catch (cause) {
     throw new InvalidArgumentError(`cannot read --follow-password-file: ${(cause as Error).message}`, {
       cause,

@@ -3,14 +3,14 @@ import type { Clock } from '../clock.ts'
 import { CompactedError, UnavailableError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { missingLeases } from '../kv/replay.ts'
-import { isOfSource } from '../kv/standby.ts'
+import { belongsToSource } from '../kv/standby.ts'
 import type { StateMachine } from '../kv/types.ts'
 import type { Replica } from '../replica/replica.ts'
 import { toError } from '../wire/error-detail.ts'
 import { ancestorsOf } from '../wire/kinship.ts'
-import { LARGEST_REQUEST_BYTES } from '../wire/message-size.ts'
+import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
 import {
-  type Following,
+  type StandbyState,
   type FollowSettings,
   type MirroringChange,
   mirroringChange,
@@ -20,30 +20,30 @@ import { EMPTY_RECORD, type RecordedLease, revisionRecord } from '../wire/revisi
 import type { KeyEntry } from '../wire/types.ts'
 import { BATCH_BYTES, type Head, type Source } from './source.ts'
 import {
-  assertCopyFits,
-  assertOther,
+  assertCanCopy,
+  assertNotSelf,
   checkHead,
   DivergedError,
   hasSameKeys,
   isEqual,
-  paired,
+  joinByKey,
   sourceIdsOf,
-  unverifiable,
+  unverifiableError,
 } from './verification.ts'
 
 /** The maximum number of keys in one chunk of a copy. A chunk is applied in a single event loop turn. */
-const PART_KEYS = 2000
+const CHUNK_KEYS = 2000
 /** The interval for polling the source's revision and checking for ended leases, in milliseconds. */
-const ASK_MS = 1000
+const POLL_INTERVAL_MS = 1000
 
-interface PullerParts {
+interface PullerDeps {
   readonly replica: Pick<Replica, 'machine' | 'store'>
   readonly clusterId: Uint8Array
   readonly source: Source
   readonly clock: Clock
   readonly logger: Logger
   /** Called when the source responds: it was at `revision` at time `at`. */
-  readonly heard: (revision: number, at: number) => void
+  readonly onHead: (revision: number, at: number) => void
   /**
    * Called when changes have arrived, or none were pending. A response alone does not end a stall, because the copy
    * may keep failing.
@@ -57,18 +57,18 @@ interface PullerParts {
  * a change.
  */
 export class Puller {
-  readonly #parts: PullerParts
+  readonly #deps: PullerDeps
 
-  constructor(parts: PullerParts) {
-    this.#parts = parts
+  constructor(deps: PullerDeps) {
+    this.#deps = deps
   }
 
   /**
    * Runs until something fails or the source is closed, then rejects with the cause: DivergedError if the standby
    * must stop.
    */
-  async run(following: Following): Promise<never> {
-    const { logger } = this.#parts
+  async run(following: StandbyState): Promise<never> {
+    const { logger } = this.#deps
     const head = await this.#connect(following)
     for (;;) {
       try {
@@ -84,25 +84,25 @@ export class Puller {
   }
 
   /** Verifies that the source continues this store's history, records its ids, and completes the copy. */
-  async #connect(following: Following): Promise<Head> {
-    const { replica, source, clusterId, clock, heard } = this.#parts
+  async #connect(following: StandbyState): Promise<Head> {
+    const { replica, source, clusterId, clock, onHead } = this.#deps
     const { machine } = replica
     const { revision } = machine
     const at = clock.now()
     const head = await source.head()
-    assertOther(head, clusterId)
-    const isProven =
+    assertNotSelf(head, clusterId)
+    const isVerified =
       revision <= 1 ||
       checkHead(head, sourceIdsOf(following), revision) ||
       (await hasSameKeys(source, machine, head))
-    if (!isProven) {
-      if (!following.mayRecopy) throw unverifiable(revision)
-      await assertCopyFits(source, machine, head.revision)
+    if (!isVerified) {
+      if (!following.mayRecopy) throw unverifiableError(revision)
+      await assertCanCopy(source, machine, head.revision)
     }
-    heard(head.revision, at)
+    onHead(head.revision, at)
     // Recorded ids count as proof, so an unverified source's ids are not recorded until the copy is complete.
-    if (!isProven) await this.#copy(head.revision)
-    const isCopying = isProven && following.copyingAfter !== undefined
+    if (!isVerified) await this.#copy(head.revision)
+    const isCopying = isVerified && following.copyingAfter !== undefined
     const after = { ...following, ...settingsFor(head, machine), mayRecopy: isCopying && following.mayRecopy }
     if (differ(following, after)) await this.#propose({ ...after, type: 'follow' })
     if (isCopying) await this.#copy(head.revision)
@@ -111,7 +111,7 @@ export class Puller {
 
   /** Returns the source's revision. Rejects if the source is no longer the one that was verified. */
   async #head(verified: Head): Promise<number> {
-    const { replica, source, clock, heard } = this.#parts
+    const { replica, source, clock, onHead } = this.#deps
     const { revision, mirroring } = replica.machine
     const at = clock.now()
     const head = await source.head()
@@ -120,37 +120,37 @@ export class Puller {
     // The source was restored or promoted, or one of the two clusters has reached feature level `Identity`.
     if (following !== undefined && differ(following, { ...following, ...settingsFor(head, replica.machine) }))
       throw new UnavailableError("the source's ids have changed, so it must be verified again")
-    heard(head.revision, at)
+    onHead(head.revision, at)
     return head.revision
   }
 
   async #replay(verified: Head): Promise<void> {
-    const { replica, source, clock } = this.#parts
-    let askedAt = clock.now()
+    const { replica, source, clock } = this.#deps
+    let polledAt = clock.now()
     for await (const batch of source.changesAfter(replica.machine.revision)) {
-      const huge = batch.find((record) => revisionRecord.sizeOf(record) > LARGEST_REQUEST_BYTES)
-      if (huge !== undefined) throw new CompactedError(`revision ${huge.revision} is too large for one log entry`)
+      const oversized = batch.find((record) => revisionRecord.sizeOf(record) > MAX_REQUEST_BYTES)
+      if (oversized !== undefined) throw new CompactedError(`revision ${oversized.revision} is too large for one log entry`)
       const [first, ...rest] = batch
       if (first !== undefined) {
-        const undescribed = batch.flatMap(({ changes, leases }) => {
+        const withoutTtl = batch.flatMap(({ changes, leases }) => {
           const ids = new Set(leases.map(({ id }) => id))
           return changes.filter(({ lease }) => !ids.has(lease))
         })
-        const leases = [...(await this.#leasesOf(undescribed)), ...first.leases]
+        const leases = [...(await this.#leasesOf(withoutTtl)), ...first.leases]
         await this.#propose({ type: 'replay', records: [{ ...first, leases }, ...rest] })
       }
-      if (clock.now() - askedAt < ASK_MS) continue
+      if (clock.now() - polledAt < POLL_INTERVAL_MS) continue
       await this.#head(verified)
       await this.#endLeases()
-      this.#parts.onProgress()
-      askedAt = clock.now()
+      this.#deps.onProgress()
+      polledAt = clock.now()
     }
   }
 
   /** Copies the source's keys as of a revision. Only differences are written, so a retry is cheaper. */
   async #copy(revision: number): Promise<void> {
-    const { replica, source, logger } = this.#parts
-    const part = (fields: Partial<MirroringChangeOf<'copy'>>): Promise<void> =>
+    const { replica, source, logger } = this.#deps
+    const proposeChunk = (fields: Partial<MirroringChangeOf<'copy'>>): Promise<void> =>
       this.#propose({
         type: 'copy',
         revision,
@@ -162,10 +162,10 @@ export class Puller {
       })
     const stale: Uint8Array[] = []
     const changed = differences(source.entries(revision), replica.machine, stale)
-    for await (const entries of inParts(changed, ({ key, value }) => key.length + value.length))
-      await part({ entries, leases: await this.#leasesOf(entries) })
-    for await (const deleted of inParts(stale, ({ length }) => length)) await part({ deleted })
-    await part({ isLast: true })
+    for await (const entries of inChunks(changed, ({ key, value }) => key.length + value.length))
+      await proposeChunk({ entries, leases: await this.#leasesOf(entries) })
+    for await (const deleted of inChunks(stale, ({ length }) => length)) await proposeChunk({ deleted })
+    await proposeChunk({ isLast: true })
     logger.info({ revision }, 'finished copying the source')
   }
 
@@ -173,11 +173,11 @@ export class Puller {
    * Looks up the leases that arrived without a TTL. A lease's TTL never changes, but the lease may have ended by now.
    */
   async #leasesOf(changes: readonly { readonly lease: bigint }[]): Promise<RecordedLease[]> {
-    const { replica, source } = this.#parts
+    const { replica, source } = this.#deps
     const ids = new Set(changes.map(({ lease }) => lease))
     ids.delete(0n)
-    const living = await source.leases([...ids])
-    return [...living, ...missingLeases(changes, living, replica.machine.leases)]
+    const active = await source.leases([...ids])
+    return [...active, ...missingLeases(changes, active, replica.machine.leases)]
   }
 
   /**
@@ -185,10 +185,10 @@ export class Puller {
    * left.
    */
   async #endLeases(): Promise<void> {
-    const { replica, source } = this.#parts
+    const { replica, source } = this.#deps
     const { leases, mirroring, revision } = replica.machine
     const ended = new Set<bigint>()
-    for (const lease of leases.keyless()) if (isOfSource(mirroring, lease)) ended.add(lease.id)
+    for (const lease of leases.keyless()) if (belongsToSource(mirroring, lease)) ended.add(lease.id)
     for (const { id } of await source.leases([...ended])) ended.delete(id)
     if (ended.size > 0)
       await this.#propose({
@@ -198,13 +198,13 @@ export class Puller {
   }
 
   async #propose(change: MirroringChange): Promise<void> {
-    const result = await this.#parts.replica.store.mirror(change)
+    const result = await this.#deps.replica.store.mirror(change)
     if ('code' in result) {
       if (change.type === 'replay' && result.code === 'INVALID_ARGUMENT')
         throw new DivergedError(`has a change that does not fit (${result.message})`)
       throw toError(result, { write: false })
     }
-    this.#parts.onProgress()
+    this.#deps.onProgress()
   }
 }
 
@@ -228,23 +228,23 @@ async function* differences(
   machine: StateMachine,
   stale: Uint8Array[],
 ): AsyncIterable<KeyEntry> {
-  for await (const { own, entry } of paired(entries, machine)) {
+  for await (const { own, entry } of joinByKey(entries, machine)) {
     if (entry === undefined) stale.push(own!.key)
     else if (!isEqual(own, entry)) yield entry
   }
 }
 
-async function* inParts<Item>(
+async function* inChunks<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,
   sizeOf: (item: Item) => number,
 ): AsyncIterable<Item[]> {
-  const part: Item[] = []
+  const chunk: Item[] = []
   let bytes = 0
   for await (const item of items) {
     bytes += sizeOf(item)
-    if (part.push(item) < PART_KEYS && bytes < BATCH_BYTES) continue
-    yield part.splice(0)
+    if (chunk.push(item) < CHUNK_KEYS && bytes < BATCH_BYTES) continue
+    yield chunk.splice(0)
     bytes = 0
   }
-  if (part.length > 0) yield part
+  if (chunk.length > 0) yield chunk
 }

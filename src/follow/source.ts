@@ -3,7 +3,7 @@ import type { RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
 
 /** A source's addresses, and this node's credentials for it. */
-export interface Access {
+export interface SourceAccess {
   readonly endpoints: readonly string[]
   readonly tls: TlsOptions | undefined
   readonly login: { readonly user: string; readonly password: string } | undefined

@@ -7,26 +7,26 @@ import type { Replica } from '../replica/replica.ts'
 import { whileLeader } from '../replica/while-leader.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
-import type { Following } from '../wire/mirroring.ts'
+import type { StandbyState } from '../wire/mirroring.ts'
 import { Puller, settingsFor } from './puller.ts'
 import type { Head, Source } from './source.ts'
 import {
-  assertOther,
+  assertNotSelf,
   checkHead,
   DivergedError,
   hasSameKeys,
   sourceIdsOf,
-  unverifiable,
+  unverifiableError,
 } from './verification.ts'
 
 /** The delay before retrying after a failure, in milliseconds. */
 const RETRY_MS = 1000
 /** The maximum number of source revision samples kept for computing the lag. */
-const MOST_HEADS = 4096
+const MAX_HEADS = 4096
 /** `balsa follow` compares this many keys, to reject a wrong address immediately. The puller compares all of them. */
 const SAMPLE_KEYS = 1000
 
-interface StandbyParts {
+interface StandbyDeps {
   readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
   readonly replica: Replica
   readonly clusterId: Uint8Array
@@ -35,7 +35,7 @@ interface StandbyParts {
 }
 
 /** The state of this node while it pulls from one source during one term. */
-interface Turn {
+interface PullState {
   readonly signal: AbortSignal
   source?: Source
   error: string
@@ -50,19 +50,19 @@ interface Turn {
 
 /** Keeps the cluster following its source while this node is the leader, and handles `balsa follow`. */
 export class Standby {
-  readonly #parts: StandbyParts
+  readonly #deps: StandbyDeps
   #stop: (() => void) | undefined
-  #turn: Turn | undefined
+  #pullState: PullState | undefined
 
-  constructor(parts: StandbyParts) {
-    this.#parts = parts
+  constructor(deps: StandbyDeps) {
+    this.#deps = deps
   }
 
   start(): void {
     this.#stop = whileLeader(
-      this.#parts.replica,
+      this.#deps.replica,
       ({ following }) => following?.source,
-      (signal) => void this.#keepPulling(signal),
+      (signal) => void this.#pullLoop(signal),
     )
   }
 
@@ -72,16 +72,16 @@ export class Standby {
 
   /** Null unless this node is the leader of a standby. */
   get status(): FollowStatus | null {
-    const { replica, clock } = this.#parts
+    const { replica, clock } = this.#deps
     const {
       revision,
       mirroring: { following },
     } = replica.machine
     if (following === undefined || replica.status.role !== 'leader') return null
     const now = clock.now()
-    if (this.#turn !== undefined) this.#dropReachedHeads(this.#turn)
-    const { sourceRevision = 0, error = '', currentAt = now } = this.#turn ?? {}
-    const stopped = following.stopped ?? this.#turn?.stopped
+    if (this.#pullState !== undefined) this.#dropReachedHeads(this.#pullState)
+    const { sourceRevision = 0, error = '', currentAt = now } = this.#pullState ?? {}
+    const stopped = following.stopped ?? this.#pullState?.stopped
     return {
       source: following.source,
       prefix: Buffer.from(following.prefix).toString(),
@@ -95,15 +95,15 @@ export class Standby {
   }
 
   /** Handles `Cluster.Follow` on the leader. */
-  async answer(request: FollowRequest): Promise<FollowResponse | ErrorDetail> {
+  async handle(request: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     if (request.promote === (request.source !== '')) return invalid('specify either a source or promote')
     return request.promote ? this.#promote(request) : this.#follow(request)
   }
 
   async #follow({ source, prefix, recopy = false }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, openSource, logger } = this.#parts
+    const { replica, openSource, logger } = this.#deps
     // The credentials would end up in the log and in every status response.
-    if (source.includes('@')) return invalid(`the address must not contain a user name or password: ${CREDENTIALS}`)
+    if (source.includes('@')) return invalid(`the address must not contain a user name or password: ${CREDENTIALS_HINT}`)
     const { archive, following } = replica.machine.mirroring
     // The archive's base would be that of an empty cluster, and no changes lead from there to the source's revisions.
     if (archive !== undefined && following === undefined)
@@ -116,7 +116,7 @@ export class Standby {
       opened = await openSource(source, following?.prefix ?? prefix)
       head = await this.#checkSource(opened, recopy)
     } catch (error) {
-      const message = `cannot follow ${source}: ${inWords(error)}`
+      const message = `cannot follow ${source}: ${describeError(error)}`
       return error instanceof BalsaError && error.retryable
         ? refusal('UNAVAILABLE', message)
         : invalid(message)
@@ -138,18 +138,18 @@ export class Standby {
 
   /** A quick check of an address given by an operator. A mistake in it must not stop a working standby. */
   async #checkSource(source: Source, mayRecopy: boolean): Promise<Head> {
-    const { replica, clusterId } = this.#parts
+    const { replica, clusterId } = this.#deps
     const { machine } = replica
     const {
       revision,
       mirroring: { following },
     } = machine
     const head = await source.head()
-    assertOther(head, clusterId)
+    assertNotSelf(head, clusterId)
     if (following === undefined || revision <= 1 || checkHead(head, sourceIdsOf(following), revision))
       return head
     try {
-      if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy) throw unverifiable(revision)
+      if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy) throw unverifiableError(revision)
     } catch (error) {
       // A standby that is applying changes cannot be compared. The next connection does the comparison.
       if (machine.revision === revision && !machine.isBusy) throw error
@@ -158,8 +158,8 @@ export class Standby {
   }
 
   async #promote({ force }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, clock, logger } = this.#parts
-    const reached = Math.max(replica.machine.revision, this.#turn?.sourceRevision ?? 0)
+    const { replica, clock, logger } = this.#deps
+    const reached = Math.max(replica.machine.revision, this.#pullState?.sourceRevision ?? 0)
     const result = await replica.store.mirror({
       type: 'promote',
       firstRevision: revisionAfter(reached, revisionOfNow(timeOfDay(clock))),
@@ -174,70 +174,70 @@ export class Standby {
     return response
   }
 
-  #dropReachedHeads(turn: Turn): void {
-    const { revision, mirroring } = this.#parts.replica.machine
+  #dropReachedHeads(state: PullState): void {
+    const { revision, mirroring } = this.#deps.replica.machine
     if (mirroring.following?.copyingAfter !== undefined) return
-    while (turn.heads.length > 0 && turn.heads[0]!.revision <= revision)
-      turn.currentAt = turn.heads.shift()!.at
+    while (state.heads.length > 0 && state.heads[0]!.revision <= revision)
+      state.currentAt = state.heads.shift()!.at
   }
 
-  async #keepPulling(signal: AbortSignal): Promise<void> {
-    const { replica, clock, logger } = this.#parts
-    const turn: Turn = { signal, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
-    this.#turn = turn
+  async #pullLoop(signal: AbortSignal): Promise<void> {
+    const { replica, clock, logger } = this.#deps
+    const state: PullState = { signal, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
+    this.#pullState = state
     signal.addEventListener('abort', () => {
-      void turn.source?.close()
-      this.#turn = undefined
+      void state.source?.close()
+      this.#pullState = undefined
     })
     while (!signal.aborted) {
       const { following } = replica.machine.mirroring
       try {
         if (following !== undefined && following.stopped === undefined)
-          await (turn.stopped === undefined
-            ? this.#pull(turn, following)
-            : this.#storeStop(following, turn.stopped))
+          await (state.stopped === undefined
+            ? this.#pull(state, following)
+            : this.#recordStop(following, state.stopped))
       } catch (error) {
         if (signal.aborted) return
-        const why = inWords(error)
+        const why = describeError(error)
         if (error instanceof DivergedError) {
           logger.error({ why }, 'stopped following the source')
-          turn.stopped = why
+          state.stopped = why
           continue
         }
-        if (why !== turn.error) logger.warn({ why }, 'cannot follow the source; retrying')
-        turn.error = why
+        if (why !== state.error) logger.warn({ why }, 'cannot follow the source; retrying')
+        state.error = why
       }
       await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
     }
   }
 
   /** If the entry is refused or lost, the next iteration retries. */
-  async #storeStop({ source }: Following, reason: string): Promise<void> {
-    const { machine, store } = this.#parts.replica
+  async #recordStop({ source }: StandbyState, reason: string): Promise<void> {
+    const { machine, store } = this.#deps.replica
     if (machine.featureLevel >= Level.Identity) await store.mirror({ type: 'stop', source, reason })
   }
 
-  async #pull(turn: Turn, following: Following): Promise<void> {
-    const { openSource } = this.#parts
-    const source = (turn.source = await openSource(following.source, following.prefix))
-    const onProgress = (): void => void (turn.error = '')
-    const heard = (revision: number, at: number): void => {
-      turn.sourceRevision = revision
-      this.#dropReachedHeads(turn)
-      if (turn.heads.push({ revision, at }) > MOST_HEADS)
-        turn.heads = turn.heads.filter((_, i) => i % 2 === 0)
+  async #pull(state: PullState, following: StandbyState): Promise<void> {
+    const { openSource } = this.#deps
+    const source = (state.source = await openSource(following.source, following.prefix))
+    const onProgress = (): void => void (state.error = '')
+    const onHead = (revision: number, at: number): void => {
+      state.sourceRevision = revision
+      this.#dropReachedHeads(state)
+      if (state.heads.push({ revision, at }) > MAX_HEADS)
+        state.heads = state.heads.filter((_, i) => i % 2 === 0)
     }
     try {
-      if (!turn.signal.aborted) await new Puller({ ...this.#parts, source, heard, onProgress }).run(following)
+      if (!state.signal.aborted) await new Puller({ ...this.#deps, source, onHead, onProgress }).run(following)
     } finally {
       await source.close()
     }
   }
 }
 
-const CREDENTIALS = "the standby's nodes log in with --follow-user and --follow-password-file"
+const CREDENTIALS_HINT = "the standby's nodes log in with --follow-user and --follow-password-file"
 
-function inWords(error: unknown): string {
+function describeError(error: unknown): string {
   if (!(error instanceof BalsaError)) return String(error)
-  return error.code === 'UNAUTHENTICATED' ? `${error.message}; ${CREDENTIALS}` : error.message
+  return error.code === 'UNAUTHENTICATED' ? `${error.message}; ${CREDENTIALS_HINT}` : error.message
 }

@@ -1,8 +1,8 @@
 import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
-import { numberOf } from '../etcd/node.ts'
+import { int63Of } from '../etcd/node.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { isSame, kinshipOf, withAncestors } from '../wire/kinship.ts'
-import type { Following } from '../wire/mirroring.ts'
+import type { StandbyState } from '../wire/mirroring.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyAfter } from '../wire/range.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
@@ -16,13 +16,13 @@ const PAGE_KEYS = 2000
 
 /** The source differs from the standby, or cannot be verified. Only an operator may decide how to proceed. */
 export class DivergedError extends InvalidArgumentError {
-  constructor(why: string, advice = 'promote it, or start a new standby') {
-    super(`the source ${why}. This cluster keeps its data: ${advice}`)
+  constructor(problem: string, advice = 'promote it, or start a new standby') {
+    super(`the source ${problem}. This cluster keeps its data: ${advice}`)
   }
 }
 
 /** The ids of a standby's source, as of the last verification. */
-export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: Following): ClusterIds {
+export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: StandbyState): ClusterIds {
   return withAncestors({ clusterId: sourceId, identity: sourceIdentity }, sourceAncestors)
 }
 
@@ -30,12 +30,12 @@ export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: 
  * Throws InvalidArgumentError if a source is the standby itself, through either API, or if older clients could not
  * tell the two apart.
  */
-export function assertOther({ clusterId }: Head, own: Uint8Array): void {
-  const isOwn =
+export function assertNotSelf({ clusterId }: Head, own: Uint8Array): void {
+  const isSelf =
     clusterId.length === 8
-      ? Buffer.from(clusterId).readBigUInt64BE() === numberOf(own)
+      ? Buffer.from(clusterId).readBigUInt64BE() === int63Of(own)
       : isSame(clusterId, own)
-  if (isOwn)
+  if (isSelf)
     throw new InvalidArgumentError(
       'the source is this cluster, or has the same name and members: start the standby with a different --cluster-name',
     )
@@ -48,13 +48,13 @@ export function assertOther({ clusterId }: Head, own: Uint8Array): void {
  * @param revision the standby's revision before the head was requested
  */
 export function checkHead(head: Head, known: ClusterIds, revision: number): boolean {
-  const kinship = kinshipOf(head, known)
-  if (kinship === 'unconfirmed')
+  const relation = kinshipOf(head, known)
+  if (relation === 'unconfirmed')
     throw new UnavailableError('the source has not confirmed its previous identity')
-  if (kinship !== 'same' && kinship !== 'successor') throw new DivergedError('is another cluster than before')
+  if (relation !== 'same' && relation !== 'successor') throw new DivergedError('is another cluster than before')
   if (head.revision < revision)
     throw new DivergedError(`is back at revision ${head.revision}, before ${revision}`)
-  return kinship === 'same' && known.identity !== undefined
+  return relation === 'same' && known.identity !== undefined
 }
 
 /**
@@ -79,7 +79,7 @@ export async function hasSameKeys(
   const compareAt = async (at: number): Promise<'compacted' | 'different' | 'same'> => {
     let count = 0
     try {
-      for await (const { own, entry } of paired(source.entries(at), machine, revision)) {
+      for await (const { own, entry } of joinByKey(source.entries(at), machine, revision)) {
         if (++count > maxKeys) break
         if (!isEqual(own, entry) && !(isIncomplete && own === undefined)) return 'different'
       }
@@ -96,7 +96,7 @@ export async function hasSameKeys(
 }
 
 /** The error for a source for which `hasSameKeys` is inconclusive. */
-export function unverifiable(revision: number): DivergedError {
+export function unverifiableError(revision: number): DivergedError {
   return new DivergedError(
     `cannot be compared with this standby at revision ${revision}, so it may have been restored or replaced`,
     'if the source is intact, repeat `balsa follow` with --recopy; otherwise promote the standby, or start a new one',
@@ -107,9 +107,9 @@ export function unverifiable(revision: number): DivergedError {
  * Rejects with DivergedError if a copy at `revision` would fail partway through, because the source has changes that
  * the standby missed.
  */
-export async function assertCopyFits(source: Source, machine: StateMachine, revision: number): Promise<void> {
+export async function assertCanCopy(source: Source, machine: StateMachine, revision: number): Promise<void> {
   const after = machine.mirroring.following?.copyingAfter ?? machine.revision
-  for await (const { own, entry } of paired(source.entries(revision), machine, machine.revision)) {
+  for await (const { own, entry } of joinByKey(source.entries(revision), machine, machine.revision)) {
     if (
       entry !== undefined &&
       !isEqual(own, entry) &&
@@ -120,7 +120,7 @@ export async function assertCopyFits(source: Source, machine: StateMachine, revi
 }
 
 /** A key's entries in the standby and in the source. At least one of them exists. */
-export interface Pair {
+export interface EntryPair {
   readonly own: KeyEntry | undefined
   readonly entry: KeyEntry | undefined
 }
@@ -130,11 +130,11 @@ export interface Pair {
  *
  * @param revision if given, throws UnavailableError as soon as the standby moves past it
  */
-export async function* paired(
+export async function* joinByKey(
   entries: AsyncIterable<KeyEntry>,
   machine: StateMachine,
   revision?: number,
-): AsyncIterable<Pair> {
+): AsyncIterable<EntryPair> {
   const assertUnchanged = (): void => {
     if (revision !== undefined && (machine.isBusy || machine.revision !== revision))
       throw new UnavailableError('the standby changed while it was being compared with its source')

@@ -1,8 +1,8 @@
 import type { Expiry } from '../wire/types.ts'
 import { Level } from './feature-level.ts'
-import { changed, isOwnPassword, needsOf, NOTHING, Rights } from './rights.ts'
-import { isLong, type LongWork } from './long-work.ts'
-import { answerResult, detached, type Session, type Sessions, unknownSession } from './sessions.ts'
+import { applyAccessChange, isOwnPassword, permissionsForWrite, ANY_USER, AccessControl } from './rights.ts'
+import { isUnfinished, type LongWork } from './long-work.ts'
+import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
 import type { WriteContext, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
@@ -12,10 +12,10 @@ import type { Meta } from './layout.ts'
 import { standbyRefusal } from './standby.ts'
 
 /** An operation that completes in a single event loop turn. */
-type QuickOperation = Parameters<Writes['apply']>[0]
+type ImmediateOperation = Parameters<Writes['apply']>[0]
 
 /** The state of the log and the cluster when an entry is applied. */
-export interface Moment extends WriteContext {
+export interface ApplyContext extends WriteContext {
   readonly clusterTimeMs: number
 }
 
@@ -23,7 +23,7 @@ export interface Moment extends WriteContext {
 export class Commands {
   /** The store's revision. */
   revision: number
-  rights: Rights
+  rights: AccessControl
   mirroring: Mirroring
   readonly #sessions: Sessions
   readonly #writes: Writes
@@ -36,20 +36,20 @@ export class Commands {
     this.#writes = writes
   }
 
-  apply(command: Command, moment: Moment): ApplyResult | LongWork<ApplyResult> {
+  apply(command: Command, context: ApplyContext): ApplyResult | LongWork<ApplyResult> {
     const denied = this.refusalOf(command) ?? standbyRefusal(this.mirroring, command.operation)
     if (denied !== undefined) return denied
-    if (command.session === 0) return this.#run(command, moment, undefined)
-    const isPromised = command.fast === true && moment.featureLevel >= Level.FastWrites
-    const admission = this.#sessions.admit(command, moment.clusterTimeMs, isPromised)
+    if (command.session === 0) return this.#run(command, context, undefined)
+    const isPromised = command.fast === true && context.featureLevel >= Level.FastWrites
+    const admission = this.#sessions.admit(command, context.clusterTimeMs, isPromised)
     if (admission.outcome === 'refuse') return admission.refusal
-    if (admission.outcome === 'duplicate') return answerResult(admission.response)
-    return this.#run(command, moment, admission.session)
+    if (admission.outcome === 'duplicate') return toCommandResult(admission.response)
+    return this.#run(command, context, admission.session)
   }
 
-  #run(command: Command, moment: Moment, session: Session | undefined): ApplyResult | LongWork<ApplyResult> {
-    const outcome = this.#execute(command, moment)
-    return isLong(outcome) ? this.#finish(outcome, command, session) : this.#done(outcome, command, session)
+  #run(command: Command, context: ApplyContext, session: Session | undefined): ApplyResult | LongWork<ApplyResult> {
+    const outcome = this.#execute(command, context)
+    return isUnfinished(outcome) ? this.#finish(outcome, command, session) : this.#recordOutcome(outcome, command, session)
   }
 
   *#finish(
@@ -57,20 +57,20 @@ export class Commands {
     command: Command,
     session: Session | undefined,
   ): LongWork<ApplyResult> {
-    return this.#done(yield* work, command, session)
+    return this.#recordOutcome(yield* work, command, session)
   }
 
   /** Records a command's outcome, and returns its response. */
-  #done(outcome: Outcome | ErrorDetail, { sequence }: Command, session: Session | undefined): ApplyResult {
+  #recordOutcome(outcome: Outcome | ErrorDetail, { sequence }: Command, session: Session | undefined): ApplyResult {
     if ('code' in outcome) return outcome
     this.revision = outcome.revision
     if (session === undefined) return { ...outcome, session: 0 }
     const { revision, succeeded, lease } = outcome
-    const current = outcome.current && detached(outcome.current)
+    const current = outcome.current && copyEntry(outcome.current)
     const results = outcome.results?.bytes
-    const answer = { sequence, revision, succeeded, current, results, lease }
-    this.#sessions.keep(session, answer)
-    return answerResult(answer)
+    const response = { sequence, revision, succeeded, current, results, lease }
+    this.#sessions.keep(session, response)
+    return toCommandResult(response)
   }
 
   /**
@@ -79,20 +79,20 @@ export class Commands {
   refusalOf({ user, operation }: Command): ErrorDetail | undefined {
     if (!this.rights.enabled) return undefined
     // Users may always change their own password.
-    const reach = this.rights.reachOf(user, 'write')
-    const needs = isOwnPassword(operation, user)
-      ? NOTHING
-      : needsOf(
+    const writable = this.rights.permittedKeys(user, 'write')
+    const required = isOwnPassword(operation, user)
+      ? ANY_USER
+      : permissionsForWrite(
           operation,
-          (lease) => this.#writes.keysBeyond(lease, reach),
-          (lease) => this.#writes.keysOfOthers(lease, reach),
+          (lease) => this.#writes.forbiddenKeys(lease, writable),
+          (lease) => this.#writes.otherUsersKeys(lease, writable),
         )
-    return this.rights.refusalOf(user, needs)
+    return this.rights.refusalOf(user, required)
   }
 
   /** @param id the id to use if the change opens a session */
   changeSession(change: SessionChange, id: number): ApplyResult {
-    const denied = this.rights.refusalOf(change.user, NOTHING)
+    const denied = this.rights.refusalOf(change.user, ANY_USER)
     if (denied !== undefined) return denied
     if (change.type === 'open') {
       this.#sessions.open(id, change.ttlMs, change.user)
@@ -107,7 +107,7 @@ export class Commands {
    * unknown, so they share one revision. A key that appears twice would need two, but a correct leader never proposes
    * that.
    */
-  recover(commands: readonly Command[], moment: Moment): CommandResult {
+  recover(commands: readonly Command[], context: ApplyContext): CommandResult {
     if (this.mirroring.following !== undefined) return this.done()
     const changedKeys = new Set<string>()
     const before = this.revision
@@ -117,11 +117,11 @@ export class Commands {
       if (this.refusalOf(command) !== undefined) continue
       const { operation } = command
       const keys = fastKeys(operation)
-      if (keys === undefined || !isQuick(operation)) continue
-      const admission = this.#sessions.admit(command, moment.clusterTimeMs, true)
+      if (keys === undefined || !isImmediate(operation)) continue
+      const admission = this.#sessions.admit(command, context.clusterTimeMs, true)
       if (admission.outcome !== 'apply') continue
-      const isAgain = keys.some((key) => changedKeys.has(key))
-      const outcome = this.#writes.apply(operation, isAgain ? this.revision : before, moment)
+      const isRepeat = keys.some((key) => changedKeys.has(key))
+      const outcome = this.#writes.apply(operation, isRepeat ? this.revision : before, context)
       if ('code' in outcome) continue
       for (const key of keys) changedKeys.add(key)
       this.revision = Math.max(this.revision, outcome.revision)
@@ -140,14 +140,14 @@ export class Commands {
   /** Removes expired leases. */
   expire(expiry: Expiry): CommandResult | LongWork<CommandResult> {
     const outcome = this.#writes.expire(expiry, this.revision)
-    return isLong(outcome) ? this.#expired(outcome) : this.#endedAt(outcome)
+    return isUnfinished(outcome) ? this.#finishExpiry(outcome) : this.#recordExpiry(outcome)
   }
 
-  *#expired(work: LongWork<Outcome>): LongWork<CommandResult> {
-    return this.#endedAt(yield* work)
+  *#finishExpiry(work: LongWork<Outcome>): LongWork<CommandResult> {
+    return this.#recordExpiry(yield* work)
   }
 
-  #endedAt({ revision }: Outcome): CommandResult {
+  #recordExpiry({ revision }: Outcome): CommandResult {
     this.revision = revision
     return this.done()
   }
@@ -157,20 +157,20 @@ export class Commands {
     return { revision: this.revision, succeeded: true, current: undefined, session: 0 }
   }
 
-  #execute({ operation }: Command, moment: Moment): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
-    if (isQuick(operation)) return this.#writes.apply(operation, this.revision, moment)
+  #execute({ operation }: Command, context: ApplyContext): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
+    if (isImmediate(operation)) return this.#writes.apply(operation, this.revision, context)
     if (operation.type === 'rights') {
-      const next = changed(this.rights, operation, moment.featureLevel)
-      if (!(next instanceof Rights)) return next
+      const next = applyAccessChange(this.rights, operation, context.featureLevel)
+      if (!(next instanceof AccessControl)) return next
       this.rights = next
       return { revision: this.revision, succeeded: true, current: undefined }
     }
-    if (operation.type === 'transaction') return this.#writes.transact(operation, this.revision, moment)
+    if (operation.type === 'transaction') return this.#writes.transact(operation, this.revision, context)
     return this.#writes.revoke(operation, this.revision)
   }
 }
 
-function isQuick(operation: Operation): operation is QuickOperation {
+function isImmediate(operation: Operation): operation is ImmediateOperation {
   const { type } = operation
   return type !== 'transaction' && type !== 'revokeLease' && type !== 'rights'
 }

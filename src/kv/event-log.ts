@@ -1,7 +1,7 @@
 import { bytes, list, message, optional, uint } from '../wire/codec.ts'
 import { leaseId } from '../wire/leases.ts'
 import type { EventRange, Mirroring } from '../wire/mirroring.ts'
-import { anyNumber, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
+import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
 import { Level } from './feature-level.ts'
 import {
   checkSeal,
@@ -16,20 +16,20 @@ import {
 } from './layout.ts'
 import type { Leases } from './leases.ts'
 import type { KvLimits } from './limits.ts'
-import type { Rights } from './rights.ts'
+import type { AccessControl } from './rights.ts'
 import type { LoggedEvent, LoggedEvents, StateChange, StateReader } from './types.ts'
 
 const loggedEvent = message<LoggedEvent>({
   index: [1, uint],
   revision: [2, uint],
   offset: [3, uint],
-  leases: [4, list(recordedLease, 'leases', anyNumber)],
-  endedLeases: [5, list(leaseId, 'leases', anyNumber)],
+  leases: [4, list(recordedLease, 'leases', noItemLimit)],
+  endedLeases: [5, list(leaseId, 'leases', noItemLimit)],
   rights: [6, optional(bytes)],
 })
 
-interface EventLogParts {
-  readonly store: { readonly revision: number; readonly rights: Rights; mirroring: Mirroring }
+interface EventLogDeps {
+  readonly store: { readonly revision: number; readonly rights: AccessControl; mirroring: Mirroring }
   readonly leases: Leases
   readonly reader: StateReader
   readonly limits: KvLimits
@@ -42,19 +42,19 @@ interface EventLogParts {
  */
 export class EventLog implements LoggedEvents {
   latest: LoggedEvent | undefined
-  readonly #parts: EventLogParts
-  #rights: Rights
+  readonly #deps: EventLogDeps
+  #accessControl: AccessControl
   #unwritten = new Map<number, Buffer>()
   #frozen = new Map<number, Buffer>()
   /** The events in the last frozen checkpoint. */
   #stored: EventRange
 
-  constructor(parts: EventLogParts) {
-    const { mirroring, rights } = parts.store
-    this.#parts = parts
-    this.#rights = rights
+  constructor(deps: EventLogDeps) {
+    const { mirroring, rights } = deps.store
+    this.#deps = deps
+    this.#accessControl = rights
     this.#stored = mirroring.events
-    if (mirroring.archive !== undefined) parts.leases.touched = new Set()
+    if (mirroring.archive !== undefined) deps.leases.touched = new Set()
   }
 
   /** Throws DamagedDataError unless the store contains exactly these events. */
@@ -77,24 +77,24 @@ export class EventLog implements LoggedEvents {
   read(sequence: number): LoggedEvent {
     const storeKey = numberedKey(Prefix.Event, sequence)
     const record =
-      this.#unwritten.get(sequence) ?? this.#frozen.get(sequence) ?? this.#parts.reader.get(storeKey)
+      this.#unwritten.get(sequence) ?? this.#frozen.get(sequence) ?? this.#deps.reader.get(storeKey)
     if (record === undefined) throw damaged(storeKey, 'it is missing')
     return readRecord(storeKey, record, loggedEvent.readFrom)
   }
 
   /** Called at the end of every entry. */
   entryApplied(index: number, featureLevel: number): void {
-    const { store, leases } = this.#parts
-    const isOn = store.mirroring.archive !== undefined
-    if (isOn !== (leases.touched !== undefined)) this.#toggle(isOn)
-    if (!isOn) return
+    const { store, leases } = this.#deps
+    const isArchiving = store.mirroring.archive !== undefined
+    if (isArchiving !== (leases.touched !== undefined)) this.#setArchiving(isArchiving)
+    if (!isArchiving) return
     this.latest = this.#collect(index)
     if (this.latest !== undefined && featureLevel >= Level.Identity) this.#append(this.latest)
   }
 
   /** Called when feature level `Identity` takes effect. */
   begin(): void {
-    if (this.#parts.store.mirroring.archive !== undefined) this.#set({ hasOlder: true })
+    if (this.#deps.store.mirroring.archive !== undefined) this.#set({ hasOlder: true })
   }
 
   /**
@@ -121,22 +121,22 @@ export class EventLog implements LoggedEvents {
   }
 
   get #range(): EventRange {
-    return this.#parts.store.mirroring.events
+    return this.#deps.store.mirroring.events
   }
 
-  #toggle(isOn: boolean): void {
-    const { store, leases } = this.#parts
-    leases.touched = isOn ? new Set() : undefined
-    this.#rights = store.rights
+  #setArchiving(isArchiving: boolean): void {
+    const { store, leases } = this.#deps
+    leases.touched = isArchiving ? new Set() : undefined
+    this.#accessControl = store.rights
     this.latest = undefined
     this.confirm(Infinity)
   }
 
   /** The net effect of the last entry on leases and users, or undefined if it had none. */
   #collect(index: number): LoggedEvent | undefined {
-    const { store, leases } = this.#parts
+    const { store, leases } = this.#deps
     const touched = leases.touched!
-    if (touched.size === 0 && store.rights === this.#rights) return undefined
+    if (touched.size === 0 && store.rights === this.#accessControl) return undefined
     const granted: RecordedLease[] = []
     const endedLeases: bigint[] = []
     for (const id of touched) {
@@ -144,9 +144,9 @@ export class EventLog implements LoggedEvents {
       if (lease === undefined) endedLeases.push(id)
       else if (!lease.isOwn) granted.push({ id, ttlMs: lease.ttlMs, isOwn: false })
     }
-    const rights = store.rights === this.#rights ? undefined : store.rights.encoded
+    const rights = store.rights === this.#accessControl ? undefined : store.rights.encoded
     touched.clear()
-    this.#rights = store.rights
+    this.#accessControl = store.rights
     const event = {
       index,
       revision: store.revision,
@@ -159,7 +159,7 @@ export class EventLog implements LoggedEvents {
   }
 
   #append(event: LoggedEvent): void {
-    const { maxUnarchivedEvents, maxUnarchivedBytes } = this.#parts.limits
+    const { maxUnarchivedEvents, maxUnarchivedBytes } = this.#deps.limits
     const count = this.#range.count + 1
     const record = sealedRecord(numberedKey(Prefix.Event, count), loggedEvent.encode(event))
     const bytes = event.offset + record.length
@@ -176,7 +176,7 @@ export class EventLog implements LoggedEvents {
   }
 
   #set(change: Partial<EventRange>): void {
-    const { store } = this.#parts
+    const { store } = this.#deps
     store.mirroring = { ...store.mirroring, events: { ...this.#range, ...change } }
   }
 }

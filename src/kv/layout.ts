@@ -1,12 +1,12 @@
 import { crc32 } from 'node:zlib'
 import { DamagedDataError, WrongDirectoryError } from '../errors.ts'
-import type { PlacedConfiguration } from '../raft/configuration.ts'
+import type { IndexedConfiguration } from '../raft/configuration.ts'
 import { LOG_START, type LogPosition } from '../raft/types.ts'
 import { configurationCodec } from '../wire/configuration.ts'
 import { Reader, WireError, Writer } from '../wire/protobuf.ts'
-import { assertKnown } from './feature-level.ts'
+import { assertKnownLevel } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
-import { Rights } from './rights.ts'
+import { AccessControl } from './rights.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
 import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
 
@@ -103,11 +103,11 @@ export function readRecord<T>(storeKey: Uint8Array, record: Uint8Array, read: (r
 }
 
 /** The error for a damaged record. */
-export function damaged(storeKey: Uint8Array, what: string, cause?: unknown): DamagedDataError {
+export function damaged(storeKey: Uint8Array, problem: string, cause?: unknown): DamagedDataError {
   const key = bufferOf(storeKey)
-  const shown = key.subarray(0, 40).toString('hex') + (key.length > 40 ? '…' : '')
+  const hex = key.subarray(0, 40).toString('hex') + (key.length > 40 ? '…' : '')
   return new DamagedDataError(
-    `state store record ${shown} (hex) is damaged: ${what}. ` + 'Run `balsa recover --data DIR` to rebuild the state',
+    `state store record ${hex} (hex) is damaged: ${problem}. ` + 'Run `balsa recover --data DIR` to rebuild the state',
     { cause },
   )
 }
@@ -132,16 +132,16 @@ export interface Meta {
   /** Oldest first; see `RevisionMarks`. */
   readonly marks: readonly RevisionMark[]
   /** The latest applied configuration. Undefined while the cluster has its initial members. */
-  readonly configuration: PlacedConfiguration | undefined
+  readonly configuration: IndexedConfiguration | undefined
   /** The active feature level. */
   readonly featureLevel: number
-  readonly rights: Rights
+  readonly rights: AccessControl
   readonly lineage: Lineage
   readonly mirroring: Mirroring
 }
 
 /** The metadata of a store that has not applied any entries. */
-export const EMPTY: Meta = Object.freeze({
+export const EMPTY_META: Meta = Object.freeze({
   applied: LOG_START,
   // As in etcd, so that the first write is at revision 2.
   revision: 1,
@@ -156,7 +156,7 @@ export const EMPTY: Meta = Object.freeze({
   marks: [],
   configuration: undefined,
   featureLevel: 0,
-  rights: Rights.NONE,
+  rights: AccessControl.NONE,
   lineage: Lineage.NONE,
   mirroring: NO_MIRRORING,
 })
@@ -184,11 +184,11 @@ export function encodeMeta(meta: Meta): Uint8Array {
   writer.uint(13, meta.rows)
   writer.bytes(14, hashBytes(meta.leasesHash))
   for (const mark of meta.marks) {
-    const begun = writer.begin(11)
+    const start = writer.begin(11)
     writer.uint(1, mark.clusterTimeMs)
     writer.uint(2, mark.revision)
     writer.uint(3, mark.historyBytes)
-    writer.end(begun)
+    writer.end(start)
   }
   if (meta.configuration !== undefined) {
     writer.uint(16, meta.configuration.index)
@@ -210,7 +210,7 @@ export function encodeMeta(meta: Meta): Uint8Array {
 export function decodeMeta(record: Uint8Array, format: number = FORMAT): Meta {
   const meta = readRecord(META_KEY, record, (reader) => readMeta(reader, format))
   assertFormat(meta.format, format)
-  assertKnown(meta.featureLevel)
+  assertKnownLevel(meta.featureLevel)
   return meta
 }
 
@@ -220,8 +220,8 @@ export function formatOf(record: Uint8Array): number {
 }
 
 /** Deliberately not a DamagedDataError, which would make `balsa recover` set a healthy state aside. */
-function assertFormat(found: number, wanted: number): void {
-  if (found !== wanted) throw new WrongDirectoryError(otherFormat(found))
+function assertFormat(found: number, expected: number): void {
+  if (found !== expected) throw new WrongDirectoryError(formatMismatchMessage(found))
 }
 
 function readMeta(reader: Reader, format: number): Meta & { readonly format: number } {
@@ -239,9 +239,9 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     lastRow: 0,
     rows: 0,
     marks: [] as RevisionMark[],
-    configuration: undefined as PlacedConfiguration | undefined,
+    configuration: undefined as IndexedConfiguration | undefined,
     featureLevel: 0,
-    rights: Rights.NONE,
+    rights: AccessControl.NONE,
     lineage: Lineage.NONE,
     mirroring: NO_MIRRORING,
   }
@@ -270,7 +270,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
         configuration: configurationCodec.decode(reader.bytes()),
       }
     else if (tag === 0x90) meta.featureLevel = reader.uint()
-    else if (tag === 0x9a) meta.rights = Rights.decode(reader.bytes())
+    else if (tag === 0x9a) meta.rights = AccessControl.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
     else if (tag === 0xaa) meta.mirroring = mirroringState.decode(reader.bytes())
     else reader.skip(tag)
@@ -284,7 +284,7 @@ function readHash(reader: Reader): bigint {
   return bytes.readBigUInt64BE()
 }
 
-function otherFormat(format: number): string {
+function formatMismatchMessage(format: number): string {
   const found = `the state has format version ${format}, but this version of Balsa reads version ${FORMAT}. `
   return `${found}Use the version of Balsa that wrote it${format > FORMAT ? ', or a newer one' : ''}`
 }

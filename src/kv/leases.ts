@@ -12,13 +12,13 @@ import type { RecordedLease } from '../wire/revision-record.ts'
  * Each key counts for this many bytes on top of its length, so that a lease's size limit also bounds its number of
  * keys.
  */
-const KEY_BYTES = 800
+const KEY_OVERHEAD_BYTES = 800
 
 /** The approximate size of a lease in a checkpoint, in bytes. */
 const LEASE_BYTES = 32
 
 /** An odd number close to 2⁶² divided by the golden ratio. */
-const SPREAD = 0x278dde6e5fd29f05n
+const ID_MULTIPLIER = 0x278dde6e5fd29f05n
 
 /** A key that is about to be put, and the lease that the put requests. */
 export interface LeasePut {
@@ -139,24 +139,24 @@ export class Leases {
    * another cluster, does not match a lease here.
    */
   #idOf(serial: bigint): bigint {
-    return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * SPREAD) || 1n
+    return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * ID_MULTIPLIER) || 1n
   }
 
   /** Returns a refusal if there is no room for an explicit grant, or undefined if there is. */
   grantRefusal(featureLevel: number): ErrorDetail | undefined {
     const { maxLeases, reservedLeases } = this.#limits
-    return this.#refusalOfMore(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
+    return this.#limitRefusal(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
   }
 
   /** Returns a refusal if there is no room for the leases that puts with a TTL need, or undefined if there is. */
-  roomRefusal(
+  capacityRefusal(
     puts: readonly LeasePut[],
     find: (key: Uint8Array) => number,
     featureLevel: number,
   ): ErrorDetail | undefined {
     const { maxLeases } = this.#limits
     const expiring = puts.filter(({ ttlMs }) => ttlMs)
-    const full = this.#refusalOfMore(expiring.length, maxLeases)
+    const full = this.#limitRefusal(expiring.length, maxLeases)
     if (full === undefined || featureLevel < Level.Identity) return full
     const reused = new Set(puts.map(({ lease }) => lease))
     const freesLease = ({ key }: LeasePut): boolean => {
@@ -164,13 +164,13 @@ export class Leases {
       if (leased === undefined || leased.older !== undefined || leased.newer !== undefined) return false
       return leased.lease.isOwn && !reused.has(leased.lease.id)
     }
-    return this.#refusalOfMore(expiring.filter((put) => !freesLease(put)).length, maxLeases)
+    return this.#limitRefusal(expiring.filter((put) => !freesLease(put)).length, maxLeases)
   }
 
-  #refusalOfMore(count: number, maxLeases: number): ErrorDetail | undefined {
+  #limitRefusal(count: number, maxLeases: number): ErrorDetail | undefined {
     if (count === 0 || this.size + count <= maxLeases) return undefined
-    const most = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
-    return refusal('RESOURCE_EXHAUSTED', `too many leases: ${this.size} exist, and ${most} more can be granted`)
+    const available = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
+    return refusal('RESOURCE_EXHAUSTED', `too many leases: ${this.size} exist, and ${available} more can be granted`)
   }
 
   /** Grants a lease with the first free id at or above `id`. */
@@ -179,11 +179,11 @@ export class Leases {
     while (this.#leases.has(free)) free++
     const lease = new Lease(free, ttlMs, index, isOwn)
     this.#add(lease)
-    this.#changed(lease)
+    this.#markDirty(lease)
     return lease
   }
 
-  #changed({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: Lease): void {
+  #markDirty({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: Lease): void {
     this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs })
   }
 
@@ -193,7 +193,7 @@ export class Leases {
     lease.subtractFrom(this.#hash)
     lease.renewedAtMs = renewedAtMs
     lease.addTo(this.#hash)
-    this.#changed(lease)
+    this.#markDirty(lease)
   }
 
   /** Takes over a lease from another cluster. If its id was granted again there, the keys stay attached. */
@@ -223,9 +223,9 @@ export class Leases {
    * Called at the end of an entry. Removes up to `limit` leases that were granted with a key and have none left.
    * Returns whether there may be more.
    */
-  settle(most = Infinity): boolean {
+  removeEmptied(limit = Infinity): boolean {
     if (this.#emptied.length === 0) return false
-    const emptied = this.#emptied.splice(-most)
+    const emptied = this.#emptied.splice(-limit)
     for (const lease of emptied) if (lease.newest === undefined) this.remove(lease)
     return this.#emptied.length > 0
   }
@@ -247,17 +247,17 @@ export class Leases {
    * granted after `index`, which the leader cannot have meant. If there are too many keys for one entry, the
    * remaining leases are left for a later one.
    */
-  toEnd(ids: readonly bigint[], index: number): readonly Lease[] {
-    const ending: Lease[] = []
+  selectExpiring(ids: readonly bigint[], index: number): readonly Lease[] {
+    const selected: Lease[] = []
     let size = 0
     for (const id of new Set(ids)) {
       const lease = this.#leases.get(id)
       if (lease === undefined || lease.grantedBy > index) continue
       size += lease.size
-      if (ending.length > 0 && size > this.#limits.maxLeaseBytes) break
-      ending.push(lease)
+      if (selected.length > 0 && size > this.#limits.maxLeaseBytes) break
+      selected.push(lease)
     }
-    return ending
+    return selected
   }
 
   // ---- keys ----
@@ -270,17 +270,17 @@ export class Leases {
   refusalOf(
     puts: Iterable<LeasePut>,
     find: (key: Uint8Array) => number,
-    mayBeLarge: boolean,
+    allowLarge: boolean,
   ): ErrorDetail | undefined {
-    const most = mayBeLarge ? this.#limits.maxLargeLeaseBytes : this.#limits.maxLeaseBytes
+    const maxBytes = allowLarge ? this.#limits.maxLargeLeaseBytes : this.#limits.maxLeaseBytes
     const sizes = new Map<Lease, number>()
     for (const { key, lease: id = 0n } of puts) {
       if (id === 0n) continue
       const lease = this.#leases.get(id)
       if (lease === undefined) return unknownLease(id)
       if (this.#keys.get(find(key))?.lease === lease) continue
-      const size = (sizes.get(lease) ?? lease.size) + KEY_BYTES + key.length
-      if (size > most) return invalid(`lease ${id} has too many keys: split them across several leases`)
+      const size = (sizes.get(lease) ?? lease.size) + KEY_OVERHEAD_BYTES + key.length
+      if (size > maxBytes) return invalid(`lease ${id} has too many keys: split them across several leases`)
       sizes.set(lease, size)
     }
     return undefined
@@ -300,7 +300,7 @@ export class Leases {
     if (lease.newest !== undefined) lease.newest.newer = key
     else this.#keyless.delete(lease)
     lease.newest = key
-    lease.size += KEY_BYTES + keyLength
+    lease.size += KEY_OVERHEAD_BYTES + keyLength
     this.#keys.set(cell, key)
     return true
   }
@@ -313,7 +313,7 @@ export class Leases {
     if (older !== undefined) older.newer = newer
     if (newer !== undefined) newer.older = older
     else lease.newest = older
-    lease.size -= KEY_BYTES + keyLength
+    lease.size -= KEY_OVERHEAD_BYTES + keyLength
     this.#keys.delete(cell)
     if (lease.isOwn && lease.newest === undefined) this.#emptied.push(lease)
     else if (lease.newest === undefined) this.#keyless.add(lease)

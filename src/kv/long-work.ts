@@ -5,12 +5,12 @@
 export type LongWork<Result> = Generator<undefined, Result, undefined>
 
 /** Runs the next step. Returns the result if that was the last one, and otherwise the remaining work. */
-export function doPart<Result>(work: LongWork<Result>): Result | LongWork<Result> {
+export function runStep<Result>(work: LongWork<Result>): Result | LongWork<Result> {
   const { done, value } = work.next()
   return done ? value : work
 }
 
 /** True if this is unfinished work rather than a result. */
-export function isLong<Result extends object>(found: Result | LongWork<Result>): found is LongWork<Result> {
-  return 'next' in found
+export function isUnfinished<Result extends object>(value: Result | LongWork<Result>): value is LongWork<Result> {
+  return 'next' in value
 }

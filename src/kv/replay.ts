@@ -9,10 +9,10 @@ import { Lineage } from './history/lineage.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Leases } from './leases.ts'
 import type { LongWork } from './long-work.ts'
-import { Rights } from './rights.ts'
+import { AccessControl } from './rights.ts'
 import {
-  continued,
-  identified,
+  extendAncestors,
+  assignIdentity,
   leaseSalt,
   MAX_FIRST_REVISION,
   revisionAfter,
@@ -35,15 +35,15 @@ const UNDESCRIBED_TTL_MS = 1000
 const NO_INDEX = 0
 
 /** The maximum key length that a node can be configured to accept. */
-const LONGEST_KEY = 1024 * 1024
+const MAX_KEY_LENGTH = 1024 * 1024
 
-interface ReplayParts {
-  readonly store: { revision: number; rights: Rights; mirroring: Mirroring }
+interface ReplayDeps {
+  readonly store: { revision: number; rights: AccessControl; mirroring: Mirroring }
   readonly keys: KeySpace
   readonly leases: Leases
   readonly events: EventLog
   readonly compaction: Compaction
-  readonly changesInTurn: number
+  readonly changesPerTurn: number
 }
 
 /**
@@ -52,10 +52,10 @@ interface ReplayParts {
  * broke the invariants could not be loaded again.
  */
 export class Replay {
-  readonly #parts: ReplayParts
+  readonly #deps: ReplayDeps
 
-  constructor(parts: ReplayParts) {
-    this.#parts = parts
+  constructor(deps: ReplayDeps) {
+    this.#deps = deps
   }
 
   /** Applies the change in the entry at `index`. Returns a refusal if it cannot be applied. */
@@ -77,22 +77,22 @@ export class Replay {
       case 'stop':
         return this.#stop(change)
       case 'archived':
-        this.#parts.events.confirm(change.sequence)
+        this.#deps.events.confirm(change.sequence)
         return undefined
     }
   }
 
   *#replay(records: readonly RevisionRecord[]): LongWork<ErrorDetail | undefined> {
-    const { store, keys, leases, changesInTurn } = this.#parts
-    const news = yield* this.#checked(records)
-    if ('code' in news) return news
+    const { store, keys, leases, changesPerTurn } = this.#deps
+    const newRecords = yield* this.#validate(records)
+    if ('code' in newRecords) return newRecords
     let { revision, rights } = store
     let count = 0
-    for (const record of news) {
+    for (const record of newRecords) {
       revision = record.revision
       for (const lease of record.leases) leases.adopt(lease, NO_INDEX)
       for (const change of record.changes) {
-        if (++count % changesInTurn === 0) yield
+        if (++count % changesPerTurn === 0) yield
         if (change.value === undefined) keys.delete(keys.find(change.key), revision)
         else this.#put({ ...change, value: change.value }, revision, revision, NO_INDEX)
       }
@@ -101,7 +101,7 @@ export class Replay {
         if (lease?.size === 0) leases.remove(lease)
       }
       // A base may have newer users and roles than the records at its revision.
-      const recorded = record.rights && Rights.decode(record.rights)
+      const recorded = record.rights && AccessControl.decode(record.rights)
       if (recorded && recorded.table.changes >= rights.table.changes) rights = recorded
     }
     store.revision = revision
@@ -111,52 +111,52 @@ export class Replay {
   }
 
   /** Returns the records that the store lacks, or a refusal if they do not continue its history. */
-  *#checked(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
-    const { store, keys, changesInTurn } = this.#parts
+  *#validate(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
+    const { store, keys, changesPerTurn } = this.#deps
     const { following } = store.mirroring
     if (following?.stopped !== undefined) return invalid(following.stopped)
     if (following?.copyingAfter !== undefined)
       return invalid('changes cannot be replayed on an incomplete copy')
-    const news: RevisionRecord[] = []
+    const newRecords: RevisionRecord[] = []
     const changed = new Map<string, { readonly revision: number; readonly exists: boolean }>()
-    let whole = store.revision
+    let lastComplete = store.revision
     let unfinished: RevisionRecord | undefined
     let count = 0
     for (const record of records) {
       const { revision, changes, offset } = record
-      const refused = (why: string): ErrorDetail => invalid(`revision ${revision} cannot be replayed: ${why}`)
-      if (revision < whole || (revision === whole && (offset + changes.length > 0 || record.more))) continue
+      const refuse = (problem: string): ErrorDetail => invalid(`revision ${revision} cannot be replayed: ${problem}`)
+      if (revision < lastComplete || (revision === lastComplete && (offset + changes.length > 0 || record.more))) continue
       const expected = unfinished === undefined ? 0 : unfinished.offset + unfinished.changes.length
       if (offset !== expected || revision !== (unfinished ?? record).revision)
-        return refused('a part is missing')
-      const isNext = revision === whole + Math.sign(offset + changes.length)
+        return refuse('a part is missing')
+      const isNext = revision === lastComplete + Math.sign(offset + changes.length)
       if (revision > MAX_FIRST_REVISION || (!isNext && following === undefined))
-        return refused(`the store is at ${whole}`)
-      if (!record.leases.every(isLease) || !areRights(record.rights))
-        return refused('its leases or users are invalid')
+        return refuse(`the store is at ${lastComplete}`)
+      if (!record.leases.every(isValidLease) || !isValidAccessControl(record.rights))
+        return refuse('its leases or users are invalid')
       for (const change of changes) {
-        if (++count % changesInTurn === 0) yield
-        if (!isChange(change, revision)) return refused('a change is invalid')
+        if (++count % changesPerTurn === 0) yield
+        if (!isValidChange(change, revision)) return refuse('a change is invalid')
         const name = keyString(change.key)
         const before = changed.get(name)
         const exists = change.value !== undefined
-        if (before?.revision === revision) return refused('it changes a key twice')
+        if (before?.revision === revision) return refuse('it changes a key twice')
         if (!exists && !(before?.exists ?? keys.find(change.key) !== 0))
-          return refused('it deletes a key that does not exist')
+          return refuse('it deletes a key that does not exist')
         changed.set(name, { revision, exists })
       }
       unfinished = record.more ? record : undefined
-      if (!record.more) whole = revision
-      news.push(record)
+      if (!record.more) lastComplete = revision
+      newRecords.push(record)
     }
     return unfinished === undefined
-      ? news
+      ? newRecords
       : invalid(`the last part of revision ${unfinished.revision} is missing`)
   }
 
   #follow(change: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
     const { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy } = change
-    const { revision, mirroring } = this.#parts.store
+    const { revision, mirroring } = this.#deps.store
     const { following } = mirroring
     if (following === undefined && revision > 1)
       return invalid(
@@ -172,18 +172,18 @@ export class Replay {
   }
 
   #stop({ source, reason }: MirroringChangeOf<'stop'>): ErrorDetail | undefined {
-    const { following } = this.#parts.store.mirroring
+    const { following } = this.#deps.store.mirroring
     if (following?.source !== source) return invalid(`this cluster does not follow ${source}`)
     this.#set({ following: { ...following, stopped: reason, mayRecopy: false } })
     return undefined
   }
 
   #identify({ identity, clockRevision }: MirroringChangeOf<'identify'>): undefined {
-    const { store, keys, leases } = this.#parts
+    const { store, keys, leases } = this.#deps
     if (keys.lineage.identity !== undefined) return
     // The only revision gap that an archive can cross is that of a promotion.
     const mayMove = store.mirroring.archive === undefined
-    const next = identified(keys.lineage, store.revision, identity, mayMove ? clockRevision : undefined)
+    const next = assignIdentity(keys.lineage, store.revision, identity, mayMove ? clockRevision : undefined)
     keys.lineage = next.lineage
     store.revision = next.revision
     leases.salt = leaseSalt(next.lineage)
@@ -195,7 +195,7 @@ export class Replay {
    * including tombstones.
    */
   #copy(copy: MirroringChangeOf<'copy'>, index: number): ErrorDetail | undefined {
-    const { store, keys, leases, compaction } = this.#parts
+    const { store, keys, leases, compaction } = this.#deps
     const { following } = store.mirroring
     if (following === undefined) return notFollowing()
     if (following.stopped !== undefined) return invalid(following.stopped)
@@ -206,15 +206,15 @@ export class Replay {
       return cell === 0 ? undefined : keys.revision(cell)
     }
     const names = [...entries.map(({ key }) => key), ...deleted].map(keyString)
-    const fits =
+    const isValid =
       revision >= store.revision &&
       revision <= MAX_FIRST_REVISION &&
       new Set(names).size === names.length &&
-      copy.leases.every(isLease) &&
-      entries.every((entry) => isChange(entry, entry.modRevision) && entry.modRevision <= revision) &&
+      copy.leases.every(isValidLease) &&
+      entries.every((entry) => isValidChange(entry, entry.modRevision) && entry.modRevision <= revision) &&
       entries.every(({ key, modRevision }) => modRevision > Math.max(after, revisionOf(key) ?? 0)) &&
       deleted.every((key) => (revisionOf(key) ?? Infinity) < revision)
-    if (!fits)
+    if (!isValid)
       return invalid(`the source's keys at revision ${revision} do not continue this cluster's history`)
     for (const lease of copy.leases) leases.adopt(lease, index)
     for (const entry of entries) this.#put(entry, entry.modRevision, revision, index)
@@ -228,8 +228,8 @@ export class Replay {
     return undefined
   }
 
-  #promote({ firstRevision: wanted, force }: MirroringChangeOf<'promote'>): ErrorDetail | undefined {
-    const { store, keys } = this.#parts
+  #promote({ firstRevision: requested, force }: MirroringChangeOf<'promote'>): ErrorDetail | undefined {
+    const { store, keys } = this.#deps
     const { following } = store.mirroring
     if (following === undefined) return notFollowing()
     if (following.copyingAfter !== undefined && !force)
@@ -237,11 +237,11 @@ export class Replay {
         'the copy is incomplete, so keys may be missing or outdated: wait for it to finish, or use --force to promote anyway',
       )
     const lastRevision = store.revision
-    const firstRevision = revisionAfter(lastRevision, wanted)
+    const firstRevision = revisionAfter(lastRevision, requested)
     if (firstRevision > MAX_FIRST_REVISION) return invalid(`no revisions are left after ${lastRevision}`)
     // The identity is kept: no other cluster has had it, a standby is promoted only once, and its own clients
     // continue unaffected.
-    const ancestors = continued(keys.lineage, sourcesOf(following), { lastRevision, firstRevision })
+    const ancestors = extendAncestors(keys.lineage, sourcesOf(following), { lastRevision, firstRevision })
     keys.lineage = new Lineage(ancestors, keys.lineage.identity)
     store.revision = firstRevision
     this.#set({ following: undefined })
@@ -254,7 +254,7 @@ export class Replay {
     storeRevision: number,
     index: number,
   ): void {
-    const { keys, leases } = this.#parts
+    const { keys, leases } = this.#deps
     const { key, value, createRevision, version, lease } = change
     if (lease !== 0n && leases.find(lease) === undefined)
       leases.adopt({ id: lease, ttlMs: UNDESCRIBED_TTL_MS, isOwn: true }, index)
@@ -262,7 +262,7 @@ export class Replay {
   }
 
   #set(change: Partial<Mirroring>): void {
-    const { store } = this.#parts
+    const { store } = this.#deps
     store.mirroring = { ...store.mirroring, ...change }
   }
 }
@@ -287,20 +287,20 @@ function notFollowing(): ErrorDetail {
   return invalid('this cluster is not a standby')
 }
 
-function isChange({ key, value, createRevision, version }: RecordedChange, revision: number): boolean {
-  if (key.length === 0 || key.length > LONGEST_KEY) return false
+function isValidChange({ key, value, createRevision, version }: RecordedChange, revision: number): boolean {
+  if (key.length === 0 || key.length > MAX_KEY_LENGTH) return false
   return (
     value === undefined || (createRevision > 0 && version > 0 && version <= revision - createRevision + 1)
   )
 }
 
-function isLease({ id, ttlMs }: RecordedLease): boolean {
+function isValidLease({ id, ttlMs }: RecordedLease): boolean {
   return id !== 0n && ttlMs > 0
 }
 
-function areRights(encoded: Uint8Array | undefined): boolean {
+function isValidAccessControl(encoded: Uint8Array | undefined): boolean {
   try {
-    if (encoded !== undefined) Rights.decode(encoded)
+    if (encoded !== undefined) AccessControl.decode(encoded)
     return true
   } catch (error) {
     if (error instanceof WireError) return false

@@ -8,7 +8,7 @@ import {
   rightsTable,
   type Permission,
   type RightsChange,
-  isHashed,
+  isPasswordHash,
 } from '../wire/rights.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyString } from '../wire/transaction.ts'
@@ -20,36 +20,36 @@ import type { ErrorReason } from '../errors.ts'
 export const ROOT = 'root'
 
 /** The placeholder name for a caller with a wrong user name or password. No real user can have it. */
-export const WRONG = ''
+export const INVALID_LOGIN = ''
 
 /** The placeholder name for a caller with an invalid token. No real user can have it, or the ones below. */
-export const WRONG_TOKEN = ' wrong token'
+export const INVALID_TOKEN = ' wrong token'
 
 /** The placeholder name for a caller with an expired token. */
-export const EXPIRED = ' expired'
+export const EXPIRED_TOKEN = ' expired'
 
 /**
  * The placeholder name for a caller who cannot be authenticated right now, because too many password checks are in
  * progress.
  */
-export const TOO_MANY = ' '
+export const THROTTLED_LOGIN = ' '
 
 /** One user's effective permissions. */
-interface Allowance {
+interface UserPermissions {
   readonly isRoot: boolean
-  readonly read: Reach
-  readonly write: Reach
+  readonly read: KeyRangeSet
+  readonly write: KeyRangeSet
 }
 
-const NOBODY_ASKED: RightsTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
+const EMPTY_TABLE: RightsTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
 
 /**
  * A cluster's users and roles. Immutable: a change creates a new instance. The model is etcd's: users have roles, and
  * roles grant read access, write access or both to key ranges.
  */
-export class Rights {
+export class AccessControl {
   /** The state of a new cluster: access control is off. */
-  static readonly NONE = new Rights(NOBODY_ASKED)
+  static readonly NONE = new AccessControl(EMPTY_TABLE)
 
   readonly table: RightsTable
   /** The length of `encoded`. */
@@ -58,15 +58,15 @@ export class Rights {
   readonly isSorted: boolean
   #encoded: Uint8Array | undefined
   #checksum: number | undefined
-  readonly #allowances = new Map<string, Allowance | undefined>()
+  readonly #permissionCache = new Map<string, UserPermissions | undefined>()
 
   /**
    * @param previous the state that this table was derived from. If given, only the difference is encoded to compute
    *   the size
    */
-  constructor(table: RightsTable, previous?: Rights) {
+  constructor(table: RightsTable, previous?: AccessControl) {
     this.table = table
-    this.size = previous ? previous.size + growth(previous.table, table) : this.encoded.length
+    this.size = previous ? previous.size + sizeDelta(previous.table, table) : this.encoded.length
     this.isSorted = previous?.isSorted === true || (isSorted(table.users) && isSorted(table.roles))
   }
 
@@ -83,9 +83,9 @@ export class Rights {
   }
 
   /** The inverse of `encoded`. Throws WireError if the bytes are malformed. */
-  static decode(encoded: Uint8Array): Rights {
+  static decode(encoded: Uint8Array): AccessControl {
     // Copied, because decoded byte fields are views of a record that should not be kept in memory.
-    return encoded.length === 0 ? Rights.NONE : new Rights(rightsTable.decode(new Uint8Array(encoded)))
+    return encoded.length === 0 ? AccessControl.NONE : new AccessControl(rightsTable.decode(new Uint8Array(encoded)))
   }
 
   get enabled(): boolean {
@@ -110,71 +110,71 @@ export class Rights {
    *
    * @param user undefined if the caller is anonymous
    */
-  refusalOf(user: string | undefined, needs: Needs): ErrorDetail | undefined {
+  refusalOf(user: string | undefined, required: RequiredPermissions): ErrorDetail | undefined {
     if (!this.enabled) return undefined
-    const allowance = user === undefined ? undefined : this.#allowanceOf(user)
-    if (allowance === undefined) return unauthenticated(user)
-    if (allowance.isRoot) return undefined
-    if (needs.isAdministration) return denied(`permission denied: ${user} needs the ${ROOT} role`)
-    for (const [what, ranges, reach] of [
-      ['read', needs.read, allowance.read],
-      ['write', needs.write, allowance.write],
+    const granted = user === undefined ? undefined : this.#permissionsOf(user)
+    if (granted === undefined) return unauthenticated(user)
+    if (granted.isRoot) return undefined
+    if (required.adminOnly) return denied(`permission denied: ${user} needs the ${ROOT} role`)
+    for (const [access, ranges, permitted] of [
+      ['read', required.read, granted.read],
+      ['write', required.write, granted.write],
     ] as const) {
-      const missing = ranges.find((range) => !reach.covers(range))
-      if (missing !== undefined) return denied(`permission denied: ${user} cannot ${what} ${inWords(missing)}`)
+      const missing = ranges.find((range) => !permitted.covers(range))
+      if (missing !== undefined) return denied(`permission denied: ${user} cannot ${access} ${describeRange(missing)}`)
     }
     return undefined
   }
 
   /** The keys that a user may read or write. Undefined for administrators and for unknown users. */
-  reachOf(name: string | undefined, what: 'read' | 'write'): Reach | undefined {
-    const allowance = name === undefined ? undefined : this.#allowanceOf(name)
-    return allowance?.isRoot === false ? allowance[what] : undefined
+  permittedKeys(name: string | undefined, access: 'read' | 'write'): KeyRangeSet | undefined {
+    const granted = name === undefined ? undefined : this.#permissionsOf(name)
+    return granted?.isRoot === false ? granted[access] : undefined
   }
 
   /** All users and roles, without passwords. */
-  get shown(): RightsTable {
+  get redacted(): RightsTable {
     return { ...this.table, users: this.table.users.map((user) => ({ ...user, password: NO_BYTES })) }
   }
 
   /** One user and their roles, without the password. */
-  shownOf(user: string | undefined): RightsTable {
+  redactedFor(user: string | undefined): RightsTable {
     const found = user === undefined ? undefined : this.user(user)
     const users = found === undefined ? [] : [{ ...found, password: NO_BYTES }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
     return { ...this.table, users, roles }
   }
 
-  #allowanceOf(name: string): Allowance | undefined {
-    if (!this.#allowances.has(name)) this.#allowances.set(name, this.#allowance(name))
-    return this.#allowances.get(name)
+  #permissionsOf(name: string): UserPermissions | undefined {
+    if (!this.#permissionCache.has(name)) this.#permissionCache.set(name, this.#computePermissions(name))
+    return this.#permissionCache.get(name)
   }
 
-  #allowance(name: string): Allowance | undefined {
+  #computePermissions(name: string): UserPermissions | undefined {
     const user = this.user(name)
     if (user === undefined) return undefined
     const permissions = user.roles.flatMap((role) => this.role(role)?.permissions ?? [])
     return {
       isRoot: user.roles.includes(ROOT),
-      read: new Reach(permissions.filter(({ read }) => read)),
-      write: new Reach(permissions.filter(({ write }) => write)),
+      read: new KeyRangeSet(permissions.filter(({ read }) => read)),
+      write: new KeyRangeSet(permissions.filter(({ write }) => write)),
     }
   }
 }
 
 /** The error messages for anonymous callers and for the placeholder names. */
-const IN_WORDS: ReadonlyMap<string | undefined, string> = new Map([
+const AUTH_MESSAGES: ReadonlyMap<string | undefined, string> = new Map([
   [undefined, 'authentication required: provide a user name and password, a token, or a certificate'],
-  [WRONG, 'invalid user name or password'],
-  [WRONG_TOKEN, "the token is invalid, or its user's password has changed: request a new token"],
-  [EXPIRED, 'the token has expired: request a new one'],
+  [INVALID_LOGIN, 'invalid user name or password'],
+  [INVALID_TOKEN, "the token is invalid, or its user's password has changed: request a new token"],
+  [EXPIRED_TOKEN, 'the token has expired: request a new one'],
 ])
 
 /** Returns the refusal for a caller who is not one of the cluster's users. */
 export function unauthenticated(user: string | undefined): ErrorDetail {
-  if (user === TOO_MANY)
+  if (user === THROTTLED_LOGIN)
     return refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later')
-  return refusal('UNAUTHENTICATED', IN_WORDS.get(user) ?? `there is no user ${JSON.stringify(user)}`)
+  return refusal('UNAUTHENTICATED', AUTH_MESSAGES.get(user) ?? `there is no user ${JSON.stringify(user)}`)
 }
 
 function denied(message: string): ErrorDetail {
@@ -182,7 +182,7 @@ function denied(message: string): ErrorDetail {
 }
 
 /** Describes a key range for an error message. */
-function inWords({ from, to }: KeyRange): string {
+function describeRange({ from, to }: KeyRange): string {
   const quoted = (key: Uint8Array): string => JSON.stringify(Buffer.from(key).toString())
   const isOneKey = to !== undefined && to.length === from.length + 1 && to.at(-1) === 0
   if (isOneKey) return `key ${quoted(from)}`
@@ -205,7 +205,7 @@ interface Span {
  * The keys that a user may read or write. Adjacent ranges are merged, so two permissions together allow a range that
  * spans both.
  */
-export class Reach {
+export class KeyRangeSet {
   readonly #spans: readonly Span[]
   /** The same spans as bytes. */
   readonly #bounds: readonly (readonly [from: Uint8Array, to: Uint8Array | undefined])[]
@@ -215,7 +215,7 @@ export class Reach {
       from: keyString(from),
       to: to.length === 0 ? undefined : keyString(to),
     }))
-    this.#spans = merged(spans.sort((a, b) => (a.from < b.from ? -1 : a.from > b.from ? 1 : 0)))
+    this.#spans = mergeSpans(spans.sort((a, b) => (a.from < b.from ? -1 : a.from > b.from ? 1 : 0)))
     this.#bounds = this.#spans.map(({ from, to }) => [
       Buffer.from(from, 'latin1'),
       to === undefined ? undefined : Buffer.from(to, 'latin1'),
@@ -259,7 +259,7 @@ export class Reach {
   }
 }
 
-function merged(sorted: readonly Span[]): Span[] {
+function mergeSpans(sorted: readonly Span[]): Span[] {
   const spans: Span[] = []
   for (const span of sorted) {
     const last = spans.at(-1)
@@ -271,17 +271,17 @@ function merged(sorted: readonly Span[]): Span[] {
 }
 
 /** The permissions that a request requires. */
-export interface Needs {
+export interface RequiredPermissions {
   readonly read: readonly KeyRange[]
   readonly write: readonly KeyRange[]
   /** True if only an administrator may make the request. */
-  readonly isAdministration?: boolean
+  readonly adminOnly?: boolean
 }
 
 /** Allowed for any authenticated user. */
-export const NOTHING: Needs = Object.freeze({ read: [], write: [] })
+export const ANY_USER: RequiredPermissions = Object.freeze({ read: [], write: [] })
 /** Required for changes to the cluster itself. */
-export const ADMINISTRATION: Needs = Object.freeze({ ...NOTHING, isAdministration: true })
+export const ADMIN_ONLY: RequiredPermissions = Object.freeze({ ...ANY_USER, isAdministration: true })
 
 /** The range that contains only this key. */
 export function rangeOf(key: Uint8Array): KeyRange {
@@ -298,11 +298,11 @@ export function isOwnPassword(operation: Operation, user: string | undefined): b
  *
  * @param keysOf returns the keys that are deleted along with a lease, or just those that the user may not write
  */
-export function needsOf(
+export function permissionsForWrite(
   operation: Operation,
   keysOf: (lease: bigint) => readonly Uint8Array[],
-  keysOfOthers: (lease: bigint) => readonly Uint8Array[] = () => [],
-): Needs {
+  otherUsersKeys: (lease: bigint) => readonly Uint8Array[] = () => [],
+): RequiredPermissions {
   switch (operation.type) {
     case 'put':
     case 'delete': {
@@ -317,22 +317,22 @@ export function needsOf(
       return { read: [], write: operation.puts.map(({ key }) => rangeOf(key)) }
     case 'transaction': {
       const leases = new Set<bigint>()
-      const { read, write } = needsOfAll(operation, leases)
-      if (operation.etcdRules) for (const lease of leases) write.push(...keysOfOthers(lease).map(rangeOf))
+      const { read, write } = permissionsForTransaction(operation, leases)
+      if (operation.etcdRules) for (const lease of leases) write.push(...otherUsersKeys(lease).map(rangeOf))
       return { read, write }
     }
     case 'grantLease':
-      return NOTHING
+      return ANY_USER
     case 'revokeLease':
       return { read: [], write: keysOf(operation.lease).map(rangeOf) }
     case 'compact':
     case 'rights':
-      return ADMINISTRATION
+      return ADMIN_ONLY
   }
 }
 
 /** What a read accesses. */
-export interface Reading {
+export interface ReadTarget {
   readonly keys: readonly Uint8Array[]
   readonly range?: KeyRange | undefined
   /** All users and roles. */
@@ -342,8 +342,8 @@ export interface Reading {
 }
 
 /** The permissions that a read requires. Listing the keys of leases also requires read permission on those keys. */
-export function needsOfRead({ keys, range, rights, own }: Reading): Needs {
-  if (rights) return own ? NOTHING : ADMINISTRATION
+export function permissionsForRead({ keys, range, rights, own }: ReadTarget): RequiredPermissions {
+  if (rights) return own ? ANY_USER : ADMIN_ONLY
   if (range !== undefined) return { read: [range], write: [] }
   return { read: keys.map(rangeOf), write: [] }
 }
@@ -354,7 +354,7 @@ export function needsOfRead({ keys, range, rights, own }: Reading): Needs {
  * @param leases collects the leases that keys are attached to, once each, because a lease may have very many keys to
  *   check
  */
-function needsOfAll(
+function permissionsForTransaction(
   { conditions, then, otherwise }: Transaction,
   leases: Set<bigint>,
 ): { read: KeyRange[]; write: KeyRange[] } {
@@ -362,7 +362,7 @@ function needsOfAll(
   const write: KeyRange[] = []
   const add = (step: Step): void => {
     if (step.type === 'transaction') {
-      const inner = needsOfAll(step, leases)
+      const inner = permissionsForTransaction(step, leases)
       read.push(...inner.read)
       write.push(...inner.write)
     } else if (step.type === 'range') read.push(step)
@@ -378,7 +378,7 @@ function needsOfAll(
 }
 
 /** The maximum total size of all users and roles, in bytes. Every checkpoint writes them. */
-export const MAX_RIGHTS_BYTES = 256 * 1024
+export const MAX_ACCESS_CONTROL_BYTES = 256 * 1024
 
 /** The names allowed below feature level `EtcdRules`. */
 const PLAIN_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/
@@ -391,7 +391,7 @@ const PLAIN_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/
 export const NAME = /^(?! )[^\0-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]{1,128}$/
 
 /** Thrown to refuse a change. */
-class Problem extends Error {
+class RefusedChangeError extends Error {
   readonly reason: ErrorReason
 
   constructor(message: string, reason: ErrorReason = 'INVALID_REQUEST') {
@@ -405,117 +405,117 @@ class Problem extends Error {
  *
  * @param featureLevel the active feature level
  */
-export function changed(rights: Rights, change: RightsChange, featureLevel: number): Rights | ErrorDetail {
+export function applyAccessChange(accessControl: AccessControl, change: RightsChange, featureLevel: number): AccessControl | ErrorDetail {
   try {
-    const changes = rights.table.changes + 1
-    const next = new Rights({ ...tableAfter(rights, change, featureLevel), changes }, rights)
-    if (next.size > MAX_RIGHTS_BYTES)
-      return invalid(`the total size of all users and roles cannot exceed ${MAX_RIGHTS_BYTES} bytes`)
+    const changes = accessControl.table.changes + 1
+    const next = new AccessControl({ ...tableAfter(accessControl, change, featureLevel), changes }, accessControl)
+    if (next.size > MAX_ACCESS_CONTROL_BYTES)
+      return invalid(`the total size of all users and roles cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
     return next
   } catch (error) {
-    if (error instanceof Problem) return refusalFor(error.reason, error.message)
+    if (error instanceof RefusedChangeError) return refusalFor(error.reason, error.message)
     throw error
   }
 }
 
-function tableAfter(rights: Rights, change: RightsChange, featureLevel: number): RightsTable {
-  const { table } = rights
+function tableAfter(accessControl: AccessControl, change: RightsChange, featureLevel: number): RightsTable {
+  const { table } = accessControl
   const { action, user, role, password } = change
-  if (password.length > 0 && !isHashed(password))
-    throw new Problem('the password is not hashed in a scrypt format that this version supports')
+  if (password.length > 0 && !isPasswordHash(password))
+    throw new RefusedChangeError('the password is not hashed in a scrypt format that this version supports')
   switch (action) {
     case 'enable':
-      if (rights.user(ROOT)?.roles.includes(ROOT) !== true)
-        throw new Problem(`add the user ${ROOT} first, or nobody could turn access control off again`, 'NO_ROOT_USER')
+      if (accessControl.user(ROOT)?.roles.includes(ROOT) !== true)
+        throw new RefusedChangeError(`add the user ${ROOT} first, or nobody could turn access control off again`, 'NO_ROOT_USER')
       return { ...table, enabled: true }
     case 'disable':
       return { ...table, enabled: false }
     case 'addUser':
-      if (rights.user(user) !== undefined) throw new Problem(`there is a user ${user} already`, 'USER_EXISTS')
-      return withUser(rights, {
-        name: named(user, featureLevel),
+      if (accessControl.user(user) !== undefined) throw new RefusedChangeError(`there is a user ${user} already`, 'USER_EXISTS')
+      return withUser(accessControl, {
+        name: validateName(user, featureLevel),
         password,
         roles: user === ROOT ? [ROOT] : [],
       })
     case 'deleteUser':
       if (user === ROOT && table.enabled)
-        throw new Problem(`cannot delete the ${ROOT} user while rights are checked`, 'ROOT_IN_USE')
-      return withoutUser(table, userOf(rights, user))
+        throw new RefusedChangeError(`cannot delete the ${ROOT} user while rights are checked`, 'ROOT_IN_USE')
+      return withoutUser(table, userOf(accessControl, user))
     case 'setPassword':
-      return withUser(rights, { ...userOf(rights, user), password })
+      return withUser(accessControl, { ...userOf(accessControl, user), password })
     case 'grantRole': {
-      const known = userOf(rights, user)
-      if (role !== ROOT) roleOf(rights, role)
-      if (known.roles.includes(role)) return table
-      return withUser(rights, { ...known, roles: [...known.roles, role].sort() })
+      const existing = userOf(accessControl, user)
+      if (role !== ROOT) roleOf(accessControl, role)
+      if (existing.roles.includes(role)) return table
+      return withUser(accessControl, { ...existing, roles: [...existing.roles, role].sort() })
     }
     case 'revokeRole': {
-      const known = userOf(rights, user)
-      if (!known.roles.includes(role))
-        throw new Problem(`${user} does not have the role ${role}`, 'ROLE_NOT_GRANTED')
+      const existing = userOf(accessControl, user)
+      if (!existing.roles.includes(role))
+        throw new RefusedChangeError(`${user} does not have the role ${role}`, 'ROLE_NOT_GRANTED')
       if (user === ROOT && role === ROOT && table.enabled)
-        throw new Problem(`cannot revoke this role from ${ROOT} while rights are checked`, 'ROOT_IN_USE')
-      return withUser(rights, { ...known, roles: known.roles.filter((each) => each !== role) })
+        throw new RefusedChangeError(`cannot revoke this role from ${ROOT} while rights are checked`, 'ROOT_IN_USE')
+      return withUser(accessControl, { ...existing, roles: existing.roles.filter((each) => each !== role) })
     }
     case 'addRole':
-      if (role === ROOT || rights.role(role) !== undefined)
-        throw new Problem(`there is a role ${role} already`, 'ROLE_EXISTS')
-      return withRole(rights, { name: named(role, featureLevel), permissions: [] })
+      if (role === ROOT || accessControl.role(role) !== undefined)
+        throw new RefusedChangeError(`there is a role ${role} already`, 'ROLE_EXISTS')
+      return withRole(accessControl, { name: validateName(role, featureLevel), permissions: [] })
     case 'deleteRole': {
-      const gone = roleOf(rights, role)
+      const deleted = roleOf(accessControl, role)
       return {
         ...table,
-        roles: table.roles.filter((each) => each !== gone),
+        roles: table.roles.filter((each) => each !== deleted),
         users: table.users.map((each) =>
           each.roles.includes(role) ? { ...each, roles: each.roles.filter((name) => name !== role) } : each,
         ),
       }
     }
     case 'grantPermission': {
-      const known = roleOf(rights, role)
+      const existing = roleOf(accessControl, role)
       const permission = permissionOf(change)
-      const others = known.permissions.filter((each) => !hasSameKeys(each, permission))
-      return withRole(rights, { ...known, permissions: [...others, permission] })
+      const others = existing.permissions.filter((each) => !hasSameKeys(each, permission))
+      return withRole(accessControl, { ...existing, permissions: [...others, permission] })
     }
     case 'revokePermission': {
-      const known = roleOf(rights, role)
+      const existing = roleOf(accessControl, role)
       const permission = permissionOf(change)
-      const permissions = known.permissions.filter((each) => !hasSameKeys(each, permission))
-      if (permissions.length === known.permissions.length)
-        throw new Problem(`${role} has no permission for exactly these keys`, 'PERMISSION_NOT_GRANTED')
-      return withRole(rights, { ...known, permissions })
+      const permissions = existing.permissions.filter((each) => !hasSameKeys(each, permission))
+      if (permissions.length === existing.permissions.length)
+        throw new RefusedChangeError(`${role} has no permission for exactly these keys`, 'PERMISSION_NOT_GRANTED')
+      return withRole(accessControl, { ...existing, permissions })
     }
     default:
-      throw new Problem(`unknown access control action ${JSON.stringify(action)}`)
+      throw new RefusedChangeError(`unknown access control action ${JSON.stringify(action)}`)
   }
 }
 
-function named(name: string, featureLevel: number): string {
-  const hasAllNames = featureLevel >= Level.EtcdRules
-  if ((hasAllNames ? NAME : PLAIN_NAME).test(name)) return name
-  const allowed = hasAllNames
+function validateName(name: string, featureLevel: number): string {
+  const allowsUnicode = featureLevel >= Level.EtcdRules
+  if ((allowsUnicode ? NAME : PLAIN_NAME).test(name)) return name
+  const allowed = allowsUnicode
     ? 'visible characters, with no leading space'
     : 'letters, digits, dots, dashes, underscores and @'
-  throw new Problem(`invalid name ${JSON.stringify(name)}: use up to 128 ${allowed}`)
+  throw new RefusedChangeError(`invalid name ${JSON.stringify(name)}: use up to 128 ${allowed}`)
 }
 
-function userOf(rights: Rights, name: string): User {
-  const user = rights.user(name)
-  if (user === undefined) throw new Problem(`there is no user ${JSON.stringify(name)}`, 'USER_NOT_FOUND')
+function userOf(accessControl: AccessControl, name: string): User {
+  const user = accessControl.user(name)
+  if (user === undefined) throw new RefusedChangeError(`there is no user ${JSON.stringify(name)}`, 'USER_NOT_FOUND')
   return user
 }
 
-function roleOf(rights: Rights, name: string): Role {
-  const role = rights.role(name)
+function roleOf(accessControl: AccessControl, name: string): Role {
+  const role = accessControl.role(name)
   if (role !== undefined) return role
-  if (name === ROOT) throw new Problem(`the ${ROOT} role has all permissions and cannot be changed`)
-  throw new Problem(`there is no role ${JSON.stringify(name)}`, 'ROLE_NOT_FOUND')
+  if (name === ROOT) throw new RefusedChangeError(`the ${ROOT} role has all permissions and cannot be changed`)
+  throw new RefusedChangeError(`there is no role ${JSON.stringify(name)}`, 'ROLE_NOT_FOUND')
 }
 
 function permissionOf({ permission }: RightsChange): Permission {
-  if (permission === null) throw new Problem('a permission change requires a key range')
+  if (permission === null) throw new RefusedChangeError('a permission change requires a key range')
   const { from, to } = permission
-  if (to.length > 0 && Buffer.compare(from, to) >= 0) throw new Problem('the key range is empty')
+  if (to.length > 0 && Buffer.compare(from, to) >= 0) throw new RefusedChangeError('the key range is empty')
   return permission
 }
 
@@ -523,7 +523,7 @@ function hasSameKeys(a: Permission, b: Permission): boolean {
   return Buffer.compare(a.from, b.from) === 0 && Buffer.compare(a.to, b.to) === 0
 }
 
-function withUser({ table, isSorted }: Rights, user: User): RightsTable {
+function withUser({ table, isSorted }: AccessControl, user: User): RightsTable {
   return { ...table, users: withItem(table.users, user, isSorted) }
 }
 
@@ -531,7 +531,7 @@ function withoutUser(table: RightsTable, user: User): RightsTable {
   return { ...table, users: table.users.toSpliced(table.users.indexOf(user), 1) }
 }
 
-function withRole({ table, isSorted }: Rights, role: Role): RightsTable {
+function withRole({ table, isSorted }: AccessControl, role: Role): RightsTable {
   return { ...table, roles: withItem(table.roles, role, isSorted) }
 }
 
@@ -566,7 +566,7 @@ function isSorted(all: readonly Named[]): boolean {
  * How many bytes larger the encoding of `next` is. Items are encoded independently, so those in both tables cancel
  * out.
  */
-function growth(previous: RightsTable, next: RightsTable): number {
+function sizeDelta(previous: RightsTable, next: RightsTable): number {
   const [oldUsers, newUsers] = differingParts(previous.users, next.users)
   const [oldRoles, newRoles] = differingParts(previous.roles, next.roles)
   return (

@@ -29,16 +29,16 @@ export class SetHash {
 
   /** Adds an element. Pass 0 for any numbers that its kind does not use. */
   add(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
-    this.#change(1, kind, checksum, a, b, c, d)
+    this.#update(1, kind, checksum, a, b, c, d)
   }
 
   /** Removes an element that was added with the same arguments. */
   subtract(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
-    this.#change(-1, kind, checksum, a, b, c, d)
+    this.#update(-1, kind, checksum, a, b, c, d)
   }
 
   /** MurmurHash3 with a separate seed per lane. Each round is one-to-one in both the hash and the word. */
-  #change(sign: 1 | -1, kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
+  #update(sign: 1 | -1, kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
     const words = this.#words
     // An Int32Array keeps only the low 32 bits of each value.
     words[0] = kind
@@ -61,8 +61,8 @@ export class SetHash {
       low = (Math.imul((low << 13) | (low >>> 19), 5) + 0xe654_6b64) | 0
       high = (Math.imul((high << 13) | (high >>> 19), 5) + 0xe654_6b64) | 0
     }
-    this.#low = (this.#low + sign * finalized(low)) | 0
-    this.#high = (this.#high + sign * finalized(high)) | 0
+    this.#low = (this.#low + sign * finalize(low)) | 0
+    this.#high = (this.#high + sign * finalize(high)) | 0
   }
 }
 
@@ -81,7 +81,7 @@ const LOW_SEED = 0x9e37_79b9
 const HIGH_SEED = 0x7f4a_7c15
 
 /** The MurmurHash3 finalizer: each input bit flips about half of the output bits. */
-function finalized(mixed: number): number {
+function finalize(mixed: number): number {
   let hash = Math.imul(mixed ^ (mixed >>> 16), 0x85eb_ca6b)
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2_ae35)
   return hash ^ (hash >>> 16)

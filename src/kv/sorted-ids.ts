@@ -1,5 +1,5 @@
 /** A chunk is split once it exceeds this size, which bounds the cost of an insertion. */
-const MAX_CHUNK = 512
+const MAX_CHUNK_SIZE = 512
 
 /** A sorted set of ids, so that a listing can resume after any id, on any node. */
 export class SortedIds {
@@ -12,7 +12,7 @@ export class SortedIds {
     const chunk = this.#chunks[at]
     if (chunk === undefined) return void this.#chunks.push([id])
     chunk.splice(countUpTo(chunk, id), 0, id)
-    if (chunk.length > MAX_CHUNK) this.#chunks.splice(at + 1, 0, chunk.splice(MAX_CHUNK / 2))
+    if (chunk.length > MAX_CHUNK_SIZE) this.#chunks.splice(at + 1, 0, chunk.splice(MAX_CHUNK_SIZE / 2))
   }
 
   /** Removes an id that is in the set. */

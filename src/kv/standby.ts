@@ -1,11 +1,11 @@
 import { type ErrorDetail, refusal, refusalFor } from '../wire/error-detail.ts'
 import type { Mirroring } from '../wire/mirroring.ts'
-import { isOfToken } from '../wire/token.ts'
+import { isTokenLease } from '../wire/token.ts'
 import type { Operation, Step } from '../wire/types.ts'
 import type { HeldLease } from './types.ts'
 
 /** The refusal for a write to a standby, which is a cluster that follows another one. */
-export function readOnly(): ErrorDetail {
+export function readOnlyRefusal(): ErrorDetail {
   const advice = 'write to its source, or run `balsa follow --promote`'
   return refusalFor('READ_ONLY', `this cluster is a read-only standby: ${advice}`)
 }
@@ -23,16 +23,16 @@ export function copyRefusal({ following }: Mirroring): ErrorDetail | undefined {
 export function standbyRefusal(mirroring: Mirroring, operation: Operation): ErrorDetail | undefined {
   if (mirroring.following === undefined) return undefined
   if (operation.type === 'rights' || operation.type === 'compact') return undefined
-  if (operation.type === 'grantLease' && isOfToken(operation.lease)) return undefined
-  return onlyReads(operation) ? copyRefusal(mirroring) : readOnly()
+  if (operation.type === 'grantLease' && isTokenLease(operation.lease)) return undefined
+  return isReadOnly(operation) ? copyRefusal(mirroring) : readOnlyRefusal()
 }
 
-function onlyReads(step: Operation | Step): boolean {
+function isReadOnly(step: Operation | Step): boolean {
   if (step.type !== 'transaction') return step.type === 'range'
-  return step.then.every(onlyReads) && step.otherwise.every(onlyReads)
+  return step.then.every(isReadOnly) && step.otherwise.every(isReadOnly)
 }
 
 /** True if only the source can renew, revoke or expire this lease. */
-export function isOfSource({ following }: Mirroring, lease: HeldLease | undefined): boolean {
-  return following !== undefined && lease !== undefined && (lease.size > 0 || !isOfToken(lease.id))
+export function belongsToSource({ following }: Mirroring, lease: HeldLease | undefined): boolean {
+  return following !== undefined && lease !== undefined && (lease.size > 0 || !isTokenLease(lease.id))
 }

@@ -4,7 +4,7 @@ import { checkSeal, damaged, type Meta, Prefix } from './layout.ts'
 import { decodeLease, leaseNumber } from './leases.ts'
 import { RowReader } from './rows/change.ts'
 import type { Lineage } from './history/lineage.ts'
-import type { Rights } from './rights.ts'
+import type { AccessControl } from './rights.ts'
 import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
 import { mirroringState } from '../wire/mirroring.ts'
@@ -13,7 +13,7 @@ import { mirroringState } from '../wire/mirroring.ts'
 export type StorePosition = Pick<
   Meta,
   'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel' | 'mirroring'
-> & { readonly rights: Pick<Rights, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
+> & { readonly rights: Pick<AccessControl, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
 /** The hashes of the individual parts of a state. */
 export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash'>
@@ -33,15 +33,15 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
 
 /** Recomputes a state's hash from the records in its store, in any order. */
 export class StateHasher {
-  readonly #present = new SetHash()
+  readonly #liveKeys = new SetHash()
   readonly #sessions = new SetHash()
   readonly #leases = new SetHash()
-  #keys = 0
+  #keyCount = 0
   #sessionCount = 0
 
   /** The number of keys counted so far. */
   get keys(): number {
-    return this.#keys
+    return this.#keyCount
   }
 
   /** The number of sessions counted so far. */
@@ -55,15 +55,15 @@ export class StateHasher {
    * @param liveMask for a row of changes, which of them are their keys' current ones; see `LiveRows.of`
    * @throws DamagedDataError if the record is damaged or belongs under another key
    */
-  add(storeKey: Uint8Array, record: Uint8Array, present: number): void {
+  add(storeKey: Uint8Array, record: Uint8Array, liveMask: number): void {
     if (storeKey[0] === Prefix.Row) {
       checkSeal(storeKey, record)
-      this.#addChanges(storeKey, record, present)
+      this.#addChanges(storeKey, record, liveMask)
     } else if (storeKey[0] === Prefix.Session) {
       const session = decodeSession(storeKey, record)
       this.#sessionCount++
       session.addTo(this.#sessions)
-      for (const answer of session.answers()) session.addAnswerTo(this.#sessions, answer)
+      for (const response of session.responses()) session.addResponseTo(this.#sessions, response)
     } else if (storeKey[0] === Prefix.Lease) {
       decodeLease(storeKey, record).addTo(this.#leases)
     } else {
@@ -71,14 +71,14 @@ export class StateHasher {
     }
   }
 
-  #addChanges(storeKey: Uint8Array, row: Uint8Array, present: number): void {
+  #addChanges(storeKey: Uint8Array, row: Uint8Array, liveMask: number): void {
     try {
       for (const change = new RowReader(row); change.next();) {
-        if ((present & (1 << change.position)) === 0) continue
+        if ((liveMask & (1 << change.position)) === 0) continue
         if (change.isDeletion) throw damaged(storeKey, 'a deleted key is marked as live')
-        this.#keys++
+        this.#keyCount++
         const { checksum, revision, createRevision, version, lease } = change
-        this.#present.add(ElementKind.Key, checksum, revision, version, createRevision, leaseNumber(lease))
+        this.#liveKeys.add(ElementKind.Key, checksum, revision, version, createRevision, leaseNumber(lease))
       }
     } catch (error) {
       if (error instanceof DamagedDataError) throw error
@@ -93,7 +93,7 @@ export class StateHasher {
 
   get parts(): PartHashes {
     return {
-      keysHash: this.#present.value,
+      keysHash: this.#liveKeys.value,
       sessionsHash: this.#sessions.value,
       leasesHash: this.#leases.value,
     }

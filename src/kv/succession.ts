@@ -1,4 +1,4 @@
-import type { Following } from '../wire/mirroring.ts'
+import type { StandbyState } from '../wire/mirroring.ts'
 import type { ClusterRef } from '../wire/types.ts'
 import { type Ancestor, Lineage } from './history/lineage.ts'
 
@@ -39,8 +39,8 @@ export function revisionOfNow(nowMs: number): number {
  * A successor's first revision: `preferred`, provided that it is above the highest revision the lineage is known to
  * have reached.
  */
-export function revisionAfter(reached: number, wanted: number): number {
-  return wanted > reached && wanted <= MAX_FIRST_REVISION ? wanted : reached + REVISION_GAP
+export function revisionAfter(reached: number, preferred: number): number {
+  return preferred > reached && preferred <= MAX_FIRST_REVISION ? preferred : reached + REVISION_GAP
 }
 
 /**
@@ -56,12 +56,12 @@ export function provisionalRevision(lastRevision: number, reached: number, isRai
 }
 
 /** The clusters whose state a standby holds, oldest first. */
-export function sourcesOf({ sourceId, sourceIdentity, sourceAncestors = [] }: Following): ClusterRef[] {
+export function sourcesOf({ sourceId, sourceIdentity, sourceAncestors = [] }: StandbyState): ClusterRef[] {
   return [...sourceAncestors.toReversed(), { clusterId: sourceId, identity: sourceIdentity }]
 }
 
 /** Appends the clusters whose state is inherited, oldest first, with the gap after the last of them. */
-export function continued(
+export function extendAncestors(
   { ancestors }: Lineage,
   predecessors: readonly ClusterRef[],
   gap: Pick<Ancestor, 'firstRevision' | 'lastRevision'>,
@@ -79,22 +79,22 @@ export function continued(
  *
  * @param clockRevision undefined if the revision must not change
  */
-export function identified(
+export function assignIdentity(
   lineage: Lineage,
   revision: number,
   identity: Uint8Array,
   clockRevision: number | undefined,
 ): { readonly lineage: Lineage; readonly revision: number } {
-  const unmoved = { lineage: new Lineage(lineage.ancestors, identity), revision }
+  const unchanged = { lineage: new Lineage(lineage.ancestors, identity), revision }
   const parent = lineage.ancestors.at(-1)
-  if (clockRevision === undefined || parent?.firstRevision !== revision) return unmoved
+  if (clockRevision === undefined || parent?.firstRevision !== revision) return unchanged
   const gap = revision - parent.lastRevision
-  const isDue =
+  const shouldAdvance =
     gap === REVISION_GAP ? clockRevision > revision : gap % PROVISIONAL.step === PROVISIONAL.remainder
-  if (!isDue) return unmoved
+  if (!shouldAdvance) return unchanged
   const firstRevision = revisionAfter(revision, clockRevision)
-  if (firstRevision > MAX_FIRST_REVISION) return unmoved
-  const ancestors = continued(lineage, [parent], { lastRevision: revision, firstRevision })
+  if (firstRevision > MAX_FIRST_REVISION) return unchanged
+  const ancestors = extendAncestors(lineage, [parent], { lastRevision: revision, firstRevision })
   return { lineage: new Lineage(ancestors, identity), revision: firstRevision }
 }
 
@@ -105,7 +105,7 @@ export const MIN_SESSION_OFFSET = 2 ** 51
  * The offset that a successor or standby adds to a log index to form a session id. It is random, so an id from
  * another cluster in the lineage matches no session here. Other clusters keep small ids, which are faster.
  */
-export function sessionOffset({ identity, ancestors }: Lineage, following: Following | undefined): number {
+export function sessionOffset({ identity, ancestors }: Lineage, following: StandbyState | undefined): number {
   if (identity === undefined || (ancestors.length === 0 && following === undefined)) return 0
   return MIN_SESSION_OFFSET + 8 * Buffer.from(identity).readUIntBE(8, 6)
 }

@@ -8,9 +8,9 @@ const MAX_WRITES = 4096
 const MAX_BYTES = 1024 * 1024
 
 /** The maximum number of bytes of writes that a node forwards to its leader at a time. */
-const RETURNED_BYTES = 64 * 1024
+const MAX_FORWARD_BYTES = 64 * 1024
 
-interface Held {
+interface HeldWrite {
   readonly write: FastWrite
   readonly term: Term
   /** The on-disk record that contains it; 0 until it is written. */
@@ -30,10 +30,10 @@ interface Held {
  * be.
  */
 export class HeldWrites {
-  readonly #writes = new Map<string, Held>()
-  readonly #byKey = new Map<string, Held>()
+  readonly #writes = new Map<string, HeldWrite>()
+  readonly #byKey = new Map<string, HeldWrite>()
   /** Writes that are not on disk yet. */
-  #fresh: Held[] = []
+  #unwritten: HeldWrite[] = []
   /** The number of writes still held, per record. */
   readonly #records = new Map<number, number>()
   #removed: number[] = []
@@ -58,7 +58,7 @@ export class HeldWrites {
 
   /** True if there are new writes waiting to be persisted. */
   get due(): boolean {
-    return this.#fresh.length > 0
+    return this.#unwritten.length > 0
   }
 
   /**
@@ -74,21 +74,21 @@ export class HeldWrites {
     // Copy the data, because it is a view into a whole frame.
     const held = { write: { ...write, data: new Uint8Array(data) }, term, record: 0, since: now }
     this.#add(held)
-    this.#fresh.push(held)
+    this.#unwritten.push(held)
     return true
   }
 
   /** Returns the changes for the next disk write, or undefined if there are none. */
   changes(): HeldChanges | undefined {
-    const fresh = this.#fresh.filter((held) => this.#writes.get(writeId(held.write)) === held)
+    const unwritten = this.#unwritten.filter((held) => this.#writes.get(writeId(held.write)) === held)
     const removed = this.#removed
-    this.#fresh = []
+    this.#unwritten = []
     this.#removed = []
-    if (fresh.length === 0) return removed.length === 0 ? undefined : { added: undefined, removed }
+    if (unwritten.length === 0) return removed.length === 0 ? undefined : { added: undefined, removed }
     const id = ++this.#lastRecord
-    this.#records.set(id, fresh.length)
-    for (const held of fresh) held.record = id
-    return { added: { id, writes: fresh.map(({ term, write }) => ({ term, command: write.data })) }, removed }
+    this.#records.set(id, unwritten.length)
+    for (const held of unwritten) held.record = id
+    return { added: { id, writes: unwritten.map(({ term, write }) => ({ term, command: write.data })) }, removed }
   }
 
   /** The commands of all held writes, to be sent with this node's vote. */
@@ -115,15 +115,15 @@ export class HeldWrites {
    * before reaching the leader. They must be forwarded to it, or their keys would stay blocked.
    */
   overdue(now: number, ms: number): readonly Uint8Array[] {
-    const returned: Uint8Array[] = []
+    const overdue: Uint8Array[] = []
     let bytes = 0
     for (const held of this.#writes.values()) {
-      if (now - held.since < ms || bytes > RETURNED_BYTES) continue
+      if (now - held.since < ms || bytes > MAX_FORWARD_BYTES) continue
       held.since = now
       bytes += held.write.data.length
-      returned.push(held.write.data)
+      overdue.push(held.write.data)
     }
-    return returned
+    return overdue
   }
 
   /**
@@ -138,7 +138,7 @@ export class HeldWrites {
     this.#add({ write, term, record, since: -Infinity })
   }
 
-  #add(held: Held): void {
+  #add(held: HeldWrite): void {
     const { write, term } = held
     this.#writes.set(writeId(write), held)
     for (const key of write.keys) this.#byKey.set(key, held)
@@ -146,14 +146,14 @@ export class HeldWrites {
     this.#oldestTerm = Math.min(this.#oldestTerm, term)
   }
 
-  #drop({ write, record }: Held): void {
+  #drop({ write, record }: HeldWrite): void {
     this.#writes.delete(writeId(write))
     for (const key of write.keys) this.#byKey.delete(key)
     this.#bytes -= write.data.length
     if (record === 0) return
-    const left = this.#records.get(record)! - 1
-    this.#records.set(record, left)
-    if (left > 0) return
+    const remaining = this.#records.get(record)! - 1
+    this.#records.set(record, remaining)
+    if (remaining > 0) return
     this.#records.delete(record)
     this.#removed.push(record)
   }

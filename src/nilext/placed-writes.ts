@@ -1,7 +1,7 @@
 import type { LogIndex } from '../raft/types.ts'
 import type { FastWrite } from './fast-write.ts'
 
-interface Placed<Caller> {
+interface AppendedWrite<Caller> {
   readonly index: LogIndex
   readonly keys: readonly string[]
   /** The last preceding entry that may end its session or revoke its user's permissions. */
@@ -16,22 +16,22 @@ interface Placed<Caller> {
  * entry too. From then on, the client may consider the write complete. So it must not be rejected when it is applied,
  * and reads of its keys must wait until then.
  */
-export class PlacedWrites<Caller> {
+export class AppendedWrites<Caller> {
   /** In log order, like `#held`. */
-  #unwritten: Placed<Caller>[] = []
-  #held: Placed<Caller>[] = []
+  #unwritten: AppendedWrite<Caller>[] = []
+  #held: AppendedWrite<Caller>[] = []
   /** The newest held write for each key. */
   readonly #byKey = new Map<string, LogIndex>()
-  #lastChange: LogIndex = 0
+  #lastAccessChange: LogIndex = 0
 
   /** Records that an entry was appended that may end sessions or revoke permissions. */
-  changesRules(index: LogIndex): void {
-    this.#lastChange = index
+  accessChangeAppended(index: LogIndex): void {
+    this.#lastAccessChange = index
   }
 
   /** Records that a fast write was appended. */
-  placed(index: LogIndex, { keys }: FastWrite, caller: Caller): void {
-    this.#unwritten.push({ index, keys, after: this.#lastChange, caller })
+  appended(index: LogIndex, { keys }: FastWrite, caller: Caller): void {
+    this.#unwritten.push({ index, keys, after: this.#lastAccessChange, caller })
   }
 
   /**
@@ -45,17 +45,17 @@ export class PlacedWrites<Caller> {
     upTo: LogIndex,
     applied: LogIndex,
     isSafe: (caller: Caller) => boolean,
-    held: (caller: Caller) => void,
+    onHeld: (caller: Caller) => void,
   ): void {
     let count = 0
-    for (const placed of this.#unwritten) {
-      const { index, keys, after, caller } = placed
+    for (const write of this.#unwritten) {
+      const { index, keys, after: lastAccessChange, caller } = write
       if (index > upTo) break
       count++
-      if (index <= applied || after > applied || !isSafe(caller)) continue
-      this.#held.push(placed)
+      if (index <= applied || lastAccessChange > applied || !isSafe(caller)) continue
+      this.#held.push(write)
       for (const key of keys) this.#byKey.set(key, index)
-      held(caller)
+      onHeld(caller)
     }
     this.#unwritten.splice(0, count)
   }
@@ -72,7 +72,7 @@ export class PlacedWrites<Caller> {
   }
 
   /** True if some writes are not yet known to be on disk. */
-  get waits(): boolean {
+  get hasUnwritten(): boolean {
     return this.#unwritten.length > 0
   }
 
@@ -104,6 +104,6 @@ export class PlacedWrites<Caller> {
     this.#unwritten = []
     this.#held = []
     this.#byKey.clear()
-    this.#lastChange = 0
+    this.#lastAccessChange = 0
   }
 }

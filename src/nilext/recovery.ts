@@ -19,9 +19,9 @@ export function firstEntry(held: readonly (readonly Uint8Array[])[], voters: num
   for (const commands of held) {
     for (const command of commands) {
       const name = keyString(command)
-      const known = holders.get(name)
-      if (known === undefined) holders.set(name, { command, count: 1 })
-      else known.count++
+      const existing = holders.get(name)
+      if (existing === undefined) holders.set(name, { command, count: 1 })
+      else existing.count++
     }
   }
   const threshold = recoveryThreshold(voters)
@@ -36,9 +36,9 @@ export function firstEntry(held: readonly (readonly Uint8Array[])[], voters: num
  * which would then no longer be applied.
  */
 function bySequence(commands: readonly Uint8Array[]): Uint8Array[] {
-  const named = commands.map((command) => ({ command, ...readIdentity(command) }))
-  named.sort((a, b) => a.session - b.session || a.sequence - b.sequence)
-  return named.map(({ command }) => command)
+  const identified = commands.map((command) => ({ command, ...readIdentity(command) }))
+  identified.sort((a, b) => a.session - b.session || a.sequence - b.sequence)
+  return identified.map(({ command }) => command)
 }
 
 /**

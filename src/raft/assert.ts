@@ -7,6 +7,6 @@ export class InvariantViolation extends Error {
  * Throws an `InvariantViolation` unless `condition` holds. Also enabled in production. On hot paths, pass `message`
  * as a function, so that the string is only built on failure.
  */
-export function assert(condition: boolean, rule: string | (() => string)): asserts condition {
-  if (!condition) throw new InvariantViolation(typeof rule === 'string' ? rule : rule())
+export function assert(condition: boolean, message: string | (() => string)): asserts condition {
+  if (!condition) throw new InvariantViolation(typeof message === 'string' ? message : message())
 }

@@ -1,5 +1,5 @@
 import type { RaftState } from './state.ts'
-import type { RoleBehaviour, Transition } from './role.ts'
+import type { RoleBehavior, Transition } from './role.ts'
 import type { Message, RequestVoteReply } from './messages.ts'
 import type { NodeId } from './types.ts'
 
@@ -13,22 +13,22 @@ import type { NodeId } from './types.ts'
  *
  * A leadership transfer skips the first round, and flags the requests of the second accordingly (§3.10).
  */
-export class Candidate implements RoleBehaviour {
+export class Candidate implements RoleBehavior {
   readonly role: 'preCandidate' | 'candidate'
   readonly #state: RaftState
-  readonly #byTransfer: boolean
+  readonly #isTransfer: boolean
   readonly #preVotes = new Map<NodeId, boolean>()
   #electionTimeout: number
   #ticks = 0
   /** The id of the write containing this node's vote for itself; 0 until it votes. */
-  #ownVote = 0
+  #ownVoteWriteId = 0
 
   /** @param role a `successor` is a candidate that is the target of a leadership transfer */
   constructor(state: RaftState, role: 'preCandidate' | 'candidate' | 'successor') {
     this.#state = state
-    this.#byTransfer = role === 'successor'
+    this.#isTransfer = role === 'successor'
     this.role = role === 'preCandidate' ? role : 'candidate'
-    this.#electionTimeout = state.drawElectionTimeout()
+    this.#electionTimeout = state.randomElectionTimeout()
   }
 
   get quietTicks(): number {
@@ -36,14 +36,14 @@ export class Candidate implements RoleBehaviour {
   }
 
   /** Requests votes from all peers. Returns the next role if this node's own vote decides the result. */
-  begin(): Transition {
+  start(): Transition {
     const { id, currentTerm, durability } = this.#state
     if (this.role === 'candidate') {
       this.#state.enterTerm(currentTerm + 1, id)
-      this.#ownVote = durability.lastWriteId + 1
-      if (this.#byTransfer) this.#state.transferring = true
+      this.#ownVoteWriteId = durability.lastWriteId + 1
+      if (this.#isTransfer) this.#state.transferring = true
     }
-    this.#ask()
+    this.#requestVotes()
     return this.role === 'preCandidate' ? this.#count(this.#preVotes, id, true) : undefined
   }
 
@@ -55,7 +55,7 @@ export class Candidate implements RoleBehaviour {
     }
     this.#ticks++
     if (this.#ticks >= this.#electionTimeout) return 'preCandidate'
-    if (this.#ticks % this.#state.options.heartbeatTicks === 0) this.#ask()
+    if (this.#ticks % this.#state.options.heartbeatTicks === 0) this.#requestVotes()
     return
   }
 
@@ -68,8 +68,8 @@ export class Candidate implements RoleBehaviour {
       case 'preVoteReply': {
         // A granted pre-vote carries the requested term. If that is not the next term, the reply is from an earlier
         // round.
-        const ofThisRound = !message.granted || message.term === this.#state.currentTerm + 1
-        return this.role === 'preCandidate' && ofThisRound
+        const isCurrentRound = !message.granted || message.term === this.#state.currentTerm + 1
+        return this.role === 'preCandidate' && isCurrentRound
           ? this.#count(this.#preVotes, message.from, message.granted)
           : undefined
       }
@@ -82,8 +82,8 @@ export class Candidate implements RoleBehaviour {
 
   /** A vote counts only once it is on disk (§3.8). That includes the node's vote for itself. */
   persisted(writeId: number): Transition {
-    const counts = this.role === 'candidate' && writeId >= this.#ownVote
-    return counts ? this.#count(this.#state.votes, this.#state.id, true) : undefined
+    const isVoteDurable = this.role === 'candidate' && writeId >= this.#ownVoteWriteId
+    return isVoteDurable ? this.#count(this.#state.votes, this.#state.id, true) : undefined
   }
 
   followsLiveLeader(): boolean {
@@ -102,13 +102,13 @@ export class Candidate implements RoleBehaviour {
    * Sends a request to every voter that has not replied. This is repeated every heartbeat interval (§5.5): a request
    * may have been lost, or ignored by a node that still had a live leader and has since lost it.
    */
-  #ask(): void {
+  #requestVotes(): void {
     const { id, log, currentTerm, peers, quorum } = this.#state
     const last = { lastLogIndex: log.lastIndex, lastLogTerm: log.lastTerm }
-    const request = { from: id, ...last, ...(this.#byTransfer && { transfer: true as const }) }
-    const answered = this.role === 'preCandidate' ? this.#preVotes : this.#state.votes
+    const request = { from: id, ...last, ...(this.#isTransfer && { transfer: true as const }) }
+    const replied = this.role === 'preCandidate' ? this.#preVotes : this.#state.votes
     for (const to of peers) {
-      if (answered.has(to) || !quorum.isVoter(to)) continue
+      if (replied.has(to) || !quorum.isVoter(to)) continue
       if (this.role === 'preCandidate')
         this.#state.output.send({ ...request, type: 'preVote', to, term: currentTerm + 1 })
       else this.#state.output.sendAfterWrite({ ...request, type: 'vote', to, term: currentTerm })

@@ -31,7 +31,7 @@ export interface Configuration {
 }
 
 /** A configuration and the index of its log entry. The initial configuration has no entry and uses index 0. */
-export interface PlacedConfiguration {
+export interface IndexedConfiguration {
   readonly index: LogIndex
   readonly configuration: Configuration
 }
@@ -60,7 +60,7 @@ export class Refusal {
 }
 
 /** Only one change is allowed at a time (§4.1). */
-export const UNFINISHED: Refusal = Object.freeze(
+export const CHANGE_IN_PROGRESS: Refusal = Object.freeze(
   new Refusal('an earlier change of members has not ended yet', { retryable: true }),
 )
 
@@ -91,25 +91,25 @@ export function membersOf({
  * Returns the configuration that results from the changes. It is joint if more than one voter changes, because the
  * old and new majorities might otherwise be disjoint and make conflicting decisions (§4.2, Figure 4.3).
  */
-export function changed(
+export function nextConfiguration(
   configuration: Configuration,
   changes: readonly MemberChange[],
 ): Configuration | Refusal {
-  const next = applied(configuration, changes)
+  const next = applyChanges(configuration, changes)
   const differing = countDiffering(configuration.voters, next.voters)
-  return differing > 1 ? enterJoint(configuration, changes, true) : changeSimply(configuration, changes)
+  return differing > 1 ? enterJoint(configuration, changes, true) : simpleChange(configuration, changes)
 }
 
 /** Changes at most one voter, and any number of learners (§4.2). */
-export function changeSimply(
+export function simpleChange(
   configuration: Configuration,
   changes: readonly MemberChange[],
 ): Configuration | Refusal {
-  if (isJoint(configuration)) return UNFINISHED
-  const next = applied(configuration, changes)
+  if (isJoint(configuration)) return CHANGE_IN_PROGRESS
+  const next = applyChanges(configuration, changes)
   if (countDiffering(configuration.voters, next.voters) > 1)
     return new Refusal('a simple change cannot affect more than one voter')
-  return permitted(configuration, next)
+  return validateChange(configuration, next)
 }
 
 /** Starts any number of changes atomically. From then on, both the old and the new voters must agree (§4.3). */
@@ -118,12 +118,12 @@ export function enterJoint(
   changes: readonly MemberChange[],
   autoLeave: boolean,
 ): Configuration | Refusal {
-  if (isJoint(configuration)) return UNFINISHED
+  if (isJoint(configuration)) return CHANGE_IN_PROGRESS
   if (configuration.voters.length === 0)
     return new Refusal('there are no voters to approve the change')
-  return permitted(
+  return validateChange(
     configuration,
-    applied({ ...configuration, outgoing: configuration.voters, autoLeave }, changes),
+    applyChanges({ ...configuration, outgoing: configuration.voters, autoLeave }, changes),
   )
 }
 
@@ -131,25 +131,25 @@ export function enterJoint(
 export function leaveJoint(configuration: Configuration): Configuration | Refusal {
   if (!isJoint(configuration)) return new Refusal('the configuration is not joint')
   const { voters, learners, learnersNext, contacts } = configuration
-  return withKnownContacts(configurationOf(voters, [...learners, ...learnersNext], contacts))
+  return pruneContacts(configurationOf(voters, [...learners, ...learnersNext], contacts))
 }
 
 /**
  * Returns `next` if it is valid. A voter must not change disks, because the new disk lacks the votes and entries that
  * the old one promised to keep. A learner makes no such promises.
  */
-function permitted(configuration: Configuration, next: Configuration): Configuration | Refusal {
+function validateChange(configuration: Configuration, next: Configuration): Configuration | Refusal {
   if (next.voters.length === 0) return new Refusal('no voter would be left')
-  const renewed = [...next.voters, ...next.outgoing].find((id) => {
+  const withNewDisk = [...next.voters, ...next.outgoing].find((id) => {
     const before = configuration.contacts.get(id)?.incarnation ?? 0
     return configuration.voters.includes(id) && before !== 0 && before !== next.contacts.get(id)?.incarnation
   })
-  if (renewed === undefined) return next
-  return new Refusal(`${renewed} has a new disk: make it a learner first, in a separate change`)
+  if (withNewDisk === undefined) return next
+  return new Refusal(`${withNewDisk} has a new disk: make it a learner first, in a separate change`)
 }
 
 /** Applies the changes in order. No-op changes are allowed. */
-function applied(configuration: Configuration, changes: readonly MemberChange[]): Configuration {
+function applyChanges(configuration: Configuration, changes: readonly MemberChange[]): Configuration {
   const voters = new Set(configuration.voters)
   const learners = new Set(configuration.learners)
   const learnersNext = new Set(configuration.learnersNext)
@@ -164,7 +164,7 @@ function applied(configuration: Configuration, changes: readonly MemberChange[])
     for (const other of [voters, learners, learnersNext]) if (other !== group) other.delete(id)
     group?.add(id)
   }
-  return withKnownContacts({
+  return pruneContacts({
     ...configuration,
     voters: [...voters],
     learners: [...learners],
@@ -174,7 +174,7 @@ function applied(configuration: Configuration, changes: readonly MemberChange[])
 }
 
 /** Drops the contacts of non-members. */
-function withKnownContacts(configuration: Configuration): Configuration {
+function pruneContacts(configuration: Configuration): Configuration {
   const members = membersOf(configuration)
   const contacts = [...configuration.contacts].filter(([id]) => members.includes(id))
   return { ...configuration, contacts: new Map(contacts) }

@@ -1,7 +1,7 @@
 /**
  * A leader steps down after this many election timeouts without a completed write, however slow the other nodes are.
  */
-const PATIENCE = 16
+const MAX_STALL_TIMEOUTS = 16
 
 /**
  * Decides whether a leader should step down because of its disk. Clients get no response until an entry is on the
@@ -20,9 +20,9 @@ export class DiskComparison {
   /** Ticks since the current write started. */
   #ticks = 0
   /** The value of `#ticks` when the other nodes committed; undefined if they have not yet. */
-  #othersTook: number | undefined
+  #quorumTicks: number | undefined
   /** Ticks lost in consecutive slow writes. Reset by a normal write. */
-  #lost = 0
+  #lostTicks = 0
 
   /** @param electionTicks the election timeout, in ticks */
   constructor(electionTicks: number) {
@@ -41,20 +41,20 @@ export class DiskComparison {
       return false
     }
     this.#ticks++
-    if (committed) this.#othersTook ??= this.#ticks
+    if (committed) this.#quorumTicks ??= this.#ticks
     const limit = this.#electionTicks
-    return this.#lost + this.#late >= 2 * limit || this.#ticks >= PATIENCE * limit
+    return this.#lostTicks + this.#lateTicks >= 2 * limit || this.#ticks >= MAX_STALL_TIMEOUTS * limit
   }
 
   /** Called when a write completes. */
   persisted(): void {
-    const late = this.#late
-    this.#lost = late >= this.#electionTicks / 2 ? this.#lost + late : 0
+    const lateTicks = this.#lateTicks
+    this.#lostTicks = lateTicks >= this.#electionTicks / 2 ? this.#lostTicks + lateTicks : 0
     this.#ticks = 0
-    this.#othersTook = undefined
+    this.#quorumTicks = undefined
   }
 
-  get #late(): number {
-    return this.#othersTook === undefined ? 0 : Math.max(0, this.#ticks - 3 * this.#othersTook)
+  get #lateTicks(): number {
+    return this.#quorumTicks === undefined ? 0 : Math.max(0, this.#ticks - 3 * this.#quorumTicks)
   }
 }

@@ -11,7 +11,7 @@ export class Durability {
   #lastWriteId = 0
   #persistedWriteId = 0
   /** Writes in progress, in order, each with the last index that it still covers. */
-  readonly #waiting: { id: number; upTo: LogIndex }[] = []
+  readonly #pending: { id: number; upTo: LogIndex }[] = []
 
   constructor(persistedIndex: LogIndex) {
     this.persistedIndex = persistedIndex
@@ -33,9 +33,9 @@ export class Durability {
   }
 
   /** Registers a write and returns its id. Once it is durable, the log is on disk up to `upTo`. */
-  handOut(upTo: LogIndex): number {
+  startWrite(upTo: LogIndex): number {
     this.#lastWriteId++
-    this.#waiting.push({ id: this.#lastWriteId, upTo })
+    this.#pending.push({ id: this.#lastWriteId, upTo })
     return this.#lastWriteId
   }
 
@@ -44,7 +44,7 @@ export class Durability {
    */
   truncated(from: LogIndex): void {
     this.persistedIndex = Math.min(this.persistedIndex, from - 1)
-    for (const write of this.#waiting) write.upTo = Math.min(write.upTo, from - 1)
+    for (const write of this.#pending) write.upTo = Math.min(write.upTo, from - 1)
   }
 
   /** Records that this write and all earlier ones are durable. */
@@ -54,8 +54,8 @@ export class Durability {
       `write ${writeId} is not pending: ${this.#persistedWriteId} is durable, ${this.#lastWriteId} is the newest`,
     )
     this.#persistedWriteId = writeId
-    while (this.#waiting.length > 0 && this.#waiting[0]!.id <= writeId) {
-      this.persistedIndex = Math.max(this.persistedIndex, this.#waiting.shift()!.upTo)
+    while (this.#pending.length > 0 && this.#pending[0]!.id <= writeId) {
+      this.persistedIndex = Math.max(this.persistedIndex, this.#pending.shift()!.upTo)
     }
   }
 }

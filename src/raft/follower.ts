@@ -1,7 +1,7 @@
 import { assert } from './assert.ts'
 import { FollowerReads } from './reads.ts'
 import type { RaftState } from './state.ts'
-import type { RoleBehaviour, Transition } from './role.ts'
+import type { RoleBehavior, Transition } from './role.ts'
 import type { AppendEntries, Heartbeat, Message } from './messages.ts'
 import type { LogIndex, LogPosition, NodeId } from './types.ts'
 
@@ -9,7 +9,7 @@ import type { LogIndex, LogPosition, NodeId } from './types.ts'
  * A follower (§3.4). It accepts entries from the leader, and starts an election if there is no leader contact for too
  * long.
  */
-export class Follower implements RoleBehaviour {
+export class Follower implements RoleBehavior {
   readonly role = 'follower'
   readonly reads: FollowerReads
   readonly #state: RaftState
@@ -23,7 +23,7 @@ export class Follower implements RoleBehaviour {
   #leaderCommit: LogIndex = 0
 
   /** @param firstTimeout ticks to wait for the first message from a leader. Default: an election timeout */
-  constructor(state: RaftState, firstTimeout = state.drawElectionTimeout()) {
+  constructor(state: RaftState, firstTimeout = state.randomElectionTimeout()) {
     this.#state = state
     this.reads = new FollowerReads(state)
     this.#electionTimeout = firstTimeout
@@ -52,16 +52,16 @@ export class Follower implements RoleBehaviour {
   receive(message: Message): Transition {
     switch (message.type) {
       case 'append':
-        this.#hearFrom(message.from)
+        this.#recordLeaderContact(message.from)
         this.#append(message)
         return
       case 'heartbeat':
-        this.#hearFrom(message.from)
+        this.#recordLeaderContact(message.from)
         this.#heartbeat(message)
         return
       case 'readIndexReply':
         this.learnCommit(message.leaderCommit)
-        this.reads.replied(message)
+        this.reads.onReply(message)
         return
       case 'vote':
         // Only granted votes get here. Give the chosen candidate time to win before campaigning against it.
@@ -91,7 +91,7 @@ export class Follower implements RoleBehaviour {
 
   leave(): void {
     this.reads.refuseAll()
-    this.#state.forgetLeader()
+    this.#state.clearLeader()
   }
 
   /**
@@ -115,27 +115,27 @@ export class Follower implements RoleBehaviour {
     this.reads.refuseAll()
     if (!this.followsLiveLeader()) return
     const { electionTicks } = this.#state.options
-    const wait = 1 + this.#state.abstention.ticksLeft + this.#state.campaignTurn()
-    const left = this.#electionTimeout - this.#ticksSinceLeader
+    const wait = 1 + this.#state.abstention.ticksLeft + this.#state.campaignDelay()
+    const remaining = this.#electionTimeout - this.#ticksSinceLeader
     this.#ticksSinceLeader = electionTicks
-    this.#electionTimeout = electionTicks + Math.min(left, wait)
+    this.#electionTimeout = electionTicks + Math.min(remaining, wait)
   }
 
   /**
    * Part of a message from the leader has arrived. This resets the election timer (§3.4), even though the message
    * cannot be processed yet.
    */
-  peerLives(peer: NodeId): void {
+  peerAlive(peer: NodeId): void {
     if (peer === this.#state.leader) this.resetElectionTimer()
   }
 
   resetElectionTimer(): void {
     this.#ticksSinceLeader = 0
-    this.#electionTimeout = this.#state.drawElectionTimeout()
+    this.#electionTimeout = this.#state.randomElectionTimeout()
   }
 
   /** Gives other nodes time to hold an election before this one campaigns. */
-  waitLonger(): void {
+  extendElectionTimeout(): void {
     this.#electionTimeout += 2 * this.#state.options.electionTicks
   }
 
@@ -143,12 +143,12 @@ export class Follower implements RoleBehaviour {
    * Called when the current leader's snapshot has arrived or was not needed. Reports to the leader how far the logs
    * match.
    */
-  gotSnapshotFrom(leader: NodeId): void {
-    this.#hearFrom(leader)
+  acknowledgeSnapshot(leader: NodeId): void {
+    this.#recordLeaderContact(leader)
     this.#acknowledge(leader, this.#state.commitIndex)
   }
 
-  #hearFrom(leader: NodeId): void {
+  #recordLeaderContact(leader: NodeId): void {
     this.#state.followLeader(leader)
     this.#voted = false
     this.resetElectionTimer()
@@ -197,13 +197,13 @@ export class Follower implements RoleBehaviour {
       })
       return
     }
-    this.#checkChecksum(message)
+    this.#verifyChecksum(message)
 
     // Conflict rule (Figure 3.1, step 3): delete an existing entry, and all that follow it, only if its term differs
     // from the new entry's. Matching entries are kept, because the message may be stale and later entries may already
     // be acknowledged.
-    const fresh = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
-    if (fresh !== -1) this.#state.replaceAfter(predecessor(message, fresh), entries.slice(fresh))
+    const firstNew = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
+    if (firstNew !== -1) this.#state.replaceAfter(predecessor(message, firstNew), entries.slice(firstNew))
 
     const matchIndex = prevLogIndex + entries.length
     if (matchIndex > this.#matchIndex) this.#matchIndex = matchIndex
@@ -215,10 +215,10 @@ export class Follower implements RoleBehaviour {
    * Entries with the same index and term are preceded by identical logs (log matching, §3.5). A checksum mismatch
    * means that a disk returned corrupt data.
    */
-  #checkChecksum({ from, prevLogIndex, prevChecksum }: AppendEntries): void {
-    const own = this.#state.log.positionAt(prevLogIndex)
+  #verifyChecksum({ from, prevLogIndex, prevChecksum }: AppendEntries): void {
+    const local = this.#state.log.positionAt(prevLogIndex)
     assert(
-      own === undefined || own.checksum === prevChecksum,
+      local === undefined || local.checksum === prevChecksum,
       () =>
         `entry ${prevLogIndex} has the same index and term on ${from}, but a different checksum`,
     )
@@ -235,7 +235,7 @@ export class Follower implements RoleBehaviour {
 }
 
 /** The log position preceding the message's entry at `offset`. */
-function predecessor(message: AppendEntries, position: number): LogPosition {
-  if (position > 0) return message.entries[position - 1]!
+function predecessor(message: AppendEntries, offset: number): LogPosition {
+  if (offset > 0) return message.entries[offset - 1]!
   return { index: message.prevLogIndex, term: message.prevLogTerm, checksum: message.prevChecksum }
 }

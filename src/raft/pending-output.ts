@@ -2,21 +2,21 @@ import type { Fetch, Output, SnapshotRequest } from './boundary.ts'
 import type { Message } from './messages.ts'
 
 /** A shared empty list, to avoid allocations. */
-export const NOTHING: readonly never[] = []
+export const EMPTY_LIST: readonly never[] = []
 
 type Draft = { -readonly [Field in keyof Output]: Output[Field] }
 
 function emptyOutput(): Draft {
   return {
     write: undefined,
-    messages: NOTHING,
-    messagesAfterWrite: NOTHING,
-    apply: NOTHING,
-    fetches: NOTHING,
-    snapshots: NOTHING,
+    messages: EMPTY_LIST,
+    messagesAfterWrite: EMPTY_LIST,
+    apply: EMPTY_LIST,
+    fetches: EMPTY_LIST,
+    snapshots: EMPTY_LIST,
     install: undefined,
-    reads: NOTHING,
-    refusedReads: NOTHING,
+    reads: EMPTY_LIST,
+    refusedReads: EMPTY_LIST,
     proposed: undefined,
     reconfigured: undefined,
     configurations: undefined,
@@ -56,8 +56,8 @@ export class PendingOutput {
   }
 
   /** Records where the proposals were appended. */
-  proposed(place: NonNullable<Output['proposed']>): void {
-    this.#draft.proposed = place
+  proposed(position: NonNullable<Output['proposed']>): void {
+    this.#draft.proposed = position
   }
 
   /** Records the index of a membership change, or the reason it was refused. */
@@ -75,7 +75,7 @@ export class PendingOutput {
 
   #add<Item>(list: readonly Item[], item: Item): readonly Item[] {
     this.isEmpty = false
-    if (list === NOTHING) return [item]
+    if (list === EMPTY_LIST) return [item]
     ;(list as Item[]).push(item)
     return list
   }

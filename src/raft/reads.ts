@@ -22,7 +22,7 @@ interface Round {
  */
 export class ReadRounds {
   #context: number
-  #underWay: Round | undefined
+  #current: Round | undefined
   #waiting: number[] = []
   /** True if a follower's request is waiting for the next round. */
   #isRequested = false
@@ -35,12 +35,12 @@ export class ReadRounds {
 
   /** True if reads are waiting for a round and none is in progress. */
   get isDue(): boolean {
-    return this.#underWay === undefined && (this.#waiting.length > 0 || this.#isRequested)
+    return this.#current === undefined && (this.#waiting.length > 0 || this.#isRequested)
   }
 
   /** True while a round is waiting for a majority. */
-  get isUnderWay(): boolean {
-    return this.#underWay !== undefined
+  get isInProgress(): boolean {
+    return this.#current !== undefined
   }
 
   /** The newest context in use. */
@@ -64,10 +64,10 @@ export class ReadRounds {
   }
 
   /** Starts a round for the waiting reads. The caller must send heartbeats with the new context. */
-  begin(commitIndex: LogIndex): void {
+  start(commitIndex: LogIndex): void {
     this.#isRequested = false
     this.#context++
-    this.#underWay = { context: this.#context, index: commitIndex, ids: this.#waiting }
+    this.#current = { context: this.#context, index: commitIndex, ids: this.#waiting }
     this.#waiting = []
   }
 
@@ -76,9 +76,9 @@ export class ReadRounds {
    * round.
    */
   confirm(context: number): boolean {
-    if (this.#underWay === undefined || context < this.#underWay.context) return false
-    this.#confirmed.push(this.#underWay)
-    this.#underWay = undefined
+    if (this.#current === undefined || context < this.#current.context) return false
+    this.#confirmed.push(this.#current)
+    this.#current = undefined
     return true
   }
 
@@ -92,18 +92,18 @@ export class ReadRounds {
   takeAll(): number[] {
     const ids = [
       ...this.#confirmed.flatMap((round) => round.ids),
-      ...(this.#underWay?.ids ?? []),
+      ...(this.#current?.ids ?? []),
       ...this.#waiting,
     ]
     this.#confirmed = []
-    this.#underWay = undefined
+    this.#current = undefined
     this.#waiting = []
     return ids
   }
 }
 
 /** Reads that have received their read index, and the tick at which it arrived. */
-interface Indexed {
+interface IndexedReads {
   readonly index: LogIndex
   readonly ids: readonly number[]
   readonly since: number
@@ -125,9 +125,9 @@ export class FollowerReads {
   #waiting: number[] = []
   #requested:
     { readonly context: number; readonly ids: readonly number[]; readonly since: number } | undefined
-  #indexed: Indexed[] = []
+  #indexed: IndexedReads[] = []
   /** After falling behind, this node refuses reads immediately until it has applied this index. */
-  #behind: LogIndex = 0
+  #catchUpIndex: LogIndex = 0
 
   constructor(state: RaftState) {
     this.#state = state
@@ -135,12 +135,12 @@ export class FollowerReads {
 
   add(id: number): void {
     const { leader, lastApplied, output } = this.#state
-    if (leader === undefined || lastApplied < this.#behind) return output.refuseReads([id])
+    if (leader === undefined || lastApplied < this.#catchUpIndex) return output.refuseReads([id])
     this.#waiting.push(id)
     this.#request()
   }
 
-  replied({ context, index }: ReadIndexReply): void {
+  onReply({ context, index }: ReadIndexReply): void {
     // Any other reply is a duplicate, or belongs to refused reads or to an earlier run of this node.
     if (context !== this.#requested?.context) return
     this.#indexed.push({ index, ids: this.#requested.ids, since: this.#ticks })
@@ -159,7 +159,7 @@ export class FollowerReads {
     const ticks = ++this.#ticks
     const [oldest] = this.#indexed
     if (oldest !== undefined && ticks - oldest.since > 2 * this.#state.options.heartbeatTicks) {
-      this.#behind = this.#indexed.at(-1)!.index
+      this.#catchUpIndex = this.#indexed.at(-1)!.index
       this.refuseAll()
     } else if (
       this.#requested !== undefined &&

@@ -8,7 +8,7 @@ import type { Role } from './types.ts'
 export type Transition = 'follower' | 'preCandidate' | 'candidate' | 'successor' | 'leader' | undefined
 
 /** A node's behavior in one role. It only receives messages from the current term. */
-export interface RoleBehaviour {
+export interface RoleBehavior {
   readonly role: Role
   /** The number of ticks that may be delivered together, at least 1. All but the last only advance counters. */
   readonly quietTicks: number

@@ -15,26 +15,26 @@ import type { NodeId } from './types.ts'
 export class Transfer {
   readonly #state: RaftState
   readonly #progress: ReadonlyMap<NodeId, Progress>
-  readonly #lease: Pick<ReadLease, 'giveUp'>
+  readonly #lease: Pick<ReadLease, 'relinquish'>
   /** The target nodes, each with whether it has replied since the transfer started, and is therefore alive. */
   readonly #alive = new Map<NodeId, boolean>()
   /** True once TimeoutNow has been sent to a target. The others are then removed from `#alive`. */
-  #told = false
+  #sentTimeoutNow = false
   #ticks = 0
 
-  constructor(state: RaftState, progress: ReadonlyMap<NodeId, Progress>, lease: Pick<ReadLease, 'giveUp'>) {
+  constructor(state: RaftState, progress: ReadonlyMap<NodeId, Progress>, lease: Pick<ReadLease, 'relinquish'>) {
     this.#state = state
     this.#progress = progress
     this.#lease = lease
   }
 
   /** Starts a transfer. Returns false if one is already in progress, or if none of these nodes can become leader. */
-  begin(to: readonly NodeId[]): boolean {
+  start(to: readonly NodeId[]): boolean {
     const { quorum } = this.#state
     const voters = to.filter((id) => this.#progress.has(id) && quorum.isVoter(id))
     if (this.#state.transferring || voters.length === 0) return false
     this.#state.transferring = true
-    this.#told = false
+    this.#sentTimeoutNow = false
     this.#ticks = 0
     for (const id of voters) this.#alive.set(id, false)
     return true
@@ -42,7 +42,7 @@ export class Transfer {
 
   /** True until TimeoutNow has been sent or the transfer is aborted. */
   get isPending(): boolean {
-    return this.#state.transferring === true && !this.#told
+    return this.#state.transferring === true && !this.#sentTimeoutNow
   }
 
   end(): void {
@@ -58,7 +58,7 @@ export class Transfer {
     if (this.#alive.delete(peer) && this.#alive.size === 0) this.end()
   }
 
-  heardFrom(peer: NodeId): void {
+  markAlive(peer: NodeId): void {
     if (this.#alive.has(peer)) this.#alive.set(peer, true)
   }
 
@@ -67,16 +67,16 @@ export class Transfer {
    * whole log must also be committed, so that clients waiting on this node get their responses before it steps down.
    */
   proceed(): void {
-    if (this.#told || this.#alive.size === 0) return
+    if (this.#sentTimeoutNow || this.#alive.size === 0) return
     const { commitIndex, currentTerm, id: from, log, output } = this.#state
     if (commitIndex < log.lastIndex) return
     for (const [to, alive] of this.#alive) {
       // A membership change may have removed it in the meantime.
       if (!alive || this.#progress.get(to)?.matchIndex !== log.lastIndex) continue
-      this.#lease.giveUp()
+      this.#lease.relinquish()
       output.send({ type: 'timeoutNow', from, to, term: currentTerm })
       for (const other of this.#alive.keys()) if (other !== to) this.#alive.delete(other)
-      this.#told = true
+      this.#sentTimeoutNow = true
       return
     }
   }

@@ -1,12 +1,12 @@
 import type { LogIndex } from '../raft/types.ts'
-import type { StateInForce } from './state/state-in-force.ts'
+import type { CurrentState } from './state/state-in-force.ts'
 
 /** Tracks how far this node has applied the log, for requests that must wait for a given entry. */
 export class AppliedLog {
-  readonly #state: StateInForce
-  #waiting: { readonly upTo: LogIndex; readonly run: () => void }[] = []
+  readonly #state: CurrentState
+  #waiters: { readonly upTo: LogIndex; readonly run: () => void }[] = []
 
-  constructor(state: StateInForce) {
+  constructor(state: CurrentState) {
     this.#state = state
   }
 
@@ -17,17 +17,17 @@ export class AppliedLog {
 
   /** Calls `run` once all entries up to `upTo` are applied. Returns a function that cancels the wait. */
   whenReached(upTo: LogIndex, run: () => void): () => void {
-    const waiting = { upTo, run }
-    this.#waiting.push(waiting)
-    return () => (this.#waiting = this.#waiting.filter((other) => other !== waiting))
+    const waiter = { upTo, run }
+    this.#waiters.push(waiter)
+    return () => (this.#waiters = this.#waiters.filter((other) => other !== waiter))
   }
 
   /** Call after more entries have been applied. */
   advanced(): void {
-    if (this.#waiting.length === 0) return
+    if (this.#waiters.length === 0) return
     const { index } = this
-    const waiting = this.#waiting
-    this.#waiting = waiting.filter(({ upTo }) => upTo > index)
-    for (const { upTo, run } of waiting) if (upTo <= index) run()
+    const waiters = this.#waiters
+    this.#waiters = waiters.filter(({ upTo }) => upTo > index)
+    for (const { upTo, run } of waiters) if (upTo <= index) run()
   }
 }

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Logger } from 'pino'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { needsOf } from '../kv/rights.ts'
+import { permissionsForWrite } from '../kv/rights.ts'
 import type { ApplyResult, CommandResult, StateMachine } from '../kv/types.ts'
 import { EntryKind, type LogEntry } from '../raft/types.ts'
 import { decodeCommand, decodeSessionChange } from '../wire/command.ts'
@@ -13,22 +13,22 @@ import { keyString } from '../wire/transaction.ts'
 import { mirroringChange } from '../wire/mirroring.ts'
 
 /** The maximum number of keys per log line, and the maximum length of each string in it. */
-const MOST_KEYS = 20
-const MOST_CHARACTERS = 200
+const MAX_LOGGED_KEYS = 20
+const MAX_TEXT_LENGTH = 200
 
 /** The maximum number of keys read per entry. The rest are only counted. */
-const ALL_KEYS = 20_000
+const MAX_READ_KEYS = 20_000
 /** Keys are read in chunks of about this many bytes. */
-const PIECE_BYTES = 1024 * 1024
+const CHUNK_BYTES = 1024 * 1024
 
 /** Describes one change. Never includes values or passwords. */
-interface Line {
+interface AuditRecord {
   readonly operation: string
   readonly user?: string | undefined
   readonly [detail: string]: unknown
 }
 
-type ExpiringLease = Line & { readonly lease: string; readonly isLarge?: boolean }
+type ExpiringLease = AuditRecord & { readonly lease: string; readonly isLarge?: boolean }
 
 /**
  * Makes a state machine log every change it applies, along with the requesting user. Every node applies every change,
@@ -36,7 +36,7 @@ type ExpiringLease = Line & { readonly lease: string; readonly isLarge?: boolean
  *
  * Replaces the machine's `applyPart`, so that auditing costs nothing when it is off.
  */
-export function audited(machine: StateMachine, logger: Logger): StateMachine {
+export function withAuditLog(machine: StateMachine, logger: Logger): StateMachine {
   // Audit lines are written regardless of the node's log level.
   const log = logger.child({ audit: true })
   // Not passed as an option to `child`: if it equaled the parent's level, the child would follow `balsa log-level`
@@ -46,30 +46,30 @@ export function audited(machine: StateMachine, logger: Logger): StateMachine {
   log.info({ index: applied.index, revision }, 'audit log started: it covers every change after this entry')
   const apply = machine.applyPart.bind(machine)
   const changes = machine.changesFrom(revision + 1)!
-  let before = partsOf(machine)
+  let before = mutableStateOf(machine)
   let expiring: readonly ExpiringLease[] = []
   return Object.assign(machine, {
     applyPart(entry: LogEntry): ApplyResult | undefined {
       if (!machine.isBusy) {
-        before = partsOf(machine)
-        expiring = entry.kind === EntryKind.Expiry ? expiringBy(entry, machine) : []
+        before = mutableStateOf(machine)
+        expiring = entry.kind === EntryKind.Expiry ? expiringLeases(entry, machine) : []
       }
       const result = apply(entry)
       if (result === undefined) return undefined
       const keys: string[] = []
       let more = changes.next <= machine.revision
-      while (more && keys.length < ALL_KEYS)
-        more = changes.advance(PIECE_BYTES, ({ key }) => keys.push(keyString(key)))
+      while (more && keys.length < MAX_READ_KEYS)
+        more = changes.advance(CHUNK_BYTES, ({ key }) => keys.push(keyString(key)))
       const others = more ? changes.skip() : 0
-      const hasChanged = partsOf(machine).some((part, i) => part !== before[i])
+      const hasChanged = mutableStateOf(machine).some((part, i) => part !== before[i])
       const lines =
         'code' in result
           ? [refusalOf(entry, result)]
           : hasChanged
             ? changesOf(entry, result, { keys, others, expiring, machine })
             : []
-      const place = { index: entry.index, revision: machine.revision }
-      for (const line of lines) log.info({ ...place, ...line }, 'code' in result ? 'refused' : 'changed')
+      const position = { index: entry.index, revision: machine.revision }
+      for (const line of lines) log.info({ ...position, ...line }, 'code' in result ? 'refused' : 'changed')
       return result
     },
   })
@@ -79,7 +79,7 @@ export function audited(machine: StateMachine, logger: Logger): StateMachine {
  * The parts of the state that clients can change. A duplicate write changes none of them, nor does one whose
  * condition fails.
  */
-function partsOf({ revision, compactedRevision, configuration, leases, rights }: StateMachine): unknown[] {
+function mutableStateOf({ revision, compactedRevision, configuration, leases, rights }: StateMachine): unknown[] {
   return [revision, compactedRevision, configuration, leases.size, rights]
 }
 
@@ -98,12 +98,12 @@ function changesOf(
   entry: LogEntry,
   result: CommandResult,
   { keys, others, expiring, machine }: Changes,
-): Line[] {
+): AuditRecord[] {
   switch (entry.kind) {
     case EntryKind.Command: {
       const { user, operation } = decodeCommand(entry.data)
       const { type } = operation
-      const line = { user, operation: type, ...shown(keys, others) }
+      const line = { user, operation: type, ...keyFields(keys, others) }
       if (type === 'rights') return [{ ...line, rights: withoutPassword(operation) }]
       if (type === 'compact') return [{ ...line, compactedRevision: machine.compactedRevision }]
       const lease = result.lease ?? ('lease' in operation && operation.lease)
@@ -113,16 +113,16 @@ function changesOf(
       // Fast writes from several clients. No two of them share a key.
       const changed = new Set(keys)
       return decodeRecovery(entry.data).flatMap(({ user, operation }) => {
-        const own = fastKeys(operation)?.filter((key) => changed.has(key)) ?? []
-        return own.length === 0 ? [] : { user, operation: operation.type, ...shown(own) }
+        const changedKeys = fastKeys(operation)?.filter((key) => changed.has(key)) ?? []
+        return changedKeys.length === 0 ? [] : { user, operation: operation.type, ...keyFields(changedKeys) }
       })
     }
     case EntryKind.Expiry:
       return expiring
         .filter(({ lease }) => machine.leases.find(BigInt(lease)) === undefined)
-        .map((line) => (line.isLarge ? { ...line, isLarge: undefined, ...shown(keys, others) } : line))
+        .map((line) => (line.isLarge ? { ...line, isLarge: undefined, ...keyFields(keys, others) } : line))
     case EntryKind.Mirroring:
-      return [{ operation: mirroringChange.decode(entry.data).type, ...shown(keys, others) }]
+      return [{ operation: mirroringChange.decode(entry.data).type, ...keyFields(keys, others) }]
     case EntryKind.Configuration: {
       const { voters, outgoing, learners, contacts } = machine.configuration!.configuration
       const addresses = Object.fromEntries([...contacts].map(([id, { peerAddress }]) => [id, peerAddress]))
@@ -134,20 +134,20 @@ function changesOf(
 }
 
 /** The leases that an entry may expire, with their keys. */
-function expiringBy({ data }: LogEntry, machine: StateMachine): ExpiringLease[] {
+function expiringLeases({ data }: LogEntry, machine: StateMachine): ExpiringLease[] {
   return [...new Set(decodeExpiry(data).leases)].flatMap((id) => {
     const lease = machine.leases.find(id)
     if (lease === undefined) return []
     // An entry that expires a large lease expires nothing else, so the changed keys are that lease's keys.
     if (lease.size > KV_LIMITS.maxLeaseBytes)
       return { operation: 'expireLease', lease: String(id), isLarge: true }
-    return { operation: 'expireLease', lease: String(id), ...shown(machine.keysOf(lease).map(keyString)) }
+    return { operation: 'expireLease', lease: String(id), ...keyFields(machine.keysOf(lease).map(keyString)) }
   })
 }
 
 /** Describes a request that every node rejected. A key range is represented by its first key. */
-function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Line {
-  const refusal = { refused: code, reason: cut(message) }
+function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): AuditRecord {
+  const refusal = { refused: code, reason: truncate(message) }
   if (kind === EntryKind.Session) {
     const { user, type } = decodeSessionChange(data)
     return { user, operation: `${type}Session`, ...refusal }
@@ -155,9 +155,9 @@ function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Li
   if (kind === EntryKind.Mirroring) return { operation: mirroringChange.decode(data).type, ...refusal }
   if (kind !== EntryKind.Command) return { operation: 'internal', ...refusal }
   const { user, operation } = decodeCommand(data)
-  const keys = needsOf(operation, () => []).write.map(({ from }) => keyString(from))
+  const keys = permissionsForWrite(operation, () => []).write.map(({ from }) => keyString(from))
   const rights = operation.type === 'rights' ? withoutPassword(operation) : undefined
-  return { user, operation: operation.type, ...shown(keys), rights, ...refusal }
+  return { user, operation: operation.type, ...keyFields(keys), rights, ...refusal }
 }
 
 function withoutPassword({
@@ -166,30 +166,30 @@ function withoutPassword({
   role,
   permission,
 }: RightsChange): Readonly<Record<string, unknown>> {
-  const names = { action: cut(action), user: cut(user) || undefined, role: cut(role) || undefined }
+  const names = { action: truncate(action), user: truncate(user) || undefined, role: truncate(role) || undefined }
   if (permission === null) return names
   const { from, to, read, write } = permission
-  return { ...names, from: textOf(keyString(from)), to: textOf(keyString(to)), read, write }
+  return { ...names, from: formatKey(keyString(from)), to: formatKey(keyString(to)), read, write }
 }
 
 /**
  * @param keys the keys as latin1 strings
  * @param others the number of additional keys
  */
-function shown(
+function keyFields(
   keys: readonly string[],
   others = 0,
 ): { readonly keys?: readonly string[]; readonly keyCount?: number } {
   if (keys.length === 0) return {}
-  return { keys: keys.slice(0, MOST_KEYS).map(textOf), keyCount: keys.length + others }
+  return { keys: keys.slice(0, MAX_LOGGED_KEYS).map(formatKey), keyCount: keys.length + others }
 }
 
 /** Formats a key as text, or as hex if it is not valid UTF-8. */
-function textOf(name: string): string {
+function formatKey(name: string): string {
   const bytes = Buffer.from(name, 'latin1')
-  return cut(isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`)
+  return truncate(isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`)
 }
 
-function cut(text: string): string {
-  return text.length > MOST_CHARACTERS ? `${text.slice(0, MOST_CHARACTERS)}…` : text
+function truncate(text: string): string {
+  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}…` : text
 }

@@ -17,8 +17,8 @@ export class ExpiryQueue {
   }
 
   /** Adds a lease or updates its expiry time. */
-  set(lease: HeldLease, endsAt: number): void {
-    lease.endsAt = endsAt
+  set(lease: HeldLease, expiresAt: number): void {
+    lease.endsAt = expiresAt
     this.#sift(lease, this.has(lease) ? lease.queuePosition : this.#heap.push(lease) - 1)
   }
 

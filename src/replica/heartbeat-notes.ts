@@ -5,7 +5,7 @@ import type { SpaceGuard } from './health/disk-space.ts'
 import type { CompactionSchedule } from './state/compaction-schedule.ts'
 import type { FastWrites } from './writes/fast-writes.ts'
 
-interface NoteParts {
+interface HeartbeatNotesDeps {
   readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'lowSpaceBytes' | 'peerReported'>
   readonly fastWrites: Pick<FastWrites, 'overdue'>
   readonly compaction: Pick<CompactionSchedule, 'hold'>
@@ -16,16 +16,16 @@ interface NoteParts {
  * fast writes that the leader is late in appending, and the revisions that its clients are paging through.
  */
 export class HeartbeatNotes {
-  readonly #parts: NoteParts
+  readonly #deps: HeartbeatNotesDeps
   #scannedRevision: number | undefined
 
-  constructor(parts: NoteParts) {
-    this.#parts = parts
+  constructor(deps: HeartbeatNotesDeps) {
+    this.#deps = deps
   }
 
   /** A client is paging through this revision, so the leader should not compact it yet. */
   scanned(revision: number): void {
-    this.#parts.compaction.hold(revision)
+    this.#deps.compaction.hold(revision)
     this.#scannedRevision = Math.min(revision, this.#scannedRevision ?? Infinity)
   }
 
@@ -34,9 +34,9 @@ export class HeartbeatNotes {
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!
       if (message.type !== 'heartbeatReply') continue
-      const { lowSpaceBytes } = this.#parts.spaceGuard
+      const { lowSpaceBytes } = this.#deps.spaceGuard
       // From here on, the overdue writes count as returned to the leader.
-      const held = this.#parts.fastWrites.overdue()
+      const held = this.#deps.fastWrites.overdue()
       const scannedRevision = this.#scannedRevision
       if (lowSpaceBytes === undefined && held.length === 0 && scannedRevision === undefined) continue
       this.#scannedRevision = undefined
@@ -54,7 +54,7 @@ export class HeartbeatNotes {
    * later.
    */
   take({ from, lowSpaceBytes, held, scannedRevision }: HeartbeatReply): readonly PendingWrite[] {
-    const { compaction, spaceGuard } = this.#parts
+    const { compaction, spaceGuard } = this.#deps
     spaceGuard.peerReported(from, lowSpaceBytes)
     if (scannedRevision !== undefined) compaction.hold(scannedRevision)
     if (held === undefined || spaceGuard.alert) return []

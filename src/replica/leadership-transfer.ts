@@ -1,4 +1,4 @@
-import { atMost, type Clock } from '../clock.ts'
+import { waitAtMost, type Clock } from '../clock.ts'
 import { InvalidArgumentError, TimeoutError, UnavailableError } from '../errors.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { NodeId, Term } from '../raft/types.ts'
@@ -11,12 +11,12 @@ import type { PeerView } from './peers/peers.ts'
  * The maximum time a stopping node waits for a new leader, and then again for in-flight requests, in milliseconds.
  * Together with the shutdown itself, this stays below the 10 seconds after which `docker stop` kills the process.
  */
-const LONGEST_WAIT_MS = 3000
+const MAX_WAIT_MS = 3000
 
 /** How often a stopping node checks for in-flight requests, in milliseconds. */
 const POLL_MS = 5
 
-export interface LeadershipTransferParts {
+export interface LeadershipTransferDeps {
   readonly driver: Pick<Driver, 'input' | 'status' | 'waiting'>
   readonly members: Members
   readonly peers: () => readonly PeerView[]
@@ -33,12 +33,12 @@ export interface NewLeader {
 
 /** Transfers leadership to another node (§3.10), at an operator's request or before this node stops. */
 export class LeadershipTransfer {
-  readonly #parts: LeadershipTransferParts
+  readonly #deps: LeadershipTransferDeps
   /** Called when the current transfer ends. */
-  #waiting: (() => void)[] = []
+  #waiters: (() => void)[] = []
 
-  constructor(parts: LeadershipTransferParts) {
-    this.#parts = parts
+  constructor(deps: LeadershipTransferDeps) {
+    this.#deps = deps
   }
 
   /**
@@ -50,23 +50,23 @@ export class LeadershipTransfer {
    * @throws UnavailableError if this node is not the leader, or no eligible node is connected
    * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
-  async begin(to?: NodeId): Promise<NewLeader> {
-    const { clock, driver, electionMs, members } = this.#parts
+  async transferTo(to?: NodeId): Promise<NewLeader> {
+    const { clock, driver, electionMs, members } = this.#deps
     const { role, leader: current, term } = driver.status
     if (role !== 'leader')
       throw new UnavailableError(`${members.self} is not the leader: ${current ?? 'no leader is known'}`)
     if (to === members.self) return { leader: to, term }
     const successors = this.#successors(to)
-    const ended = new Promise<void>((resolve) => this.#waiting.push(resolve))
+    const ended = new Promise<void>((resolve) => this.#waiters.push(resolve))
     driver.input({ type: 'transferLeadership', to: successors })
     // The core gives up after one election timeout, and it may take another for a new leader to become known.
-    await atMost(clock, 3 * electionMs, ended)
+    await waitAtMost(clock, 3 * electionMs, ended)
     const { leader } = driver.status
     if (leader !== undefined && leader !== members.self && (to ?? leader) === leader)
       return { leader, term: driver.status.term }
-    const words = leader === undefined ? 'no new leader is known yet' : `${leader} is the leader`
-    const whom = to === undefined ? 'no other node has' : `${to} has not`
-    throw new TimeoutError(`${whom} taken over in time: ${words}`)
+    const outcome = leader === undefined ? 'no new leader is known yet' : `${leader} is the leader`
+    const subject = to === undefined ? 'no other node has' : `${to} has not`
+    throw new TimeoutError(`${subject} taken over in time: ${outcome}`)
   }
 
   /** Call when the role, term or leader changes. */
@@ -75,8 +75,8 @@ export class LeadershipTransfer {
   }
 
   /** Call when the connection to a peer is lost. */
-  lost(): void {
-    if (!this.#parts.peers().some(({ connected }) => connected)) this.#end()
+  peerLost(): void {
+    if (!this.#deps.peers().some(({ connected }) => connected)) this.#end()
   }
 
   /**
@@ -84,32 +84,32 @@ export class LeadershipTransfer {
    * waits for in-flight requests.
    */
   async drain(): Promise<void> {
-    const { clock, driver } = this.#parts
-    const transferred = this.begin().then(
+    const { clock, driver } = this.#deps
+    const transferred = this.transferTo().then(
       () => {},
       () => {}, // the others will elect a leader once this node is gone
     )
-    await atMost(clock, LONGEST_WAIT_MS, transferred)
-    for (const until = clock.now() + LONGEST_WAIT_MS; driver.waiting > 0 && clock.now() < until;)
+    await waitAtMost(clock, MAX_WAIT_MS, transferred)
+    for (const deadline = clock.now() + MAX_WAIT_MS; driver.waiting > 0 && clock.now() < deadline;)
       await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
   }
 
   #end(): void {
-    for (const resolve of this.#waiting.splice(0)) resolve()
+    for (const resolve of this.#waiters.splice(0)) resolve()
   }
 
   /** Returns the nodes that can take over, out of `to` or, by default, all peers. */
   #successors(to: NodeId | undefined): readonly NodeId[] {
-    const { members, peers } = this.#parts
+    const { members, peers } = this.#deps
     if (to !== undefined && members.contactOf(to) === undefined)
       throw new InvalidArgumentError(`unknown node ${to}: the members are ${members.ids.join(', ')}`)
-    const asked = peers().filter(({ id }) => (to ?? id) === id)
-    const ready = asked.filter(({ connected, features }) => connected && features.includes(TRANSFER_FEATURE))
+    const candidates = peers().filter(({ id }) => (to ?? id) === id)
+    const ready = candidates.filter(({ connected, features }) => connected && features.includes(TRANSFER_FEATURE))
     if (ready.length > 0) return ready.map(({ id }) => id)
-    const old = asked.find(({ connected }) => connected)
-    if (old !== undefined)
-      throw new UnavailableError(`${old.id} runs an older release that does not support leadership transfer`)
-    const whom = to === undefined ? 'no other node is' : `${to} is not`
-    throw new UnavailableError(`${members.self} is the leader, and ${whom} connected to it`)
+    const outdated = candidates.find(({ connected }) => connected)
+    if (outdated !== undefined)
+      throw new UnavailableError(`${outdated.id} runs an older release that does not support leadership transfer`)
+    const subject = to === undefined ? 'no other node is' : `${to} is not`
+    throw new UnavailableError(`${members.self} is the leader, and ${subject} connected to it`)
   }
 }

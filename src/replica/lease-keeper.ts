@@ -1,8 +1,8 @@
-import { type Clock, CLOCK_DRIFT } from '../clock.ts'
+import { type Clock, MAX_CLOCK_DRIFT } from '../clock.ts'
 import { Level } from '../kv/feature-level.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
 import { rangeOf } from '../kv/rights.ts'
-import { isOfSource, readOnly } from '../kv/standby.ts'
+import { belongsToSource, readOnlyRefusal } from '../kv/standby.ts'
 import type { HeldLease } from '../kv/types.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import { EntryKind, type Term } from '../raft/types.ts'
@@ -10,12 +10,12 @@ import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import { encodeExpiry } from '../wire/expiry.ts'
 import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
 import type { KeyRange } from '../wire/range.ts'
-import { answerTooLarge, MAX_REQUEST_ITEMS, type ReadAnswer, readResultSize } from '../wire/reads.ts'
-import { isOfToken } from '../wire/token.ts'
+import { responseTooLarge, MAX_REQUEST_ITEMS, type ReadResponse, readResultSize } from '../wire/reads.ts'
+import { isTokenLease } from '../wire/token.ts'
 import { ExpiryQueue } from './expiry-queue.ts'
 import { ownEntry, type PendingRead, type PendingWrite } from './pending.ts'
 import { tooBusy } from './refusals.ts'
-import type { StateInForce } from './state/state-in-force.ts'
+import type { CurrentState } from './state/state-in-force.ts'
 
 /**
  * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice
@@ -27,10 +27,10 @@ const TOO_MANY_KEYS =
   'too many keys to list: request fewer leases at a time, or omit their keys'
 
 /** The maximum number of leases that one entry expires or stamps. */
-const MAX_IN_ENTRY = 1000
+const MAX_LEASES_PER_ENTRY = 1000
 
 /** The maximum number of leases that one check inherits, and the maximum that it expires. The next call continues. */
-export const MAX_IN_CHECK = 20_000
+export const MAX_LEASES_PER_CHECK = 20_000
 
 /** The maximum number of renewed leases waiting for the log. Beyond this, renewals of long leases are refused. */
 const MAX_WAITING_RENEWALS = 100_000
@@ -38,8 +38,8 @@ const MAX_WAITING_RENEWALS = 100_000
 /** The encoded size of one lease in a listing: the maximum, and the minimum in practice. */
 const LISTED_BYTES = Object.freeze({ max: 40, min: 14 })
 
-export interface LeaseParts {
-  readonly state: StateInForce
+export interface LeaseKeeperDeps {
+  readonly state: CurrentState
   readonly clock: Clock
   /** The maximum response size, in bytes. */
   readonly maxResponseBytes: number
@@ -52,7 +52,7 @@ export interface LeaseParts {
 /** A renewal of long leases. Its response waits until the new stamps are committed. */
 interface Renewal {
   readonly read: PendingRead
-  readonly response: ReadAnswer
+  readonly response: ReadResponse
   readonly leases: readonly HeldLease[]
 }
 
@@ -75,7 +75,7 @@ interface Renewal {
  *   have been applied by then, because a leader starts only after applying an entry from its own term.
  */
 export class LeaseKeeper {
-  readonly #parts: LeaseParts
+  readonly #deps: LeaseKeeperDeps
   readonly #status: () => RoleStatus
   readonly #notLeader: () => ErrorDetail
   /** The term that the queue belongs to, or 0 while this node is not the leader. */
@@ -92,19 +92,19 @@ export class LeaseKeeper {
   #pausedMs = 0
   #isStandby = false
   /** True if the feature level allows stamps. */
-  #stamps = false
+  #canStamp = false
   /** Leases whose expiry is in the log but not yet applied. */
-  readonly #ending = new Set<HeldLease>()
+  readonly #expiring = new Set<HeldLease>()
   /** Renewals waiting for the outcome of those expiries. */
-  #undecided: [PendingRead, LeaseQuery][] = []
+  #blockedRenewals: [PendingRead, LeaseQuery][] = []
   /** Only one batch of renewals is in the log at a time. These wait for the next batch. */
   #renewals: Renewal[] = []
   #waitingLeases = 0
   #isRenewing = false
 
   /** @param notLeader returns the error for a request that only the leader can serve */
-  constructor(parts: LeaseParts, status: () => RoleStatus, notLeader: () => ErrorDetail) {
-    this.#parts = parts
+  constructor(deps: LeaseKeeperDeps, status: () => RoleStatus, notLeader: () => ErrorDetail) {
+    this.#deps = deps
     this.#status = status
     this.#notLeader = notLeader
   }
@@ -113,39 +113,39 @@ export class LeaseKeeper {
    * Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself.
    */
   due(): readonly PendingWrite[] {
-    const { clock, state } = this.#parts
+    const { clock, state } = this.#deps
     const time = clock.now()
-    if ((time - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#leads()) return []
-    const passed = Math.max(0, time - this.#checkedAt)
+    if ((time - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#isReadyLeader()) return []
+    const elapsedMs = Math.max(0, time - this.#checkedAt)
     this.#checkedAt = time
     if (state.machine.isBusy) {
       // Renewals are blocked in the meantime, so this time does not count.
-      this.#pausedMs += passed
+      this.#pausedMs += elapsedMs
       return []
     }
     const now = this.#now()
     const unstamped = this.#takeNew(now)
-    const over = this.#takeExpired(now)
+    const expired = this.#takeExpired(now)
     this.#isBehind = this.#inherited !== undefined || (this.#queue.first?.endsAt ?? Infinity) <= now
     return [
-      ...inEntries(over).map((leases) => this.#end(leases)),
-      ...inEntries(unstamped).map((leases) => this.#stamp(leases)),
+      ...groupByEntry(expired).map((leases) => this.#expiryEntry(leases)),
+      ...groupByEntry(unstamped).map((leases) => this.#stampEntry(leases)),
     ]
   }
 
   /** Serves a lease query or renewal. A majority must already have confirmed that this node is the leader. */
-  answer(read: PendingRead, query: LeaseQuery): void {
-    const { state, maxResponseBytes } = this.#parts
-    if (!this.#leads()) return read.fail(this.#notLeader())
+  serveQuery(read: PendingRead, query: LeaseQuery): void {
+    const { state, maxResponseBytes } = this.#deps
+    if (!this.#isReadyLeader()) return read.fail(this.#notLeader())
     const { machine } = state
     const isList = query.leases.length === 0
     if (isList && !query.limit && machine.leases.size * LISTED_BYTES.min > maxResponseBytes)
-      return read.fail(invalid(answerTooLarge(maxResponseBytes)))
+      return read.fail(invalid(responseTooLarge(maxResponseBytes)))
     const { found, more } = isList
       ? this.#page(query)
       : { found: query.leases.map((lease) => machine.leases.find(lease)), more: false }
-    if (query.renew && found.some((lease) => lease !== undefined && this.#ending.has(lease))) {
-      this.#undecided.push([read, query])
+    if (query.renew && found.some((lease) => lease !== undefined && this.#expiring.has(lease))) {
+      this.#blockedRenewals.push([read, query])
       return
     }
     // This is the limit for a single lease, but a request can list many leases, and each of them repeatedly.
@@ -153,34 +153,34 @@ export class LeaseKeeper {
     if (size > KV_LIMITS.maxLeaseBytes) return read.fail(invalid(TOO_MANY_KEYS))
     const denied = this.#refusalOf(query, found, read.user)
     if (denied !== undefined) return read.fail(denied)
-    if (query.renew && found.some((lease) => isOfSource(machine.mirroring, lease)))
-      return read.fail(readOnly())
+    if (query.renew && found.some((lease) => belongsToSource(machine.mirroring, lease)))
+      return read.fail(readOnlyRefusal())
     const now = this.#now()
-    const long: HeldLease[] = []
+    const longLeases: HeldLease[] = []
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
       const { id, ttlMs } = lease
-      if (query.renew || isOfSource(machine.mirroring, lease)) this.#queue.set(lease, now + ttlMs)
+      if (query.renew || belongsToSource(machine.mirroring, lease)) this.#queue.set(lease, now + ttlMs)
       else this.#track(lease, now)
-      if (query.renew && this.#needsStamp(lease)) long.push(lease)
+      if (query.renew && this.#needsStamp(lease)) longLeases.push(lease)
       const leftMs = query.renew ? ttlMs : Math.max(0, Math.floor(lease.endsAt - now))
       if (isList) return { id, ttlMs, leftMs, keys: [] }
       return { ttlMs, leftMs, keys: query.keys ? machine.keysOf(lease) : [] }
     })
     const rest = { more, count: 0, leases }
     if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxResponseBytes)
-      return read.fail(invalid(answerTooLarge(maxResponseBytes)))
+      return read.fail(invalid(responseTooLarge(maxResponseBytes)))
     const response = { revision: machine.revision, entries: [], rest }
-    if (long.length > 0) this.#renew({ read, response, leases: long })
+    if (longLeases.length > 0) this.#renew({ read, response, leases: longLeases })
     else read.succeed(response)
   }
 
   #page({ limit, after = 0n }: LeaseQuery): { found: HeldLease[]; more: boolean } {
-    const { state, maxResponseBytes } = this.#parts
+    const { state, maxResponseBytes } = this.#deps
     const size = limit ? Math.min(limit, MAX_REQUEST_ITEMS, maxResponseBytes / LISTED_BYTES.max) : Infinity
     const found: HeldLease[] = []
     for (const lease of state.machine.leases.after(after)) {
-      if (isOfToken(lease.id)) continue
+      if (isTokenLease(lease.id)) continue
       if (found.length >= size) return { found, more: true }
       found.push(lease)
     }
@@ -193,54 +193,54 @@ export class LeaseKeeper {
     found: readonly (HeldLease | undefined)[],
     user: string | undefined,
   ): ErrorDetail | undefined {
-    const { machine } = this.#parts.state
+    const { machine } = this.#deps.state
     const { rights } = machine
     if (!rights.enabled) return undefined
     const missing = (keysOf: (lease: HeldLease) => readonly Uint8Array[]): KeyRange[] =>
       [...new Set(found)].flatMap((lease) => (lease === undefined ? [] : keysOf(lease).map(rangeOf)))
     const isList = leases.length === 0
-    const [toRead, toWrite] = [rights.reachOf(user, 'read'), rights.reachOf(user, 'write')]
-    const read = keys || (isList && etcdRules) ? missing((lease) => machine.keysBeyond(lease, toRead)) : []
-    const write = renew && etcdRules ? missing((lease) => machine.keysOfOthers(lease, toWrite)) : []
+    const [toRead, toWrite] = [rights.permittedKeys(user, 'read'), rights.permittedKeys(user, 'write')]
+    const read = keys || (isList && etcdRules) ? missing((lease) => machine.forbiddenKeys(lease, toRead)) : []
+    const write = renew && etcdRules ? missing((lease) => machine.otherUsersKeys(lease, toWrite)) : []
     return rights.refusalOf(user, { read, write })
   }
 
   // ---- the queue ----
 
   #now(): number {
-    return this.#parts.clock.now() - this.#pausedMs
+    return this.#deps.clock.now() - this.#pausedMs
   }
 
   /** True if this node is the leader and has applied everything from earlier terms. */
-  #leads(): boolean {
+  #isReadyLeader(): boolean {
     const { role, term } = this.#status()
-    const { machine } = this.#parts.state
+    const { machine } = this.#deps.state
     if (role !== 'leader' || machine.applied.term !== term) {
       if (this.#term !== 0) this.#reset(0)
       return false
     }
     const isStandby = machine.mirroring.following !== undefined
-    const stamps = machine.featureLevel >= Level.Identity
+    const canStamp = machine.featureLevel >= Level.Identity
     const isNewTerm = term !== this.#term
-    if (isNewTerm) this.#ending.clear()
+    if (isNewTerm) this.#expiring.clear()
     // Leases also restart after a standby is promoted.
     if (isNewTerm || (this.#isStandby && !isStandby)) this.#reset(term)
-    else if (stamps && !this.#stamps) this.#inherited = machine.leases.all()
+    else if (canStamp && !this.#canStamp) this.#inherited = machine.leases.all()
     this.#isStandby = isStandby
-    this.#stamps = stamps
+    this.#canStamp = canStamp
     return true
   }
 
   #reset(term: Term): void {
-    const { leases } = this.#parts.state.machine
-    const leads = term !== 0
+    const { leases } = this.#deps.state.machine
+    const isLeader = term !== 0
     this.#term = term
     this.#queue = new ExpiryQueue()
     this.#granted = []
-    this.#inherited = leads ? leases.all() : undefined
-    this.#isBehind = leads
-    if (leads) this.#checkedAt = this.#parts.clock.now()
-    leases.listener = leads ? this.#listener : undefined
+    this.#inherited = isLeader ? leases.all() : undefined
+    this.#isBehind = isLeader
+    if (isLeader) this.#checkedAt = this.#deps.clock.now()
+    leases.listener = isLeader ? this.#listener : undefined
   }
 
   readonly #listener = {
@@ -250,10 +250,10 @@ export class LeaseKeeper {
 
   /** Starts a lease's timer, unless it is already running. */
   #track(lease: HeldLease, now: number): void {
-    if (this.#queue.has(lease) || this.#ending.has(lease)) return
-    const { clusterTimeMs } = this.#parts.state.machine
-    const passed = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
-    this.#queue.set(lease, now + lease.ttlMs - passed * (1 - CLOCK_DRIFT))
+    if (this.#queue.has(lease) || this.#expiring.has(lease)) return
+    const { clusterTimeMs } = this.#deps.state.machine
+    const elapsedMs = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
+    this.#queue.set(lease, now + lease.ttlMs - elapsedMs * (1 - MAX_CLOCK_DRIFT))
   }
 
   /** Starts tracking the new leases and some of the inherited ones. Returns those that still need a stamp. */
@@ -261,7 +261,7 @@ export class LeaseKeeper {
     const found = new Set(this.#granted.filter((lease) => this.#exists(lease)))
     this.#granted = []
     // The iterator also yields new leases, so it must advance faster than they are granted.
-    for (let left = MAX_IN_CHECK + found.size; this.#inherited !== undefined && left > 0; left--) {
+    for (let remaining = MAX_LEASES_PER_CHECK + found.size; this.#inherited !== undefined && remaining > 0; remaining--) {
       const next = this.#inherited.next()
       if (next.done === true) this.#inherited = undefined
       else found.add(next.value)
@@ -271,67 +271,67 @@ export class LeaseKeeper {
   }
 
   #takeExpired(now: number): HeldLease[] {
-    const { mirroring } = this.#parts.state.machine
-    const over: HeldLease[] = []
-    for (let count = 0; count < MAX_IN_CHECK; count++) {
+    const { mirroring } = this.#deps.state.machine
+    const expired: HeldLease[] = []
+    for (let count = 0; count < MAX_LEASES_PER_CHECK; count++) {
       const lease = this.#queue.first
       if (lease === undefined || lease.endsAt > now) break
-      if (isOfSource(mirroring, lease)) this.#queue.set(lease, now + lease.ttlMs)
+      if (belongsToSource(mirroring, lease)) this.#queue.set(lease, now + lease.ttlMs)
       else {
         this.#queue.delete(lease)
-        over.push(lease)
+        expired.push(lease)
       }
     }
-    return over
+    return expired
   }
 
   #exists(lease: HeldLease): boolean {
-    return this.#parts.state.machine.leases.find(lease.id) === lease
+    return this.#deps.state.machine.leases.find(lease.id) === lease
   }
 
   // ---- expiries ----
 
-  #end(leases: readonly HeldLease[]): PendingWrite {
-    const { applied } = this.#parts.state.machine
-    for (const lease of leases) this.#ending.add(lease)
+  #expiryEntry(leases: readonly HeldLease[]): PendingWrite {
+    const { applied } = this.#deps.state.machine
+    for (const lease of leases) this.#expiring.add(lease)
     const request = {
       succeed: () => {
         for (const lease of leases) {
-          this.#ending.delete(lease)
+          this.#expiring.delete(lease)
           // It had too many keys to fit in this entry.
           if (this.#exists(lease)) this.#queue.set(lease, lease.endsAt)
         }
-        for (const [read, query] of this.#takeUndecided()) this.answer(read, query)
+        for (const [read, query] of this.#takeBlockedRenewals()) this.serveQuery(read, query)
       },
       // The next leader decides.
       fail: () => {
-        for (const lease of leases) this.#ending.delete(lease)
-        for (const [read] of this.#takeUndecided()) read.fail(this.#notLeader())
+        for (const lease of leases) this.#expiring.delete(lease)
+        for (const [read] of this.#takeBlockedRenewals()) read.fail(this.#notLeader())
       },
     }
     const data = encodeExpiry({ decidedAt: applied.index, leases: leases.map(({ id }) => id) })
     return { ...ownEntry(EntryKind.Expiry, data), request }
   }
 
-  #takeUndecided(): readonly [PendingRead, LeaseQuery][] {
-    const calls = this.#undecided
-    this.#undecided = []
-    return calls
+  #takeBlockedRenewals(): readonly [PendingRead, LeaseQuery][] {
+    const blocked = this.#blockedRenewals
+    this.#blockedRenewals = []
+    return blocked
   }
 
   // ---- stamps ----
 
   #needsStamp(lease: HeldLease): boolean {
-    const { leases, mirroring } = this.#parts.state.machine
-    return this.#stamps && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !isOfSource(mirroring, lease)
+    const { leases, mirroring } = this.#deps.state.machine
+    return this.#canStamp && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !belongsToSource(mirroring, lease)
   }
 
-  #stamp(leases: readonly HeldLease[]): PendingWrite {
+  #stampEntry(leases: readonly HeldLease[]): PendingWrite {
     const data = encodeExpiry({
-      decidedAt: this.#parts.state.machine.applied.index,
+      decidedAt: this.#deps.state.machine.applied.index,
       leases: [],
       // Rounded up, and never 0.
-      renewed: { leases: leases.map(({ id }) => id), atMs: this.#parts.clusterTime() + 1 },
+      renewed: { leases: leases.map(({ id }) => id), atMs: this.#deps.clusterTime() + 1 },
     })
     return ownEntry(EntryKind.Expiry, data)
   }
@@ -357,10 +357,10 @@ export class LeaseKeeper {
         for (const { read } of [...batch, ...this.#takeRenewals()]) read.fail(this.#notLeader())
       },
     }
-    const parts = inEntries([...new Set(batch.flatMap(({ leases }) => leases))])
+    const leaseGroups = groupByEntry([...new Set(batch.flatMap(({ leases }) => leases))])
     // A leader's own entries stay in order, so it is enough to wait for the last one.
-    for (const part of parts)
-      this.#parts.propose({ ...this.#stamp(part), ...(part === parts.at(-1) && { request }) })
+    for (const group of leaseGroups)
+      this.#deps.propose({ ...this.#stampEntry(group), ...(group === leaseGroups.at(-1) && { request }) })
   }
 
   #takeRenewals(): Renewal[] {
@@ -369,8 +369,8 @@ export class LeaseKeeper {
   }
 }
 
-function inEntries(leases: readonly HeldLease[]): HeldLease[][] {
-  const parts: HeldLease[][] = []
-  for (let i = 0; i < leases.length; i += MAX_IN_ENTRY) parts.push(leases.slice(i, i + MAX_IN_ENTRY))
-  return parts
+function groupByEntry(leases: readonly HeldLease[]): HeldLease[][] {
+  const groups: HeldLease[][] = []
+  for (let i = 0; i < leases.length; i += MAX_LEASES_PER_ENTRY) groups.push(leases.slice(i, i + MAX_LEASES_PER_ENTRY))
+  return groups
 }

@@ -4,16 +4,16 @@ import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../kv/limits.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import type { StateMachine } from '../kv/types.ts'
-import { configurationOf, type Configuration, type PlacedConfiguration } from '../raft/configuration.ts'
+import { configurationOf, type Configuration, type IndexedConfiguration } from '../raft/configuration.ts'
 import type { NodeId } from '../raft/types.ts'
 import { checkAnchor, openDataDirectory, type DataDirectory } from '../storage/data-directory.ts'
 import type { Disk } from '../storage/disk.ts'
 import type { ClusterToJoin } from '../storage/identity.ts'
-import { CUT_STEP_BYTES } from '../storage/log/log-cutting.ts'
+import { TRIM_STEP_BYTES } from '../storage/log/log-cutting.ts'
 import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
-import { audited } from './audit.ts'
+import { withAuditLog } from './audit.ts'
 import { Members } from './members.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
@@ -35,7 +35,7 @@ export interface LoadOptions {
   readonly clock: Clock
   readonly logger: Logger
   /** Picks the incarnation on first start. Default: a random one. */
-  readonly drawIncarnation?: () => number
+  readonly pickIncarnation?: () => number
   /** Finds the cluster for a new node to join. Default: the node forms a new cluster with its configured peers. */
   readonly join?: (() => Promise<ClusterToJoin>) | undefined
   /** The state machine's limits, which must be the same on every node. Default: `KV_LIMITS`. */
@@ -64,20 +64,20 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     ...identity,
     clock,
     join: options.join,
-    ...(options.drawIncarnation && { drawIncarnation: options.drawIncarnation }),
+    ...(options.pickIncarnation && { drawIncarnation: options.pickIncarnation }),
   })
   try {
     const tuning = { ...KV_TUNING, ...options.tuning, cacheBytes: config.cacheBytes }
     const restore = async (store: StateStore): Promise<StateMachine> => {
       const machine = await KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning)
-      return config.audit ? audited(machine, logger) : machine
+      return config.audit ? withAuditLog(machine, logger) : machine
     }
     const machine = await restore(directory.stateStore)
     const recovered = await directory.logStore.open({
       tailBytes: config.logTailBytes,
       anchorIndex: machine.applied.index,
-      cutStepBytes: Math.max(1, Math.min(CUT_STEP_BYTES, config.logKeepBytes / 16)),
-      progress: (read, of) => progress('reading the log', read, of),
+      cutStepBytes: Math.max(1, Math.min(TRIM_STEP_BYTES, config.logKeepBytes / 16)),
+      progress: (read, total) => progress('reading the log', read, total),
     })
     checkAnchor(machine.applied, recovered, directory.path)
     const configurations = allConfigurations(machine, recovered)
@@ -104,7 +104,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
 }
 
 /** Returns the state's configuration, whose entry may have been trimmed, followed by the later ones in the log. */
-function allConfigurations(machine: StateMachine, log: RecoveredLog): readonly PlacedConfiguration[] {
+function allConfigurations(machine: StateMachine, log: RecoveredLog): readonly IndexedConfiguration[] {
   const { configuration } = machine
   if (configuration === undefined) return log.configurations
   return [configuration, ...log.configurations.filter(({ index }) => index > configuration.index)]
@@ -115,26 +115,26 @@ function addressesIn({ contacts }: Configuration): ReadonlyMap<NodeId, string> {
 }
 
 /** How often startup progress is logged, in milliseconds. A faster startup logs nothing. */
-const EVERY_MS = 1000
+const PROGRESS_INTERVAL_MS = 1000
 
 /** Reports that `done` out of `total` is complete. `activity` describes the work, such as `reading the log`. */
-export type ReportProgress = (doing: string, done: number, total: number) => void
+export type ReportProgress = (activity: string, done: number, total: number) => void
 
 /** Logs the progress of a slow startup. */
 export function startProgress(clock: Clock, logger: Logger): ReportProgress {
-  const began = clock.now()
-  let loggedAt = began
+  const startedAt = clock.now()
+  let loggedAt = startedAt
   let last = ''
-  return (doing, done, total) => {
+  return (activity, done, total) => {
     const now = clock.now()
-    if (now - loggedAt < EVERY_MS) return
+    if (now - loggedAt < PROGRESS_INTERVAL_MS) return
     const percent = total > 0 ? Math.min(100, Math.floor((100 * done) / total)) : 0
-    const starting = `${doing}: ${percent}%`
+    const progressText = `${activity}: ${percent}%`
     // Log nothing without progress: the node may be waiting for its peers.
-    if (starting === last) return
-    last = starting
+    if (progressText === last) return
+    last = progressText
     loggedAt = now
-    const elapsedMs = Math.round(now - began)
-    logger.info({ starting: doing, done, total, percent, elapsedMs }, `starting, ${starting}`)
+    const elapsedMs = Math.round(now - startedAt)
+    logger.info({ starting: activity, done, total, percent, elapsedMs }, `starting, ${progressText}`)
   }
 }

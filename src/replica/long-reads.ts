@@ -4,35 +4,35 @@ import type { PastRead, RangeRead } from '../kv/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { PendingRead } from './pending.ts'
 import { tooBusy } from './refusals.ts'
-import type { StateInForce } from './state/state-in-force.ts'
+import type { CurrentState } from './state/state-in-force.ts'
 
 /** How many bytes of history a read scans before yielding to the next read. */
-const PIECE_BYTES = 256 * 1024
+const SLICE_BYTES = 256 * 1024
 /** The number of slices per event loop turn. */
-const PIECES = 4
+const SLICES_PER_TURN = 4
 /** A turn ends early after this long. Each slice is charged at least its share of one millisecond. */
 const TURN_MS = 2
 
 /** The size of a range read's first slice, which is enough for most ranges. */
-const FIRST_BYTES = 64 * 1024
+const FIRST_SLICE_BYTES = 64 * 1024
 
 /** The maximum number of waiting reads. Connections with only a few reads may exceed it, up to double. */
 const MAX_WAITING = 1000
-const MODEST_WAITING = 16
+const LIGHT_USE_READS = 16
 
 /**
  * The number of reads that run concurrently. The rest wait, because each running read holds up to 4 MiB of its
  * response. A connection's first read may exceed the limit, up to double.
  */
-const AT_A_TIME = 8
+const MAX_RUNNING = 8
 
-interface Waiting {
+interface ActiveRead {
   readonly read: PastRead | RangeRead
   readonly request: PendingRead
 }
 
-export interface LongReadParts {
-  readonly state: StateInForce
+export interface LongReadsDeps {
+  readonly state: CurrentState
   /** A client is paging through this revision. */
   scanned(revision: number): void
   /** Called if history cannot be read. The node must then stop. */
@@ -46,28 +46,28 @@ export interface LongReadParts {
  */
 export class LongReads {
   readonly #clock: Clock
-  readonly #parts: LongReadParts
-  readonly #running = new FairQueue<Waiting>()
-  readonly #queued = new FairQueue<Waiting>()
+  readonly #deps: LongReadsDeps
+  readonly #running = new FairQueue<ActiveRead>()
+  readonly #queued = new FairQueue<ActiveRead>()
   /** The number of reads in both queues, per connection. */
   readonly #counts = new Map<unknown, number>()
   #scheduled = false
-  #stopped: ErrorDetail | undefined
+  #stopError: ErrorDetail | undefined
 
-  constructor(clock: Clock, parts: LongReadParts) {
+  constructor(clock: Clock, deps: LongReadsDeps) {
     this.#clock = clock
-    this.#parts = parts
+    this.#deps = deps
   }
 
   /**
    * Serves the read, immediately if it is cheap. State machine errors propagate, and leave the request without a
    * response.
    */
-  begin(read: PastRead | RangeRead, request: PendingRead): void {
-    const waiting = { read, request }
-    if (this.#stopped !== undefined) request.fail(this.#stopped)
-    else if (this.#answer(waiting, read.advance(request.body.range === undefined ? 0 : FIRST_BYTES))) return
-    else this.#add(waiting)
+  submit(read: PastRead | RangeRead, request: PendingRead): void {
+    const active = { read, request }
+    if (this.#stopError !== undefined) request.fail(this.#stopError)
+    else if (this.#respond(active, read.advance(request.body.range === undefined ? 0 : FIRST_SLICE_BYTES))) return
+    else this.#add(active)
   }
 
   /** Resumes reads that were waiting for an entry to finish applying. */
@@ -77,8 +77,8 @@ export class LongReads {
 
   /** Fails all current and future reads. */
   stop(refusal: ErrorDetail): void {
-    this.#stopped ??= refusal
-    this.interrupt(this.#stopped)
+    this.#stopError ??= refusal
+    this.interrupt(this.#stopError)
   }
 
   /** Fails all current reads, because the state they were reading has been replaced. */
@@ -87,23 +87,23 @@ export class LongReads {
     for (const each of [...this.#running.clear(), ...this.#queued.clear()]) each.request.fail(refusal)
   }
 
-  #add(waiting: Waiting): void {
-    const { connection } = waiting.request
-    const own = this.#counts.get(connection) ?? 0
-    if (this.#running.size + this.#queued.size >= (own < MODEST_WAITING ? 2 : 1) * MAX_WAITING)
-      return waiting.request.fail(tooBusy())
-    this.#counts.set(connection, own + 1)
-    const queue = this.#running.size < (own === 0 ? 2 : 1) * AT_A_TIME ? this.#running : this.#queued
-    queue.push(connection, waiting)
+  #add(active: ActiveRead): void {
+    const { connection } = active.request
+    const count = this.#counts.get(connection) ?? 0
+    if (this.#running.size + this.#queued.size >= (count < LIGHT_USE_READS ? 2 : 1) * MAX_WAITING)
+      return active.request.fail(tooBusy())
+    this.#counts.set(connection, count + 1)
+    const queue = this.#running.size < (count === 0 ? 2 : 1) * MAX_RUNNING ? this.#running : this.#queued
+    queue.push(connection, active)
     this.#schedule()
   }
 
   /** Removes a finished read, which makes room for another. */
-  #remove({ request: { connection } }: Waiting): void {
-    const own = this.#counts.get(connection) ?? 0
-    if (own > 1) this.#counts.set(connection, own - 1)
+  #remove({ request: { connection } }: ActiveRead): void {
+    const count = this.#counts.get(connection) ?? 0
+    if (count > 1) this.#counts.set(connection, count - 1)
     else this.#counts.delete(connection)
-    if (this.#running.size < AT_A_TIME && this.#queued.size > 0) {
+    if (this.#running.size < MAX_RUNNING && this.#queued.size > 0) {
       const next = this.#queued.shift()!
       this.#queued.charge(1)
       this.#running.push(next.request.connection, next)
@@ -115,49 +115,49 @@ export class LongReads {
   #schedule(): void {
     if (this.#scheduled || this.#running.size === 0) return
     this.#scheduled = true
-    this.#clock.soon(this.#turn)
+    this.#clock.soon(this.#runTurn)
   }
 
-  readonly #turn = (): void => {
+  readonly #runTurn = (): void => {
     this.#scheduled = false
-    if (this.#parts.state.machine.isBusy) return
+    if (this.#deps.state.machine.isBusy) return
     const running = this.#running
-    const end = this.#clock.now() + TURN_MS
-    for (let piece = 0, now = 0; piece < PIECES && running.size > 0 && now < end; piece++) {
-      const began = this.#clock.now()
+    const deadline = this.#clock.now() + TURN_MS
+    for (let slice = 0, now = 0; slice < SLICES_PER_TURN && running.size > 0 && now < deadline; slice++) {
+      const startedAt = this.#clock.now()
       const next = running.shift()!
       const { read, request } = next
-      let found: ReturnType<typeof read.advance>
+      let result: ReturnType<typeof read.advance>
       try {
         // Read nothing for a client that has disconnected or could not receive the response.
-        found = request.congested ? tooBusy() : read.advance(PIECE_BYTES)
+        result = request.congested ? tooBusy() : read.advance(SLICE_BYTES)
       } catch (error) {
         // Put it back: stopping the node fails all queued reads.
         running.push(request.connection, next)
-        return this.#parts.failed(error)
+        return this.#deps.failed(error)
       }
       now = this.#clock.now()
-      running.charge(Math.max(now - began, 1 / PIECES))
-      if (found === undefined) running.push(request.connection, next)
+      running.charge(Math.max(now - startedAt, 1 / SLICES_PER_TURN))
+      if (result === undefined) running.push(request.connection, next)
       else this.#remove(next)
       try {
-        this.#answer(next, found)
+        this.#respond(next, result)
       } catch (error) {
-        return this.#parts.failed(error)
+        return this.#deps.failed(error)
       }
     }
     this.#schedule()
   }
 
   /** Responds if the read has finished, and returns whether it has. */
-  #answer({ request }: Waiting, found: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
-    if (found === undefined) return false
-    if ('code' in found) request.fail(found)
+  #respond({ request }: ActiveRead, result: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
+    if (result === undefined) return false
+    if ('code' in result) request.fail(result)
     else if (request.congested) request.fail(tooBusy())
-    else if ('rest' in found) {
-      if (found.rest.more) this.#parts.scanned(found.revision)
-      request.succeed(found)
-    } else request.succeed({ revision: request.body.revision, entries: found })
+    else if ('rest' in result) {
+      if (result.rest.more) this.#deps.scanned(result.revision)
+      request.succeed(result)
+    } else request.succeed({ revision: request.body.revision, entries: result })
     return true
   }
 }

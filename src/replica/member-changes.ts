@@ -1,6 +1,6 @@
 import { Level } from '../kv/feature-level.ts'
 import {
-  changed,
+  nextConfiguration,
   membersOf,
   Refusal,
   type Configuration,
@@ -24,7 +24,7 @@ import type { FeatureLevels } from './peers/feature-levels.ts'
 import type { PeerView } from './peers/peers.ts'
 import { leadershipLost } from './refusals.ts'
 
-export interface MemberChangesParts {
+export interface MemberChangesDeps {
   readonly driver: Pick<Driver, 'reconfigure'>
   readonly levels: Pick<FeatureLevels, 'allows' | 'lacking' | 'refusalOf'>
   readonly members: Members
@@ -32,14 +32,14 @@ export interface MemberChangesParts {
   readonly peers: {
     view(): readonly PeerView[]
     /** The identity of the new data directory that a member tried to rejoin with, if any. */
-    renewed(id: NodeId): PeerIdentity | undefined
+    newIdentityOf(id: NodeId): PeerIdentity | undefined
   }
   readonly clientAddressOf: (id: NodeId) => string
   /** The incarnation that this node has seen for a node, or undefined if it has never seen it. */
   readonly incarnationOf: (id: NodeId) => number | undefined
 }
 
-interface Waiting {
+interface Waiter {
   readonly index: LogIndex
   /** Called without an error once the change is committed. */
   readonly done: (error?: ErrorDetail) => void
@@ -47,13 +47,13 @@ interface Waiting {
 
 /** Carries out operators' membership changes on the leader. Refuses changes that would endanger the cluster. */
 export class MemberChanges {
-  readonly #parts: MemberChangesParts
-  #waiting: Waiting[] = []
+  readonly #deps: MemberChangesDeps
+  #waiters: Waiter[] = []
   #last: Promise<unknown> = Promise.resolve()
 
-  constructor(parts: MemberChangesParts) {
-    this.#parts = parts
-    parts.members.onChange(() => this.#settle())
+  constructor(deps: MemberChangesDeps) {
+    this.#deps = deps
+    deps.members.onChange(() => this.#settle())
   }
 
   /**
@@ -61,31 +61,31 @@ export class MemberChanges {
    * serialized, because only one change can be in progress at a time.
    */
   change(request: MembersRequest): Promise<ErrorDetail | undefined> {
-    const turn = this.#last.then(() => this.#change(request))
-    this.#last = turn.catch(() => undefined)
-    return turn
+    const result = this.#last.then(() => this.#change(request))
+    this.#last = result.catch(() => undefined)
+    return result
   }
 
   async #change({ changes, force }: MembersRequest): Promise<ErrorDetail | undefined> {
-    const { driver, members } = this.#parts
-    const wanted: MemberChange[] = []
+    const { driver, members } = this.#deps
+    const requested: MemberChange[] = []
     for (const change of changes) {
-      const meant = this.#read(change)
-      if (typeof meant === 'string') return invalid(meant)
-      wanted.push(meant, ...this.#announced(meant))
+      const parsed = this.#parse(change)
+      if (typeof parsed === 'string') return invalid(parsed)
+      requested.push(parsed, ...this.#removePlaceholders(parsed))
     }
     const before = members.configuration
-    const after = changed(before, wanted)
-    if (after instanceof Refusal) return refused(after)
+    const after = nextConfiguration(before, requested)
+    if (after instanceof Refusal) return toErrorDetail(after)
     if (!members.isChanging && isSame(before, after)) return undefined
-    const tooEarly = this.#tooEarly(after)
-    if (tooEarly !== undefined) return refusal('UNAVAILABLE', tooEarly)
-    const danger = force ? undefined : dangerOf(before, after, this.#standingOf)
-    if (danger !== undefined) return danger
-    const index = driver.reconfigure([...wanted, ...this.#unrecorded(after)])
-    if (index instanceof Refusal) return refused(index)
+    const unsupported = this.#unsupportedReason(after)
+    if (unsupported !== undefined) return refusal('UNAVAILABLE', unsupported)
+    const safetyError = force ? undefined : checkSafety(before, after, this.#progressOf)
+    if (safetyError !== undefined) return safetyError
+    const index = driver.reconfigure([...requested, ...this.#recordIncarnations(after)])
+    if (index instanceof Refusal) return toErrorDetail(index)
     return new Promise((done) => {
-      this.#waiting.push({ index, done })
+      this.#waiters.push({ index, done })
       this.#settle()
     })
   }
@@ -93,18 +93,18 @@ export class MemberChanges {
   /** Call when this node loses leadership. The next leader may complete or discard the pending changes. */
   leadershipLost(): void {
     const lost = leadershipLost('this node lost leadership')
-    for (const { done } of this.#waiting.splice(0)) done(lost)
+    for (const { done } of this.#waiters.splice(0)) done(lost)
   }
 
   /** The members' client addresses, where known. */
   clientAddresses(): readonly string[] {
-    const { clientAddressOf, members } = this.#parts
+    const { clientAddressOf, members } = this.#deps
     return members.ids.map(clientAddressOf).filter((address) => address !== '')
   }
 
   /** All members, as seen by this node. */
   list(): readonly MemberStatus[] {
-    const { clientAddressOf, members, raft } = this.#parts
+    const { clientAddressOf, members, raft } = this.#deps
     const { leader } = raft.view()
     return members.ids.map((id) => ({
       id,
@@ -112,7 +112,7 @@ export class MemberChanges {
       clientAddress: clientAddressOf(id),
       voter: members.configuration.voters.includes(id),
       leader: id === leader,
-      ...this.#standingOf(id),
+      ...this.#progressOf(id),
     }))
   }
 
@@ -121,11 +121,11 @@ export class MemberChanges {
    * remaining members must be connected and support them. This lets a permanently lost node be removed even though it
    * holds the level back.
    */
-  #tooEarly(after: Configuration): string | undefined {
-    const { levels } = this.#parts
+  #unsupportedReason(after: Configuration): string | undefined {
+    const { levels } = this.#deps
     if (levels.allows(Level.Members)) return undefined
-    const stay = membersOf(after)
-    const lacking = levels.lacking(Level.Members).find(({ id }) => stay.includes(id))
+    const remaining = membersOf(after)
+    const lacking = levels.lacking(Level.Members).find(({ id }) => remaining.includes(id))
     return (
       lacking &&
       (lacking.connected
@@ -135,19 +135,19 @@ export class MemberChanges {
   }
 
   #settle(): void {
-    const { members } = this.#parts
+    const { members } = this.#deps
     if (members.isChanging) return
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const { index, done } of waiting) {
+    const waiters = this.#waiters
+    this.#waiters = []
+    for (const { index, done } of waiters) {
       if (index <= members.index) done()
-      else this.#waiting.push({ index, done })
+      else this.#waiters.push({ index, done })
     }
   }
 
   /** Converts a requested change to the core's form, or returns the reason why it is invalid. */
-  #read({ action, id, ...given }: MemberChangeRequest): MemberChange | string {
-    const { members, peers } = this.#parts
+  #parse({ action, id, ...given }: MemberChangeRequest): MemberChange | string {
+    const { members, peers } = this.#deps
     const type = MEMBER_ACTIONS.find((known) => known === action)
     const known = members.contactOf(id)
     if (type === undefined) return `unknown membership action ${JSON.stringify(action)}`
@@ -157,28 +157,28 @@ export class MemberChanges {
     if (known === undefined && given.peerAddress === '')
       return `missing peer address for ${id}`
     // An address that was never set stays out of the configuration: each node uses the one from its own settings.
-    const kept = members.configuration.contacts.get(id)
+    const recorded = members.configuration.contacts.get(id)
     const contact: Contact = {
-      incarnation: given.incarnation || (kept?.incarnation ?? 0),
-      peerAddress: given.peerAddress || (kept?.peerAddress ?? ''),
-      clientAddress: given.clientAddress || (kept?.clientAddress ?? ''),
+      incarnation: given.incarnation || (recorded?.incarnation ?? 0),
+      peerAddress: given.peerAddress || (recorded?.peerAddress ?? ''),
+      clientAddress: given.clientAddress || (recorded?.clientAddress ?? ''),
     }
     if (type === 'learner' && known !== undefined && !this.#mayJoin(id, given.incarnation))
       return (
         `${id} is already a member, with a different data directory: give the new node another id, ` + `or replace the old one with: balsa members replace ${id}`
       )
-    const met = kept?.incarnation || this.#parts.incarnationOf(id)
-    if (type === 'update' && given.incarnation !== 0 && met !== undefined && given.incarnation !== met)
+    const knownIncarnation = recorded?.incarnation || this.#deps.incarnationOf(id)
+    if (type === 'update' && given.incarnation !== 0 && knownIncarnation !== undefined && given.incarnation !== knownIncarnation)
       return `the node claiming to be ${id} has a different data directory than that member`
     // A joining node reports its incarnation. An existing member's feature level was checked when it connected.
     const isNewcomer = given.incarnation !== 0 && type !== 'update'
-    const tooOld = isNewcomer ? this.#parts.levels.refusalOf(id, given.featureLevel) : undefined
+    const tooOld = isNewcomer ? this.#deps.levels.refusalOf(id, given.featureLevel) : undefined
     if (tooOld !== undefined) return tooOld
     if (type !== 'replace') return { type, id, contact }
-    const renewed = peers.renewed(id)
-    if (renewed === undefined)
+    const newIdentity = peers.newIdentityOf(id)
+    if (newIdentity === undefined)
       return `${id} has not reconnected with a new data directory: start it with an empty one`
-    const { incarnation, clientAddress } = renewed
+    const { incarnation, clientAddress } = newIdentity
     return { type: 'learner', id, contact: { ...contact, incarnation, clientAddress } }
   }
 
@@ -186,10 +186,10 @@ export class MemberChanges {
    * Records the incarnations that the configuration still lacks, which are the founders'. Founders know each other,
    * but a node that joins later may not have seen them all, and would trust an empty disk under a founder's id.
    */
-  #unrecorded({ voters, contacts }: Configuration): MemberChange[] {
+  #recordIncarnations({ voters, contacts }: Configuration): MemberChange[] {
     return voters.flatMap((id) => {
       const contact = contacts.get(id) ?? NO_CONTACT
-      const incarnation = this.#parts.incarnationOf(id)
+      const incarnation = this.#deps.incarnationOf(id)
       if (contact.incarnation !== 0 || incarnation === undefined) return []
       return [{ type: 'update', id, contact: { ...contact, incarnation } }]
     })
@@ -199,15 +199,15 @@ export class MemberChanges {
    * Removes placeholder members that were announced only by the address of the node now joining, since they are that
    * node.
    */
-  #announced(change: MemberChange): MemberChange[] {
+  #removePlaceholders(change: MemberChange): MemberChange[] {
     if (change.type !== 'learner') return []
-    const { learners, contacts } = this.#parts.members.configuration
+    const { learners, contacts } = this.#deps.members.configuration
     const { id: newcomer, contact } = change
-    const isMeant = (id: NodeId): boolean => {
+    const isPlaceholder = (id: NodeId): boolean => {
       const { incarnation, peerAddress } = contacts.get(id) ?? NO_CONTACT
       return id !== newcomer && incarnation === 0 && peerAddress === contact?.peerAddress
     }
-    return learners.filter(isMeant).map((id) => ({ type: 'remove', id }))
+    return learners.filter(isPlaceholder).map((id) => ({ type: 'remove', id }))
   }
 
   /**
@@ -215,14 +215,14 @@ export class MemberChanges {
    * placeholder.
    */
   #mayJoin(id: NodeId, incarnation: number): boolean {
-    const { configuration } = this.#parts.members
+    const { configuration } = this.#deps.members
     const known = configuration.contacts.get(id)?.incarnation ?? 0
     if (incarnation === 0 || incarnation === known) return true
     return known === 0 && configuration.learners.includes(id)
   }
 
-  readonly #standingOf = (id: NodeId): Standing => {
-    const { members, peers, raft } = this.#parts
+  readonly #progressOf = (id: NodeId): MemberProgress => {
+    const { members, peers, raft } = this.#deps
     if (id === members.self) return { connected: true, entriesBehind: 0 }
     const { followers, lastIndex } = raft.view()
     const matchIndex = followers.find((follower) => follower.id === id)?.matchIndex
@@ -239,17 +239,17 @@ function isSame(before: Configuration, after: Configuration): boolean {
 }
 
 /** Converts a refusal from the core, which has no error codes. */
-function refused({ reason, retryable }: Refusal): ErrorDetail {
+function toErrorDetail({ reason, retryable }: Refusal): ErrorDetail {
   return retryable ? refusal('UNAVAILABLE', reason) : invalid(reason)
 }
 
-const DANGER = 'that would endanger the cluster'
+const UNSAFE_PREFIX = 'that would endanger the cluster'
 
 /** A learner is promoted only if it is at most this many entries behind the leader. */
-const MOST_BEHIND = 1000
+const MAX_LEARNER_LAG = 1000
 
 /** A member's connection and replication status, as seen by the leader. */
-export interface Standing {
+export interface MemberProgress {
   readonly connected: boolean
   /** The number of entries in the leader's log that the member is not known to have persisted. */
   readonly entriesBehind: LogIndex
@@ -259,31 +259,31 @@ export interface Standing {
  * Returns an error if a membership change would endanger the cluster; otherwise undefined. A change is unsafe if it
  * leaves no working majority, or if it reduces fault tolerance while an earlier change is unfinished.
  */
-export function dangerOf(
+export function checkSafety(
   before: Configuration,
   after: Configuration,
-  standingOf: (id: NodeId) => Standing,
+  progressOf: (id: NodeId) => MemberProgress,
 ): ErrorDetail | undefined {
-  const notReady = (what: string): ErrorDetail => refusalFor('LEARNER_NOT_READY', `${DANGER}: ${what}`)
-  const atRisk = (what: string): ErrorDetail => refusalFor('CLUSTER_AT_RISK', `${DANGER}: ${what}`)
+  const notReady = (detail: string): ErrorDetail => refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${detail}`)
+  const atRisk = (detail: string): ErrorDetail => refusalFor('CLUSTER_AT_RISK', `${UNSAFE_PREFIX}: ${detail}`)
   for (const id of after.voters) {
     if (before.voters.includes(id)) continue
     if (!membersOf(before).includes(id)) return notReady(`${id} has nothing yet: add it as a learner first`)
-    const { connected, entriesBehind } = standingOf(id)
+    const { connected, entriesBehind } = progressOf(id)
     if (!connected) return notReady(`${id} is not connected to the leader`)
-    if (entriesBehind > MOST_BEHIND) return notReady(`${id} still lacks ${entriesBehind} entries`)
+    if (entriesBehind > MAX_LEARNER_LAG) return notReady(`${id} still lacks ${entriesBehind} entries`)
   }
-  const working = after.voters.filter((id) => standingOf(id).connected)
+  const working = after.voters.filter((id) => progressOf(id).connected)
   if (2 * working.length <= after.voters.length) {
     const connected = working.join(' and ') || 'none'
     return atRisk(
       `of the voters ${after.voters.join(', ')}, only ${connected} would be connected to the leader, which is not a majority`,
     )
   }
-  const adds = membersOf(after).some((id) => !membersOf(before).includes(id))
-  const unwell = before.learners.find((id) => after.learners.includes(id) && !standingOf(id).connected)
-  if (adds && unwell !== undefined) {
-    return atRisk(`${unwell} was added earlier and is not connected to the leader: repair or remove it first`)
+  const addsMember = membersOf(after).some((id) => !membersOf(before).includes(id))
+  const disconnectedLearner = before.learners.find((id) => after.learners.includes(id) && !progressOf(id).connected)
+  if (addsMember && disconnectedLearner !== undefined) {
+    return atRisk(`${disconnectedLearner} was added earlier and is not connected to the leader: repair or remove it first`)
   }
   return undefined
 }

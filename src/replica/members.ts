@@ -3,7 +3,7 @@ import {
   membersOf,
   type Configuration,
   type Contact,
-  type PlacedConfiguration,
+  type IndexedConfiguration,
 } from '../raft/configuration.ts'
 import type { LogIndex, NodeId } from '../raft/types.ts'
 
@@ -14,7 +14,7 @@ import type { LogIndex, NodeId } from '../raft/types.ts'
 export class Members {
   readonly self: NodeId
   #index = 0
-  #unsettled = false
+  #isChanging = false
   #configuration!: Configuration
   #committed!: Configuration
   #contacts!: ReadonlyMap<NodeId, Contact>
@@ -29,7 +29,7 @@ export class Members {
   constructor(self: NodeId, configuration: Configuration, addresses: ReadonlyMap<NodeId, string>) {
     this.self = self
     this.#addresses = addresses
-    this.#take([configuration])
+    this.#update([configuration])
   }
 
   /** The log index of the current configuration, or 0 for the initial one. */
@@ -39,7 +39,7 @@ export class Members {
 
   /** True until the current configuration is committed and not joint. */
   get isChanging(): boolean {
-    return this.#unsettled
+    return this.#isChanging
   }
 
   /** The current configuration. */
@@ -76,15 +76,15 @@ export class Members {
   }
 
   /** Updates the members from the configurations that may still apply. The current one is last. */
-  changed(configurations: readonly PlacedConfiguration[]): void {
-    const inForce = configurations.at(-1)!
-    this.#index = inForce.index
-    this.#unsettled = configurations.length > 1 || isJoint(inForce.configuration)
-    this.#take(configurations.map(({ configuration }) => configuration))
+  changed(configurations: readonly IndexedConfiguration[]): void {
+    const current = configurations.at(-1)!
+    this.#index = current.index
+    this.#isChanging = configurations.length > 1 || isJoint(current.configuration)
+    this.#update(configurations.map(({ configuration }) => configuration))
     for (const listener of this.#listeners) listener()
   }
 
-  #take(configurations: readonly Configuration[]): void {
+  #update(configurations: readonly Configuration[]): void {
     const contacts = new Map<NodeId, Contact>()
     for (const configuration of configurations) {
       for (const id of membersOf(configuration)) {

@@ -3,7 +3,7 @@ import type { FastWrite } from '../nilext/fast-write.ts'
 import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
-import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
+import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 
 /**
  * The replica's view of a request. Exactly one of `succeed` and `fail` is called, exactly once. It is not a promise,
@@ -17,7 +17,7 @@ export interface Pending<Result> {
   /** True if a read should be refused, because the client is gone or has too many unread bytes. */
   readonly congested?: boolean
   /** True if another node is waiting for this write to commit, and can only find out from Raft messages. */
-  readonly needsCommitNews?: boolean
+  readonly needsCommitNotice?: boolean
   /** Set by the replica: a write's log index, once it has one. */
   index?: LogIndex
   /** Set by the replica: when the state was confirmed to be current enough for a read. */
@@ -29,7 +29,7 @@ export interface Pending<Result> {
 }
 
 /** A read of keys, a range, leases or users. */
-export interface PendingRead extends Pending<ReadAnswer> {
+export interface PendingRead extends Pending<ReadResponse> {
   readonly body: LocalRead
 }
 
@@ -58,7 +58,7 @@ export interface PendingWrite extends Proposal {
   /** The required feature level. Default: the lowest. */
   readonly featureLevel?: number
   /** True if the write may change users' permissions. */
-  readonly changesRights?: boolean
+  readonly changesPermissions?: boolean
   /** Set if the client requested a fast write. */
   readonly fast?: FastWrite | undefined
 }

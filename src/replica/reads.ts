@@ -1,15 +1,15 @@
 import { ChurnMap } from '../churn-map.ts'
 import type { Clock } from '../clock.ts'
 import { FairQueue } from '../fair-queue.ts'
-import { needsOfRead } from '../kv/rights.ts'
+import { permissionsForRead } from '../kv/rights.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import type { LogIndex } from '../raft/types.ts'
-import { answerTooLarge, AnswerSize, type ReadRequest } from '../wire/reads.ts'
+import { responseTooLarge, ResponseSize, type ReadRequest } from '../wire/reads.ts'
 import type { PendingRead } from './pending.ts'
 import type { LeaseKeeper } from './lease-keeper.ts'
 import { LongReads } from './long-reads.ts'
 import { stateReplaced, tooBusy } from './refusals.ts'
-import type { StateInForce } from './state/state-in-force.ts'
+import type { CurrentState } from './state/state-in-force.ts'
 import type { KeyEntry, StateMachine } from '../kv/types.ts'
 import { copyRefusal } from '../kv/standby.ts'
 
@@ -18,10 +18,10 @@ const NO_REST = Object.freeze({ more: false, count: 0 })
 /** How long to serve reads before yielding to other work, in milliseconds. Heartbeats must go out on time. */
 const TURN_MS = 5
 
-export interface ReadParts {
-  readonly state: StateInForce
+export interface WaitingReadsDeps {
+  readonly state: CurrentState
   readonly clock: Clock
-  readonly leases: Pick<LeaseKeeper, 'answer'>
+  readonly leases: Pick<LeaseKeeper, 'serveQuery'>
   /** The maximum size of a response to a multi-key read, in bytes. */
   readonly maxResponseBytes: number
   /** Returns the last entry that must be applied before this read is served, or 0 if it need not wait. */
@@ -44,10 +44,10 @@ export interface ReadParts {
  * from any later state, even if this node is no longer the leader.
  */
 export class WaitingReads {
-  readonly #parts: ReadParts
-  readonly #long: LongReads
-  #gathered: PendingRead[] = []
-  #gatheredUnderLease: PendingRead[] = []
+  readonly #deps: WaitingReadsDeps
+  readonly #longReads: LongReads
+  #queued: PendingRead[] = []
+  #queuedUnderLease: PendingRead[] = []
   /** The reads in each round, keyed by the id of its `readIndex` input. */
   readonly #rounds = new ChurnMap<number, readonly PendingRead[]>()
   #unconfirmed = 0
@@ -61,9 +61,9 @@ export class WaitingReads {
   /** Time spent on reads since last yielding to other work, in milliseconds. */
   #servedMs = 0
 
-  constructor(parts: ReadParts) {
-    this.#parts = parts
-    this.#long = new LongReads(parts.clock, parts)
+  constructor(deps: WaitingReadsDeps) {
+    this.#deps = deps
+    this.#longReads = new LongReads(deps.clock, deps)
   }
 
   /** The number of reads waiting for a round to start or finish, or to be served. */
@@ -73,7 +73,7 @@ export class WaitingReads {
 
   /** True if linearizable reads have arrived since the last round started. */
   get due(): boolean {
-    return this.#gathered.length + this.#gatheredUnderLease.length > 0
+    return this.#queued.length + this.#queuedUnderLease.length > 0
   }
 
   /** The number of reads that are ready to be served. */
@@ -85,7 +85,7 @@ export class WaitingReads {
    * True if a read may slightly exceed the limit on waiting reads: it is a renewal, or its client did not cause the
    * backlog.
    */
-  isModest({ body, connection }: PendingRead): boolean {
+  mayExceedLimit({ body, connection }: PendingRead): boolean {
     return (
       body.leases?.renew === true ||
       (connection !== undefined && this.#backlog.size > 0 && !this.#backlog.has(connection))
@@ -96,26 +96,26 @@ export class WaitingReads {
   add(request: PendingRead): void {
     this.#unconfirmed++
     if (request.body.consistency === 'lease' && request.body.leases === undefined)
-      this.#gatheredUnderLease.push(request)
-    else this.#gathered.push(request)
+      this.#queuedUnderLease.push(request)
+    else this.#queued.push(request)
   }
 
   /**
    * Starts rounds for the reads that arrived since the last call. Returns their ids, with undefined for an empty
    * round.
    */
-  begin(): [confirmed: number | undefined, underLease: number | undefined] {
-    const [requests, underLease] = [this.#gathered, this.#gatheredUnderLease]
-    if (requests.length > 0) this.#gathered = []
-    if (underLease.length > 0) this.#gatheredUnderLease = []
-    return [this.#begin(requests), this.#begin(underLease)]
+  startRounds(): [confirmed: number | undefined, underLease: number | undefined] {
+    const [requests, underLease] = [this.#queued, this.#queuedUnderLease]
+    if (requests.length > 0) this.#queued = []
+    if (underLease.length > 0) this.#queuedUnderLease = []
+    return [this.#startRound(requests), this.#startRound(underLease)]
   }
 
-  refuseGathered(refusal: ErrorDetail): void {
-    for (const id of this.begin()) if (id !== undefined) this.refuse(id, refusal)
+  refuseQueued(refusal: ErrorDetail): void {
+    for (const id of this.startRounds()) if (id !== undefined) this.refuse(id, refusal)
   }
 
-  #begin(requests: readonly PendingRead[]): number | undefined {
+  #startRound(requests: readonly PendingRead[]): number | undefined {
     if (requests.length === 0) return undefined
     const id = ++this.#lastId
     this.#rounds.set(id, requests)
@@ -124,10 +124,10 @@ export class WaitingReads {
 
   /** Serves a confirmed round. State machine errors propagate, after all unserved reads have been failed. */
   confirmed(id: number): void {
-    const now = this.#parts.clock.now()
-    for (const request of this.#take(id)) {
+    const now = this.#deps.clock.now()
+    for (const request of this.#takeRound(id)) {
       request.confirmedAt = now
-      const upTo = this.#parts.entryBefore(request.body)
+      const upTo = this.#deps.entryBefore(request.body)
       if (upTo === 0) this.#ready.push(request)
       else this.#delayed.push({ request, upTo })
     }
@@ -141,7 +141,7 @@ export class WaitingReads {
       this.#delayed = delayed.filter(({ upTo }) => upTo > index)
       for (const { request, upTo } of delayed) if (upTo <= index) this.#ready.push(request)
     }
-    this.#long.resume()
+    this.#longReads.resume()
     if (this.ready > 0) this.#serve()
   }
 
@@ -159,23 +159,23 @@ export class WaitingReads {
   }
 
   /** Queues the reads of a failed round for the next one. */
-  again(id: number): void {
-    const requests = this.#take(id)
+  requeue(id: number): void {
+    const requests = this.#takeRound(id)
     this.#unconfirmed += requests.length
-    this.#gathered = [...requests, ...this.#gathered]
+    this.#queued = [...requests, ...this.#queued]
   }
 
   refuse(id: number, refusal: ErrorDetail): void {
-    for (const request of this.#take(id)) request.fail(refusal)
+    for (const request of this.#takeRound(id)) request.fail(refusal)
   }
 
   /** Fails all pending reads, because this node is stopping. */
   stop(refusal: ErrorDetail): void {
-    this.#long.stop(refusal)
+    this.#longReads.stop(refusal)
     this.refuseDelayed(refusal)
-    const all = [this.#takeReady(), this.#gathered, this.#gatheredUnderLease, ...this.#rounds.values()]
-    this.#gathered = []
-    this.#gatheredUnderLease = []
+    const all = [this.#takeReady(), this.#queued, this.#queuedUnderLease, ...this.#rounds.values()]
+    this.#queued = []
+    this.#queuedUnderLease = []
     this.#rounds.clear()
     this.#unconfirmed = 0
     for (const requests of all) for (const request of requests) request.fail(refusal)
@@ -183,12 +183,12 @@ export class WaitingReads {
 
   /** Call when a snapshot has replaced the state. Fails the long reads in progress, which clients must retry. */
   stateReplaced(): void {
-    this.#long.interrupt(stateReplaced())
+    this.#longReads.interrupt(stateReplaced())
     // These may have been waiting for an entry that the new state already includes.
-    if (this.ready > 0) this.#parts.clock.soon(this.#nextTurn)
+    if (this.ready > 0) this.#deps.clock.soon(this.#nextTurn)
   }
 
-  #take(id: number): readonly PendingRead[] {
+  #takeRound(id: number): readonly PendingRead[] {
     const requests = this.#rounds.get(id)!
     this.#rounds.delete(id)
     this.#unconfirmed -= requests.length
@@ -205,10 +205,10 @@ export class WaitingReads {
    * applied over several turns, all reads wait for it to finish.
    */
   #serve(): void {
-    const { clock, state } = this.#parts
+    const { clock, state } = this.#deps
     if (this.#serving || state.machine.isBusy) return
     const [ready, backlog] = [this.#ready, this.#backlog]
-    const wasOver = this.#servedMs >= TURN_MS
+    const wasExhausted = this.#servedMs >= TURN_MS
     let last = clock.now()
     let request: PendingRead | undefined
     let next = 0
@@ -227,16 +227,16 @@ export class WaitingReads {
         } else if (hasTime && backlog.size > 0) request = backlog.shift()!
         else break
         const isQueued = request !== ready[next - 1]
-        this.#answer(request)
+        this.#respond(request)
         const now = clock.now()
         if (isQueued) backlog.charge(now - last)
         this.#servedMs += now - last
         last = now
       }
       ready.length = 0
-      if (!wasOver && this.#servedMs >= TURN_MS) clock.soon(this.#nextTurn)
+      if (!wasExhausted && this.#servedMs >= TURN_MS) clock.soon(this.#nextTurn)
     } catch (error) {
-      const refusal = this.#parts.unreadable()
+      const refusal = this.#deps.unreadable()
       ready.splice(0, next)
       for (const unserved of [request!, ...this.#takeReady()]) unserved.fail(refusal)
       throw error
@@ -246,29 +246,29 @@ export class WaitingReads {
   }
 
   /** State machine errors propagate, and leave the request without a response. */
-  #answer(request: PendingRead): void {
+  #respond(request: PendingRead): void {
     const { body, user } = request
     const { keys, range, leases, revision } = body
-    const { state, maxResponseBytes } = this.#parts
+    const { state, maxResponseBytes } = this.#deps
     const { machine } = state
     const { rights } = machine
     if (request.congested) return request.fail(tooBusy())
-    const denied = rights.enabled ? rights.refusalOf(user, needsOfRead(body)) : undefined
+    const denied = rights.enabled ? rights.refusalOf(user, permissionsForRead(body)) : undefined
     if (denied !== undefined) return request.fail(denied)
     if (body.rights) {
-      const rest = { ...NO_REST, rights: body.own ? rights.shownOf(user) : rights.shown }
+      const rest = { ...NO_REST, rights: body.own ? rights.redactedFor(user) : rights.redacted }
       return request.succeed({ revision: machine.revision, entries: [], rest })
     }
-    if (leases !== undefined) return this.#parts.leases.answer(request, leases)
+    if (leases !== undefined) return this.#deps.leases.serveQuery(request, leases)
     const incomplete = copyRefusal(machine.mirroring)
     if (incomplete !== undefined) return request.fail(incomplete)
     if (range !== undefined) {
       const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)
-      return this.#long.begin(machine.readRange(range, revision, pageBytes), request)
+      return this.#longReads.submit(machine.readRange(range, revision, pageBytes), request)
     }
-    if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxResponseBytes), request)
-    const entries = presentOfAll(machine, keys, maxResponseBytes)
-    if (entries === undefined) request.fail(invalid(answerTooLarge(maxResponseBytes)))
+    if (revision !== 0) return this.#longReads.submit(machine.readAt(keys, revision, maxResponseBytes), request)
+    const entries = currentEntries(machine, keys, maxResponseBytes)
+    if (entries === undefined) request.fail(invalid(responseTooLarge(maxResponseBytes)))
     else request.succeed({ revision: machine.revision, entries })
   }
 
@@ -278,7 +278,7 @@ export class WaitingReads {
       this.#serve()
       if (this.#servedMs < TURN_MS && this.#backlog.size === 0) this.#backlog.clear()
     } catch (error) {
-      this.#parts.failed(error)
+      this.#deps.failed(error)
     }
   }
 }
@@ -290,13 +290,13 @@ export class WaitingReads {
  * @param maxBytes the maximum response size. It does not apply to a single key.
  * @returns undefined as soon as the response would exceed the limit. The remaining keys are not read.
  */
-export function presentOfAll(
+export function currentEntries(
   machine: StateMachine,
   keys: readonly Uint8Array[],
   maxBytes: number,
 ): readonly (KeyEntry | undefined)[] | undefined {
   if (keys.length === 1) return [machine.get(keys[0]!)]
-  const size = new AnswerSize(machine.revision, maxBytes)
+  const size = new ResponseSize(machine.revision, maxBytes)
   const entries: (KeyEntry | undefined)[] = []
   for (const key of keys) {
     const entry = machine.get(key)

@@ -14,8 +14,8 @@ export function notLeader(
 ): ErrorDetail {
   const { role, leader, term } = status
   if (leader === undefined || role === 'leader') {
-    const why = 'an election is in progress, or no majority is connected'
-    return refusal('UNAVAILABLE', `${reason}, and no leader is known in term ${term}: ${why}`)
+    const cause = 'an election is in progress, or no majority is connected'
+    return refusal('UNAVAILABLE', `${reason}, and no leader is known in term ${term}: ${cause}`)
   }
   const hint: LeaderHint = { id: leader, clientAddress: clientAddressOf(leader), term }
   return { ...refusal('NOT_LEADER', `${reason}: the leader is ${leader}`), leader: hint }
@@ -43,7 +43,7 @@ export function tooBusy(): ErrorDetail {
 }
 
 /** The entry requires a feature level that not all nodes support. */
-export function tooEarly(): ErrorDetail {
+export function upgradeRequired(): ErrorDetail {
   const message = 'this feature requires all nodes to be connected and running a newer release of Balsa'
   return refusal('UNAVAILABLE', message)
 }
@@ -54,9 +54,9 @@ export function tooEarly(): ErrorDetail {
  * @param nodes each node's free space, in bytes
  */
 export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeBytes: number): ErrorDetail {
-  const left = nodes.map(([id, bytes]) => `${id} has ${mebibytes(bytes)} left`).join(', ')
+  const freeSpace = nodes.map(([id, bytes]) => `${id} has ${mebibytes(bytes)} left`).join(', ')
   const message =
-    `low on disk space: ${left}, below --min-free-bytes (${mebibytes(minFreeBytes)}). Writes are refused until ` +
+    `low on disk space: ${freeSpace}, below --min-free-bytes (${mebibytes(minFreeBytes)}). Writes are refused until ` +
     'space is freed; reads and deletes still work'
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
 }

@@ -5,18 +5,18 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import {
-  BROKEN_OFF,
+  CONNECTION_LOST,
   type IncomingListener,
   type IncomingStream,
   type StreamStatus,
 } from './message-stream.ts'
-import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
+import { MessageReader, type MessageReceiver, type MessageWriter, type OutgoingMessage } from './message-framing.ts'
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
-import { ANSWER_HEADERS, answerHeaders, onlyTrailers, trailers, type CallStatus } from './trailers.ts'
+import { RESPONSE_HEADERS, responseHeaders, trailersOnly, trailers, type CallStatus } from './trailers.ts'
 
-const DONE: CallStatus = Object.freeze({ code: status.OK, details: '' })
+const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })
 
 /** The properties of an accepted stream. */
 interface StreamContext {
@@ -37,15 +37,15 @@ interface StreamContext {
 }
 
 /** The server side of a message stream. */
-export class AcceptedStream implements IncomingStream, StreamListener, MessageTaker {
+export class AcceptedStream implements IncomingStream, StreamListener, MessageReceiver {
   readonly context: StreamContext
   readonly #stream: Http2Stream
   readonly #reader: MessageReader
   readonly #timer: NodeJS.Timeout | undefined
   #listener: IncomingListener | undefined
-  #hasBegun = false
+  #headersSent = false
   /** The status with which this side ended the stream. */
-  #last: CallStatus | undefined
+  #finalStatus: CallStatus | undefined
   readonly #messages: Decompressor
 
   constructor(stream: Http2Stream, context: StreamContext) {
@@ -55,7 +55,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.#messages = new Decompressor(
       context.maxBytes,
       (message) => this.#listener?.message(message),
-      (why) => this.fail(why),
+      (failure) => this.fail(failure),
     )
     this.#messages.encoding = context.headers.get('grpc-encoding') ?? 'identity'
     if (context.deadline === Infinity) return
@@ -64,9 +64,9 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     })
   }
 
-  hear(listener: IncomingListener): void {
+  listen(listener: IncomingListener): void {
     this.#listener = listener
-    if (listener.relieved !== undefined) this.context.backlog.streams.add(this)
+    if (listener.backlogDrained !== undefined) this.context.backlog.streams.add(this)
   }
 
   get connection(): number {
@@ -98,15 +98,15 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   }
 
   /** Sends the response headers now instead of with the first message. */
-  begin(metadata?: Metadata): void {
-    if (this.#hasBegun || this.#last !== undefined) return
-    this.#hasBegun = true
-    this.#stream.headers(metadata === undefined ? ANSWER_HEADERS : answerHeaders(metadata), false)
+  sendHeaders(metadata?: Metadata): void {
+    if (this.#headersSent || this.#finalStatus !== undefined) return
+    this.#headersSent = true
+    this.#stream.headers(metadata === undefined ? RESPONSE_HEADERS : responseHeaders(metadata), false)
   }
 
-  send(message: Outgoing): void {
-    if (this.#last !== undefined) return
-    this.begin()
+  send(message: OutgoingMessage): void {
+    if (this.#finalStatus !== undefined) return
+    this.sendHeaders()
     this.context.writer.write(this.#stream, message)
   }
 
@@ -115,21 +115,21 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   }
 
   end(): void {
-    this.finish(DONE)
+    this.finish(OK_STATUS)
   }
 
-  fail(why: StreamStatus): void {
-    this.finish(why)
+  fail(failure: StreamStatus): void {
+    this.finish(failure)
   }
 
   /** Ends the stream after all queued messages. */
-  finish(last: CallStatus): void {
-    if (this.#last !== undefined) return
-    this.#last = last
+  finish(finalStatus: CallStatus): void {
+    if (this.#finalStatus !== undefined) return
+    this.#finalStatus = finalStatus
     clearTimeout(this.#timer)
-    if (last.code !== status.OK) this.#reader.stop()
-    if (last.code === status.OK) this.begin()
-    this.#stream.headers(this.#hasBegun ? trailers(last) : onlyTrailers(last), true)
+    if (finalStatus.code !== status.OK) this.#reader.stop()
+    if (finalStatus.code === status.OK) this.sendHeaders()
+    this.#stream.headers(this.#headersSent ? trailers(finalStatus) : trailersOnly(finalStatus), true)
     // A paused stream would never close.
     this.#stream.resume()
   }
@@ -159,15 +159,15 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   }
 
   arriving(): void {
-    if (this.#last === undefined) this.#listener?.arriving?.()
+    if (this.#finalStatus === undefined) this.#listener?.arriving?.()
   }
 
   left(bytes: number): void {
-    if (this.#last === undefined) this.#listener?.left?.(bytes)
+    if (this.#finalStatus === undefined) this.#listener?.left?.(bytes)
   }
 
-  relieved(): void {
-    this.#listener?.relieved?.()
+  backlogDrained(): void {
+    this.#listener?.backlogDrained?.()
   }
 
   take(message: Buffer, isCompressed: boolean): void {
@@ -180,7 +180,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   }
 
   ended(): void {
-    this.#messages.inOrder(() => this.#tellEnd())
+    this.#messages.inOrder(() => this.#notifyEnded())
   }
 
   closed(code: number | undefined): void {
@@ -188,12 +188,12 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.context.backlog.streams.delete(this)
     const listener = this.#listener
     this.#listener = undefined
-    const last = this.#last
-    if (last === undefined || (code !== undefined && last === DONE)) listener?.closed(BROKEN_OFF)
-    else listener?.closed(last.code === status.OK ? undefined : last)
+    const finalStatus = this.#finalStatus
+    if (finalStatus === undefined || (code !== undefined && finalStatus === OK_STATUS)) listener?.closed(CONNECTION_LOST)
+    else listener?.closed(finalStatus.code === status.OK ? undefined : finalStatus)
   }
 
-  #tellEnd(): void {
-    if (this.#last === undefined || this.#last === DONE) this.#listener?.ended()
+  #notifyEnded(): void {
+    if (this.#finalStatus === undefined || this.#finalStatus === OK_STATUS) this.#listener?.ended()
   }
 }

@@ -13,19 +13,19 @@ const PROGRESS_MS = 10_000
 /**
  * Extra bytes allowed for clients that are reading, beyond the node-wide limit at which the others are disconnected.
  */
-const READERS_BYTES = 128 * 1024 * 1024
+const READER_ALLOWANCE_BYTES = 128 * 1024 * 1024
 
 /** Clients with a backlog below this many bytes are exempt from the node-wide limits. */
-const MODEST_BYTES = 1024 * 1024
+const SMALL_BACKLOG_BYTES = 1024 * 1024
 
 /**
  * Blocked streams resume only once the client's backlog falls to this many bytes. Otherwise every packet would wake
  * them.
  */
-const RELIEVED_BYTES = CONGESTED_BYTES / 2
+const LOW_WATER_BYTES = CONGESTED_BYTES / 2
 
 /** The limit for a node with plenty of memory, in bytes. */
-export const AMPLE_BYTES = 256 * 1024 * 1024
+export const DEFAULT_BACKLOG_BYTES = 256 * 1024 * 1024
 
 /** The total size of the responses that a node's clients have not yet read. */
 export class NodeBacklog {
@@ -38,7 +38,7 @@ export class NodeBacklog {
   readonly limit: number
   readonly clock: Pick<Clock, 'now'>
 
-  constructor(limit = AMPLE_BYTES, clock: Pick<Clock, 'now'> = systemClock()) {
+  constructor(limit = DEFAULT_BACKLOG_BYTES, clock: Pick<Clock, 'now'> = systemClock()) {
     this.limit = limit
     this.clock = clock
   }
@@ -51,10 +51,10 @@ export class NodeBacklog {
 export class Backlog {
   readonly #node: NodeBacklog
   /** Streams to notify when the backlog has drained. */
-  readonly streams = new Set<{ relieved(): void }>()
+  readonly streams = new Set<{ backlogDrained(): void }>()
   #bytes = 0
   /** Bytes consumed since the client last made progress, and when that was. */
-  #taken = 0
+  #consumed = 0
   #progressAt = -Infinity
 
   constructor(node: NodeBacklog) {
@@ -63,16 +63,16 @@ export class Backlog {
 
   /** True if reads should be rejected. */
   get isCongested(): boolean {
-    const isNodeCongested = this.#bytes > MODEST_BYTES && this.#node.bytes > this.#node.limit
+    const isNodeCongested = this.#bytes > SMALL_BACKLOG_BYTES && this.#node.bytes > this.#node.limit
     return this.#bytes > CONGESTED_BYTES || isNodeCongested
   }
 
   /** True if nothing more may be added. */
   get isFull(): boolean {
-    if (this.#bytes <= MODEST_BYTES) return false
+    if (this.#bytes <= SMALL_BACKLOG_BYTES) return false
     const { bytes, clock, limit } = this.#node
     if (this.#bytes <= FULL_BYTES && bytes <= 2 * limit) return false
-    return clock.now() - this.#progressAt > PROGRESS_MS || bytes > 2 * limit + READERS_BYTES
+    return clock.now() - this.#progressAt > PROGRESS_MS || bytes > 2 * limit + READER_ALLOWANCE_BYTES
   }
 
   /**
@@ -84,11 +84,11 @@ export class Backlog {
     const before = this.#bytes
     this.#bytes += bytes
     this.#node.bytes += bytes
-    if (bytes < 0 && (this.#taken -= bytes) >= PROGRESS_BYTES) {
-      this.#taken = 0
+    if (bytes < 0 && (this.#consumed -= bytes) >= PROGRESS_BYTES) {
+      this.#consumed = 0
       this.#progressAt = this.#node.clock.now()
     }
     const fellTo = (level: number): boolean => before > level && this.#bytes <= level
-    if (fellTo(RELIEVED_BYTES) || fellTo(MODEST_BYTES)) for (const stream of this.streams) stream.relieved()
+    if (fellTo(LOW_WATER_BYTES) || fellTo(SMALL_BACKLOG_BYTES)) for (const stream of this.streams) stream.backlogDrained()
   }
 }

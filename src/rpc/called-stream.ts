@@ -6,7 +6,7 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
-import { MessageReader, MessageWriter, type MessageTaker } from './message-framing.ts'
+import { MessageReader, MessageWriter, type MessageReceiver } from './message-framing.ts'
 import { status } from './status.ts'
 
 export interface CallOptions {
@@ -34,7 +34,7 @@ function statusOfReset(code: number): StreamStatus {
 }
 
 /** The client side of a message stream, on a connection that it may share with other streams. */
-export class CalledStream implements MessageStream, StreamListener, MessageTaker {
+export class ClientStream implements MessageStream, StreamListener, MessageReceiver {
   readonly #connection: DialedConnection
   readonly #listener: MessageListener
   readonly #stream: Http2Stream
@@ -44,7 +44,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   readonly #messages: Decompressor
   /** The status sent by the server. */
   #status: StreamStatus | undefined
-  #isOver = false
+  #isClosed = false
   /** The call's trailers; undefined if the server sent none. */
   trailers: Headers | undefined
 
@@ -65,8 +65,8 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
     this.#reader = new MessageReader(this.#maxBytes, this)
     this.#messages = new Decompressor(
       this.#maxBytes,
-      (message) => this.#isOver || listener.message(message),
-      (why) => this.#breakOff(why),
+      (message) => this.#isClosed || listener.message(message),
+      (reason) => this.#cancel(reason),
     )
     this.#stream = connection.call(path, options.headers ?? [], this)
   }
@@ -80,7 +80,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   }
 
   send(message: Uint8Array): void {
-    if (!this.#isOver) this.#writer.write(this.#stream, message)
+    if (!this.#isClosed) this.#writer.write(this.#stream, message)
   }
 
   flush(): void {
@@ -92,8 +92,8 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   }
 
   abort(): void {
-    if (this.#isOver) return
-    this.#isOver = true
+    if (this.#isClosed) return
+    this.#isClosed = true
     this.#reader.stop()
     this.#stream.reset(ErrorCode.Cancel)
   }
@@ -115,8 +115,8 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
     else {
       const notGrpc = httpStatusOf(headers)
       // The body is a web page, not a gRPC message.
-      if (notGrpc !== undefined) this.#breakOff(notGrpc)
-      else if (!this.#isOver) this.#listener.begun?.()
+      if (notGrpc !== undefined) this.#cancel(notGrpc)
+      else if (!this.#isClosed) this.#listener.begun?.()
     }
   }
 
@@ -126,11 +126,11 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   }
 
   arriving(): void {
-    if (!this.#isOver) this.#listener.arriving?.()
+    if (!this.#isClosed) this.#listener.arriving?.()
   }
 
   left(bytes: number): void {
-    if (!this.#isOver) this.#listener.left?.(bytes)
+    if (!this.#isClosed) this.#listener.left?.(bytes)
   }
 
   take(message: Buffer, isCompressed: boolean): void {
@@ -139,36 +139,36 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
 
   tooLarge(length: number): void {
     const details = `Received message larger than max (${length} vs ${this.#maxBytes})`
-    this.#breakOff({ code: status.RESOURCE_EXHAUSTED, details })
+    this.#cancel({ code: status.RESOURCE_EXHAUSTED, details })
   }
 
   ended(): void {
     // A server always sends a status, so a missing one means that the call was interrupted.
-    const last = this.#status ?? { code: status.UNAVAILABLE, details: 'the connection was lost' }
-    this.#messages.inOrder(() => this.#close(last))
+    const finalStatus = this.#status ?? { code: status.UNAVAILABLE, details: 'the connection was lost' }
+    this.#messages.inOrder(() => this.#close(finalStatus))
   }
 
   closed(code: number | undefined): void {
     this.isRefused = code === ErrorCode.RefusedStream
     const { failure, isClosed } = this.#connection
-    let why = failure
-    if (this.isRefused) why = { ...failure, unprocessed: true }
-    else if (!isClosed && code !== undefined) why = statusOfReset(code)
-    this.#close(this.#status ?? why)
+    let reason = failure
+    if (this.isRefused) reason = { ...failure, unprocessed: true }
+    else if (!isClosed && code !== undefined) reason = statusOfReset(code)
+    this.#close(this.#status ?? reason)
   }
 
-  #breakOff(why: StreamStatus): void {
+  #cancel(reason: StreamStatus): void {
     this.#stream.reset(ErrorCode.Cancel)
-    this.#close(why)
+    this.#close(reason)
   }
 
-  #close(last: StreamStatus): void {
-    if (this.#isOver) return
-    this.#isOver = true
+  #close(finalStatus: StreamStatus): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
     // The server has responded, so it does not need the rest of the request (gRPC over HTTP/2, "Early Server
     // Closure").
     this.#stream.reset(ErrorCode.NoError)
-    this.#listener.closed(last.code === status.OK ? undefined : last)
+    this.#listener.closed(finalStatus.code === status.OK ? undefined : finalStatus)
   }
 }
 
@@ -176,7 +176,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
  * A stream with a dedicated connection that opens and closes with it. Aborting the stream therefore drops any data
  * stuck in the connection, and the next stream does not depend on a connection that may be dead.
  */
-export class DialedStream extends CalledStream {
+export class DialedStream extends ClientStream {
   /**
    * Starts connecting. The stream can be used immediately.
    *
@@ -198,10 +198,10 @@ export class DialedStream extends CalledStream {
 function statusOf(headers: Headers): StreamStatus | undefined {
   const code = headers.get('grpc-status')
   if (code === undefined) return undefined
-  return { code: Number(code), details: decoded(headers.get('grpc-message') ?? '') }
+  return { code: Number(code), details: percentDecode(headers.get('grpc-message') ?? '') }
 }
 
-function decoded(message: string): string {
+function percentDecode(message: string): string {
   try {
     return decodeURIComponent(message)
   } catch {

@@ -12,8 +12,8 @@ const CALLER_HEADER = 'balsa-caller'
  * in either the `token` or the `authorization` header.
  */
 export function authorizationIn(headers: Pick<Headers, 'get'>): string | undefined {
-  const given = headers.get('authorization') ?? headers.get('token')
-  return given === undefined || given.includes(' ') ? given : `Bearer ${given}`
+  const credentials = headers.get('authorization') ?? headers.get('token')
+  return credentials === undefined || credentials.includes(' ') ? credentials : `Bearer ${credentials}`
 }
 
 /** True if an etcd client wants the request to fail fast when there is no leader. */
@@ -61,7 +61,7 @@ export function isFromNode(headers: Headers): boolean {
 }
 
 /** Browsers send the first of these with every POST, and proxies add one of the others. */
-const RELAYED = Object.freeze(['origin', 'forwarded', 'x-forwarded-for', 'x-real-ip', 'via'])
+const RELAY_HEADERS = Object.freeze(['origin', 'forwarded', 'x-forwarded-for', 'x-real-ip', 'via'])
 
 /** True if the call comes directly from a program on this machine, not from a web page or through a proxy. */
 export function isLocalCall(
@@ -69,8 +69,8 @@ export function isLocalCall(
   headers: Pick<Headers, 'get'>,
 ): boolean {
   if (remoteAddress === undefined) return false
-  const isHere = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
-  return isHere && RELAYED.every((name) => headers.get(name) === undefined)
+  const isSameHost = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
+  return isSameHost && RELAY_HEADERS.every((name) => headers.get(name) === undefined)
 }
 
 let lastConnection = 0

@@ -1,16 +1,16 @@
-import { CalledStream } from './called-stream.ts'
+import { ClientStream } from './called-stream.ts'
 import { DialedConnection, type DialOptions } from './dialed-connection.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Headers } from './http2/headers.ts'
 import type { MessageListener, MessageStream, StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
-import { timeoutOf } from './timeouts.ts'
+import { formatTimeout } from './timeouts.ts'
 
 /** Receives the result of a call. */
 export interface CallListener {
-  answered(response: Uint8Array, trailers: Headers | undefined): void
+  succeeded(response: Uint8Array, trailers: Headers | undefined): void
   /** @param trailers the server's trailers; undefined if it sent none */
-  failed(why: StreamStatus, trailers: Headers | undefined): void
+  failed(failure: StreamStatus, trailers: Headers | undefined): void
 }
 
 /** Makes calls to one address over a single connection. If the connection is lost, the next call opens a new one. */
@@ -39,24 +39,24 @@ export class Channel {
     path: string,
     request: Uint8Array,
     timeoutMs: number,
-    answered: CallListener,
-    more: readonly Field[] = [],
+    callbacks: CallListener,
+    extraHeaders: readonly Field[] = [],
   ): Pick<MessageStream, 'abort'> {
     const { maxMessageBytes } = this.#options
     const headers: readonly Field[] =
-      timeoutMs === Infinity ? more : [['grpc-timeout', timeoutOf(timeoutMs)], ...more]
-    const attempt = (isFirst: boolean): CalledStream => {
+      timeoutMs === Infinity ? extraHeaders : [['grpc-timeout', formatTimeout(timeoutMs)], ...extraHeaders]
+    const attempt = (isFirst: boolean): ClientStream => {
       let response: Uint8Array | undefined
       const listener: MessageListener = {
         message: (bytes) => (response = bytes),
-        closed(why) {
+        closed(failure) {
           if (isFirst && current.isRefused) current = attempt(false)
-          else if (why !== undefined) answered.failed(why, current.trailers)
-          else if (response !== undefined) answered.answered(response, current.trailers)
-          else answered.failed({ code: status.INTERNAL, details: 'the response has no message' }, undefined)
+          else if (failure !== undefined) callbacks.failed(failure, current.trailers)
+          else if (response !== undefined) callbacks.succeeded(response, current.trailers)
+          else callbacks.failed({ code: status.INTERNAL, details: 'the response has no message' }, undefined)
         },
       }
-      const stream = new CalledStream(this.#open(), path, { maxMessageBytes, headers }, listener)
+      const stream = new ClientStream(this.#open(), path, { maxMessageBytes, headers }, listener)
       stream.send(request)
       stream.end()
       return stream
@@ -72,7 +72,7 @@ export class Channel {
    */
   stream(path: string, listener: MessageListener, headers: readonly Field[] = []): MessageStream {
     const { maxMessageBytes } = this.#options
-    return new CalledStream(this.#open(), path, { maxMessageBytes, headers }, listener)
+    return new ClientStream(this.#open(), path, { maxMessageBytes, headers }, listener)
   }
 
   /** Closes the connection and fails all of its calls. The next call opens a new connection. */

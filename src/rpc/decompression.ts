@@ -20,7 +20,7 @@ export function decompress(
   message: Uint8Array,
   encoding: string,
   maxBytes: number,
-  done: (whole: Buffer | undefined, wrong: StreamStatus | undefined) => void,
+  done: (decompressed: Buffer | undefined, failure: StreamStatus | undefined) => void,
 ): void {
   const fail = (code: number, details: string): void => done(undefined, { code, details })
   const run = DECOMPRESSORS.get(encoding)
@@ -32,8 +32,8 @@ export function decompress(
     })
     return
   }
-  run(message, { maxOutputLength: maxBytes }, (error, whole) => {
-    if (error === null) done(whole, undefined)
+  run(message, { maxOutputLength: maxBytes }, (error, decompressed) => {
+    if (error === null) done(decompressed, undefined)
     else if ((error as NodeJS.ErrnoException).code === 'ERR_BUFFER_TOO_LARGE') {
       fail(status.RESOURCE_EXHAUSTED, `Received message that decompresses to more than ${maxBytes} bytes`)
     } else fail(status.INTERNAL, 'Received a message that cannot be decompressed')
@@ -43,10 +43,10 @@ export function decompress(
 /** Decompresses messages and keeps them in order. */
 export class Decompressor {
   readonly #maxBytes: number
-  readonly #take: (message: Uint8Array) => void
-  readonly #fail: (why: StreamStatus) => void
+  readonly #deliver: (message: Uint8Array) => void
+  readonly #fail: (failure: StreamStatus) => void
   /** Resolves when all earlier messages have been delivered; undefined if none are pending. */
-  #busy: Promise<void> | undefined
+  #pending: Promise<void> | undefined
   /** The `grpc-encoding` of the messages. */
   encoding = 'identity'
 
@@ -54,35 +54,35 @@ export class Decompressor {
    * @param deliver receives each message
    * @param fail called if a message cannot be decompressed
    */
-  constructor(maxBytes: number, take: (message: Uint8Array) => void, fail: (why: StreamStatus) => void) {
+  constructor(maxBytes: number, deliver: (message: Uint8Array) => void, fail: (failure: StreamStatus) => void) {
     this.#maxBytes = maxBytes
-    this.#take = take
+    this.#deliver = deliver
     this.#fail = fail
   }
 
   add(message: Uint8Array, isCompressed: boolean): void {
-    if (!isCompressed) this.inOrder(() => this.#take(message))
-    else this.#wait((this.#busy ?? Promise.resolve()).then(() => this.#decompress(message)))
+    if (!isCompressed) this.inOrder(() => this.#deliver(message))
+    else this.#track((this.#pending ?? Promise.resolve()).then(() => this.#decompress(message)))
   }
 
   /** Calls `run` after all earlier messages have been delivered. */
   inOrder(run: () => void): void {
-    if (this.#busy === undefined) run()
-    else this.#wait(this.#busy.then(run))
+    if (this.#pending === undefined) run()
+    else this.#track(this.#pending.then(run))
   }
 
-  #wait(busy: Promise<void>): void {
-    this.#busy = busy
-    void busy.then(() => {
-      if (this.#busy === busy) this.#busy = undefined
+  #track(pending: Promise<void>): void {
+    this.#pending = pending
+    void pending.then(() => {
+      if (this.#pending === pending) this.#pending = undefined
     })
   }
 
   #decompress(message: Uint8Array): Promise<void> {
     return new Promise((resolve) => {
-      decompress(message, this.encoding, this.#maxBytes, (whole, wrong) => {
-        if (whole === undefined) this.#fail(wrong!)
-        else this.#take(whole)
+      decompress(message, this.encoding, this.#maxBytes, (decompressed, failure) => {
+        if (decompressed === undefined) this.#fail(failure!)
+        else this.#deliver(decompressed)
         resolve()
       })
     })

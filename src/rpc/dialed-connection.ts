@@ -8,7 +8,7 @@ import { Keepalive, type KeepaliveOptions, type Pingable } from './keepalive.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
-import { secure, type DialTls } from './tls/dialing.ts'
+import { startTls, type DialTls } from './tls/dialing.ts'
 
 export interface DialOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */
@@ -66,7 +66,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
 
   /** The status for streams that were lost with the connection. */
   get failure(): StreamStatus {
-    const details = this.#connection.why ?? 'the connection was lost'
+    const details = this.#connection.closeReason ?? 'the connection was lost'
     return this.#failure ?? { code: status.UNAVAILABLE, details }
   }
 
@@ -76,7 +76,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
    * @param path `/service/method`
    * @param extraHeaders additional headers for this call
    */
-  call(path: string, more: readonly Field[], listener: StreamListener): Http2Stream {
+  call(path: string, extraHeaders: readonly Field[], listener: StreamListener): Http2Stream {
     const headers = encodeHeaders([
       [':method', 'POST'],
       [':scheme', this.#options.tls === undefined ? 'http' : 'https'],
@@ -85,7 +85,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
       ['content-type', 'application/grpc'],
       ['te', 'trailers'],
       ...Object.entries(this.#options.headers ?? {}),
-      ...more,
+      ...extraHeaders,
     ])
     return this.#connection.request(headers, false, listener)
   }
@@ -101,23 +101,23 @@ export class DialedConnection implements ConnectionListener, Pingable {
     return this.#socket!.bytesWritten
   }
 
-  sendPing(heard: () => void): void {
-    this.#connection.sendPing(heard)
+  sendPing(onAck: () => void): void {
+    this.#connection.sendPing(onAck)
   }
 
   // ---- connection events ----
 
   /** The server's settings have arrived, so the address works. */
   ready(): void {
-    this.#host.proven()
+    this.#host.confirm()
     const { keepalive } = this.#options
     if (keepalive === undefined) return
     const details = 'the peer is not responding to pings'
     this.#keepalive = new Keepalive(this, keepalive, () => this.#fail({ code: status.UNAVAILABLE, details }))
   }
 
-  heard(): void {
-    this.#keepalive?.heard()
+  onActivity(): void {
+    this.#keepalive?.recordActivity()
   }
 
   idle(): void {
@@ -135,12 +135,12 @@ export class DialedConnection implements ConnectionListener, Pingable {
     if (background) socket.unref()
     if (tls === undefined) this.#attach(socket)
     else {
-      secure(socket, host, tls, {
+      startTls(socket, host, tls, {
         secured: (secured) => {
           this.certified = certificateOf(secured)?.names
           this.#attach(secured)
         },
-        failed: (why) => this.#fail(why),
+        failed: (failure) => this.#fail(failure),
       })
     }
   }
@@ -155,8 +155,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
     this.#connection.attach(socket)
   }
 
-  #fail(why: StreamStatus): void {
-    this.#failure = why
+  #fail(failure: StreamStatus): void {
+    this.#failure = failure
     this.close()
   }
 }

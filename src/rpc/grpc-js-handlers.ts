@@ -15,7 +15,7 @@ type Done = (error: unknown, response?: unknown, trailer?: Metadata) => void
 type Implementation = (call: ServiceCall, done?: Done) => void
 
 /** A handler's writes block while more than this many bytes are unsent. */
-const ENOUGH_BYTES = 256 * 1024
+const HIGH_WATER_BYTES = 256 * 1024
 
 /**
  * Adapts a service written for the grpc-js server, such as health or reflection. Returns its handlers by path. Throws
@@ -28,20 +28,20 @@ export function handlersOf(
   return new Map(
     Object.entries(definition).map(([name, method]) => {
       const found =
-        implementation[name] ?? implementation[method.originalName ?? ''] ?? implementation[lower(name)]
+        implementation[name] ?? implementation[method.originalName ?? ''] ?? implementation[lowerFirst(name)]
       if (found === undefined) throw new TypeError(`no implementation for ${method.path}`)
       const run = found.bind(implementation) as unknown as Implementation
-      return [method.path, (stream: AcceptedStream) => begin(new ServiceCall(stream, method), method, run)]
+      return [method.path, (stream: AcceptedStream) => dispatch(new ServiceCall(stream, method), method, run)]
     }),
   )
 }
 
-function lower(name: string): string {
+function lowerFirst(name: string): string {
   return name.charAt(0).toLowerCase() + name.slice(1)
 }
 
-function begin(call: ServiceCall, method: Method, run: Implementation): void {
-  const done: Done = (error, response, trailer) => call.answer(error, response, trailer)
+function dispatch(call: ServiceCall, method: Method, run: Implementation): void {
+  const done: Done = (error, response, trailer) => call.respond(error, response, trailer)
   const start = (): void => {
     try {
       run(call, method.responseStream ? undefined : done)
@@ -50,7 +50,7 @@ function begin(call: ServiceCall, method: Method, run: Implementation): void {
     }
   }
   if (method.requestStream) start()
-  else call.whenAsked(start)
+  else call.onRequest(start)
 }
 
 /** A call with the interface that grpc-js passes to handlers. */
@@ -61,9 +61,9 @@ class ServiceCall extends Duplex {
   readonly #stream: AcceptedStream
   readonly #method: Method
   /** Resumes a write that is waiting for the client. */
-  #waiting: (() => void) | undefined
+  #pendingWrite: (() => void) | undefined
   #hasEnded = false
-  #asked: (() => void) | undefined
+  #onRequest: (() => void) | undefined
   #trailer: Metadata | undefined
 
   constructor(stream: AcceptedStream, method: Method) {
@@ -73,11 +73,11 @@ class ServiceCall extends Duplex {
     this.metadata = metadataOf(stream)
     // A handler may end the call by emitting an error.
     this.on('error', (error) => stream.finish(statusOf(error)))
-    stream.hear({
+    stream.listen({
       message: (bytes) => this.#message(bytes),
-      left: () => this.#go(),
+      left: () => this.#resumeWrite(),
       ended: () => this.#ended(),
-      closed: (why) => this.#closed(why !== undefined),
+      closed: (failure) => this.#closed(failure !== undefined),
     })
   }
 
@@ -109,16 +109,16 @@ class ServiceCall extends Duplex {
 
   /** Sends the response headers with metadata. */
   sendMetadata(metadata: Metadata): void {
-    this.#stream.begin(metadata)
+    this.#stream.sendHeaders(metadata)
   }
 
   /** Calls `run` once the request of a unary call has arrived. */
-  whenAsked(run: () => void): void {
-    this.#asked = run
+  onRequest(run: () => void): void {
+    this.#onRequest = run
   }
 
   /** Completes a call that has a single response. */
-  answer(error: unknown, response: unknown, trailer: Metadata | undefined): void {
+  respond(error: unknown, response: unknown, trailer: Metadata | undefined): void {
     if (error !== null && error !== undefined) {
       this.#stream.finish({ ...statusOf(error), ...(trailer && { metadata: trailer }) })
       return
@@ -133,21 +133,21 @@ class ServiceCall extends Duplex {
    * @param summary what went wrong
    * @param error the cause
    */
-  fail(code: number, what: string, error: unknown): void {
+  fail(code: number, summary: string, error: unknown): void {
     this.#stream.finish({
       code,
-      details: `${what} ${error instanceof Error ? error.message : String(error)}`,
+      details: `${summary} ${error instanceof Error ? error.message : String(error)}`,
     })
   }
 
   /** Ends the response stream, optionally with trailing metadata. */
-  override end(...last: unknown[]): this {
-    const [first] = last
+  override end(...args: unknown[]): this {
+    const [first] = args
     if (first instanceof Metadata) {
       this.#trailer = first
       return super.end()
     }
-    return super.end(...(last as []))
+    return super.end(...(args as []))
   }
 
   override _read(): void {
@@ -156,8 +156,8 @@ class ServiceCall extends Duplex {
 
   override _write(response: unknown, _encoding: string, done: () => void): void {
     this.#send(response)
-    if (this.#stream.unsentBytes <= ENOUGH_BYTES) done()
-    else this.#waiting = done
+    if (this.#stream.unsentBytes <= HIGH_WATER_BYTES) done()
+    else this.#pendingWrite = done
   }
 
   override _final(done: () => void): void {
@@ -198,7 +198,7 @@ class ServiceCall extends Duplex {
 
   #ended(): void {
     if (this.#method.requestStream) this.#endRequests()
-    else if (this.request !== undefined) this.#asked?.()
+    else if (this.request !== undefined) this.#onRequest?.()
     else this.#stream.finish({ code: status.UNIMPLEMENTED, details: 'Received no request message' })
   }
 
@@ -208,11 +208,11 @@ class ServiceCall extends Duplex {
     this.push(null)
   }
 
-  #go(): void {
-    if (this.#stream.unsentBytes > ENOUGH_BYTES) return
-    const go = this.#waiting
-    this.#waiting = undefined
-    go?.()
+  #resumeWrite(): void {
+    if (this.#stream.unsentBytes > HIGH_WATER_BYTES) return
+    const resume = this.#pendingWrite
+    this.#pendingWrite = undefined
+    resume?.()
   }
 
   #closed(isBroken: boolean): void {
@@ -220,7 +220,7 @@ class ServiceCall extends Duplex {
       this.cancelled = true
       this.emit('cancelled', 'cancelled')
     }
-    this.#go()
+    this.#resumeWrite()
     if (!this.#method.requestStream || this.readableEnded) this.destroy()
     else {
       // End the request stream normally, because iterating over a destroyed stream would throw.
@@ -231,14 +231,14 @@ class ServiceCall extends Duplex {
 }
 
 /** The metadata names and values that grpc-js accepts. For any others, it would print a warning on every call. */
-const NAME = /^[0-9a-z_.-]+$/
-const VALUE = /^[ -~]*$/
+const METADATA_NAME = /^[0-9a-z_.-]+$/
+const METADATA_VALUE = /^[ -~]*$/
 
 function metadataOf({ context }: AcceptedStream): Metadata {
   const fields: Record<string, string> = {}
   for (const [name] of context.headers.fields) {
     const value = context.headers.get(name)!
-    if (NAME.test(name) && VALUE.test(value)) fields[name] = value
+    if (METADATA_NAME.test(name) && METADATA_VALUE.test(value)) fields[name] = value
   }
   return Metadata.fromHttp2Headers(fields)
 }

@@ -3,7 +3,7 @@ import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../clock.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
-const HEAD_START_MS = 250
+const ATTEMPT_DELAY_MS = 250
 
 /** Name resolution, connections and time. Tests substitute their own. */
 export interface Network {
@@ -27,13 +27,13 @@ interface HostListener {
    * @param details a description of the failure for each address
    * @param local true if this process or machine lacked a resource, so that no connection was attempted
    */
-  failed(why: string, local: boolean): void
+  failed(details: string, local: boolean): void
 }
 
 /** An attempt to connect to a host, and the resulting connection. */
 export interface HostConnection {
   /** Records that the peer has responded, so that its address is tried first from now on. */
-  proven(): void
+  confirm(): void
   /** Closes all sockets. No further events are delivered. */
   close(): void
 }
@@ -50,7 +50,7 @@ export class Hosts {
   readonly #network: Network
   /** Results by name and address: negative for success, positive for failure. A larger magnitude is more recent. */
   readonly #records = new Map<string, Map<string, number>>()
-  #results = 0
+  #resultCount = 0
 
   constructor(network: Network = systemNetwork()) {
     this.#network = network
@@ -58,7 +58,7 @@ export class Hosts {
 
   /** @param host a name, or an IP address without brackets, which needs no lookup */
   connect(host: string, port: number, listener: HostListener): HostConnection {
-    const race = new Race(port, this.#network, listener, (address, worked) => {
+    const race = new ConnectionRace(port, this.#network, listener, (address, worked) => {
       if (isIP(host) === 0) this.#record(host, address, worked)
     })
     if (isIP(host) === 0) this.#lookUp(host, race)
@@ -66,10 +66,10 @@ export class Hosts {
     return race
   }
 
-  #lookUp(name: string, race: Race): void {
+  #lookUp(name: string, race: ConnectionRace): void {
     // The DNS server may be slow or down even though the host itself is up.
-    const timer = this.#network.clock.after(HEAD_START_MS, () =>
-      race.add(this.#working(name), { last: false }),
+    const timer = this.#network.clock.after(ATTEMPT_DELAY_MS, () =>
+      race.add(this.#knownGood(name), { last: false }),
     )
     this.#network.lookup(name).then(
       (addresses) => {
@@ -85,28 +85,28 @@ export class Hosts {
 
   #record(name: string, address: string, worked: boolean): void {
     const record = this.#records.get(name) ?? new Map<string, number>()
-    this.#results++
-    this.#records.set(name, record.set(address, worked ? -this.#results : this.#results))
+    this.#resultCount++
+    this.#records.set(name, record.set(address, worked ? -this.#resultCount : this.#resultCount))
   }
 
   /** The addresses whose last attempt succeeded. */
-  #working(name: string): string[] {
+  #knownGood(name: string): string[] {
     const record = [...(this.#records.get(name) ?? [])].filter(([, result]) => result < 0)
-    return record.sort(([, one], [, other]) => one - other).map(([address]) => address)
+    return record.sort(([, a], [, b]) => a - b).map(([address]) => address)
   }
 
   #sorted(name: string, addresses: readonly string[]): string[] {
-    const before = this.#records.get(name)
-    const resultOf = (address: string): number => before?.get(address) ?? 0
-    const known = addresses.filter((address) => before?.has(address))
+    const history = this.#records.get(name)
+    const resultOf = (address: string): number => history?.get(address) ?? 0
+    const known = addresses.filter((address) => history?.has(address))
     // Forget addresses that the name no longer resolves to.
     this.#records.set(name, new Map(known.map((address) => [address, resultOf(address)])))
-    return interleaved(addresses).sort((one, other) => resultOf(one) - resultOf(other))
+    return interleaveFamilies(addresses).sort((a, b) => resultOf(a) - resultOf(b))
   }
 }
 
 /** Tries the addresses of one host in parallel. */
-class Race implements HostConnection {
+class ConnectionRace implements HostConnection {
   readonly #port: number
   readonly #network: Network
   readonly #listener: HostListener
@@ -116,10 +116,10 @@ class Race implements HostConnection {
   readonly #tried = new Set<string>()
   readonly #failures: Error[] = []
   #waiting: string[] = []
-  #headStart: Timer | undefined
+  #attemptTimer: Timer | undefined
   /** True once all addresses are known. */
   #complete = false
-  #over = false
+  #isDone = false
 
   constructor(
     port: number,
@@ -143,36 +143,36 @@ class Race implements HostConnection {
     for (const address of addresses) {
       if (!this.#tried.has(address) && !this.#waiting.includes(address)) this.#waiting.push(address)
     }
-    if (this.#headStart === undefined) this.#next()
+    if (this.#attemptTimer === undefined) this.#next()
   }
 
   /** Records that the lookup failed, so no more addresses will follow. */
-  fail(why: Error): void {
-    this.#failures.push(why)
+  fail(error: Error): void {
+    this.#failures.push(error)
     this.add([], { last: true })
   }
 
-  proven(): void {
-    this.#headStart?.cancel()
+  confirm(): void {
+    this.#attemptTimer?.cancel()
     for (const address of this.#sockets.keys()) this.#record(address, true)
   }
 
   close(): void {
-    this.#over = true
-    this.#headStart?.cancel()
+    this.#isDone = true
+    this.#attemptTimer?.cancel()
     for (const socket of this.#sockets.values()) socket.destroy()
   }
 
   #next(): void {
-    if (this.#over) return
-    this.#headStart?.cancel()
-    this.#headStart = undefined
+    if (this.#isDone) return
+    this.#attemptTimer?.cancel()
+    this.#attemptTimer = undefined
     const address = this.#waiting.shift()
     if (address !== undefined) this.#try(address)
     else if (this.#complete && this.#sockets.size === 0) {
-      this.#over = true
-      const words = this.#failures.map(({ message }) => message).join('; ')
-      this.#listener.failed(words, this.#failures.every(isLocal))
+      this.#isDone = true
+      const details = this.#failures.map(({ message }) => message).join('; ')
+      this.#listener.failed(details, this.#failures.every(isLocalError))
     }
   }
 
@@ -180,9 +180,9 @@ class Race implements HostConnection {
     const socket = this.#network.connect(address, this.#port)
     this.#tried.add(address)
     this.#sockets.set(address, socket)
-    this.#watch(address, () => this.#next())
+    this.#startAttemptTimer(address, () => this.#next())
     const failed = (error: Error): void => {
-      if (this.#over) return
+      if (this.#isDone) return
       this.#sockets.delete(address)
       this.#record(address, false)
       this.#failures.push(error)
@@ -190,34 +190,34 @@ class Race implements HostConnection {
     }
     socket.once('error', failed)
     socket.once('connect', () => {
-      if (this.#over) return
+      if (this.#isDone) return
       socket.off('error', failed)
       this.#win(address, socket)
     })
   }
 
   #win(address: string, winner: Socket): void {
-    this.#over = true
+    this.#isDone = true
     for (const socket of this.#sockets.values()) if (socket !== winner) socket.destroy()
     this.#sockets.clear()
     this.#sockets.set(address, winner)
-    this.#watch(address, () => {})
+    this.#startAttemptTimer(address, () => {})
     this.#listener.connected(winner)
   }
 
   /** Calls `onTimeout` if the address has not responded within the delay, and lowers its priority for next time. */
-  #watch(address: string, late: () => void): void {
-    this.#headStart?.cancel()
-    this.#headStart = this.#network.clock.after(HEAD_START_MS, () => {
-      this.#headStart = undefined
+  #startAttemptTimer(address: string, onTimeout: () => void): void {
+    this.#attemptTimer?.cancel()
+    this.#attemptTimer = this.#network.clock.after(ATTEMPT_DELAY_MS, () => {
+      this.#attemptTimer = undefined
       this.#record(address, false)
-      late()
+      onTimeout()
     })
   }
 }
 
 /** Errors that mean this machine has run out of file descriptors, ports or memory. */
-const LOCAL: ReadonlySet<string | undefined> = new Set([
+const LOCAL_ERRORS: ReadonlySet<string | undefined> = new Set([
   'EMFILE',
   'ENFILE',
   'EADDRNOTAVAIL',
@@ -225,12 +225,12 @@ const LOCAL: ReadonlySet<string | undefined> = new Set([
   'ENOMEM',
 ])
 
-function isLocal(error: NodeJS.ErrnoException): boolean {
-  return LOCAL.has(error.code)
+function isLocalError(error: NodeJS.ErrnoException): boolean {
+  return LOCAL_ERRORS.has(error.code)
 }
 
 /** Alternates IPv6 and IPv4, starting with the family of the first address (RFC 8305, section 4). */
-function interleaved(addresses: readonly string[]): string[] {
+function interleaveFamilies(addresses: readonly string[]): string[] {
   const first = addresses.filter((address) => isIPv6(address) === isIPv6(addresses[0]!))
   const second = addresses.filter((address) => !first.includes(address))
   return first

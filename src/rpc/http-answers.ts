@@ -8,7 +8,7 @@ import { status } from './status.ts'
  * retrying is UNAVAILABLE, and INTERNAL and UNKNOWN become UNIMPLEMENTED, because an address or a proxy has to be
  * fixed.
  */
-const MEANINGS: Readonly<Record<string, readonly [code: number, name: string, advice: string]>> = {
+const HTTP_STATUSES: Readonly<Record<string, readonly [code: number, name: string, advice: string]>> = {
   401: [status.UNAUTHENTICATED, 'Unauthorized', 'a proxy requires authentication'],
   403: [status.PERMISSION_DENIED, 'Forbidden', 'a proxy rejected the call'],
   404: [
@@ -32,10 +32,10 @@ const MEANINGS: Readonly<Record<string, readonly [code: number, name: string, ad
 }
 
 /** 5xx statuses that are not worth retrying: the request is unsupported, or a login is required first. */
-const LASTING: ReadonlySet<string> = new Set(['501', '505', '511'])
+const PERMANENT_5XX: ReadonlySet<string> = new Set(['501', '505', '511'])
 
 /** Maximum length of a redirect URL shown in a message, in characters. */
-const MAX_LOCATION = 200
+const MAX_LOCATION_LENGTH = 200
 
 /**
  * The status for a call that got its response from a proxy or web server instead of a gRPC server. Undefined if the
@@ -63,12 +63,12 @@ export function http1StatusOf(first: Uint8Array, hasTls: boolean): StreamStatus 
 }
 
 function statusFor(http: string, location: string | undefined): StreamStatus {
-  const [code, name, advice] = MEANINGS[http] ?? unnamed(http, location)
+  const [code, name, advice] = HTTP_STATUSES[http] ?? describeOtherStatus(http, location)
   return { code, details: `HTTP status ${http}${name && ` (${name})`}: ${advice}` }
 }
 
-function unnamed(http: string, location: string | undefined): readonly [number, string, string] {
-  if (http.startsWith('5') && !LASTING.has(http))
+function describeOtherStatus(http: string, location: string | undefined): readonly [number, string, string] {
+  if (http.startsWith('5') && !PERMANENT_5XX.has(http))
     return [status.UNAVAILABLE, '', 'a proxy failed: check its log']
   if (location !== undefined)
     return [status.UNIMPLEMENTED, '', `redirected to ${printable(location)}, but gRPC clients do not follow redirects`]
@@ -77,6 +77,6 @@ function unnamed(http: string, location: string | undefined): readonly [number, 
 
 /** Sanitizes untrusted text from the peer for use in a one-line message. */
 function printable(text: string): string {
-  const short = text.length > MAX_LOCATION ? `${text.slice(0, MAX_LOCATION)}…` : text
-  return short.replace(/[^\x20-\x7e…]/g, '?')
+  const truncated = text.length > MAX_LOCATION_LENGTH ? `${text.slice(0, MAX_LOCATION_LENGTH)}…` : text
+  return truncated.replace(/[^\x20-\x7e…]/g, '?')
 }

@@ -13,7 +13,7 @@ export interface Pingable {
   /** The number of bytes sent so far. */
   readonly bytesWritten: number
   /** Sends a ping. Calls `onAck` when it is acknowledged. */
-  sendPing(heard: () => void): void
+  sendPing(onAck: () => void): void
 }
 
 /**
@@ -22,29 +22,29 @@ export interface Pingable {
  * the sender may be waiting for a sign of life.
  */
 export class Keepalive {
-  readonly #watched: Pingable
+  readonly #connection: Pingable
   readonly #options: KeepaliveOptions
-  readonly #silent: () => void
+  readonly #onTimeout: () => void
   #timer: Timer
   #stopped = false
-  #heardAt = -Infinity
+  #lastActivityAt = -Infinity
   /** The number of chunks received. */
   #arrivals = 0
   /** The value of `bytesWritten` when the timer was set. */
   #written = 0
 
   /** @param onTimeout called once, if nothing arrives in time */
-  constructor(watched: Pingable, options: KeepaliveOptions, silent: () => void) {
-    this.#watched = watched
+  constructor(connection: Pingable, options: KeepaliveOptions, onTimeout: () => void) {
+    this.#connection = connection
     this.#options = options
-    this.#silent = silent
-    this.#timer = this.#askLater()
+    this.#onTimeout = onTimeout
+    this.#timer = this.#schedulePing()
   }
 
   /** Records that data has arrived. */
-  heard(): void {
+  recordActivity(): void {
     this.#arrivals++
-    this.#heardAt = this.#options.clock.now()
+    this.#lastActivityAt = this.#options.clock.now()
   }
 
   /** Stops pinging, once the connection is closed. */
@@ -53,33 +53,33 @@ export class Keepalive {
     this.#timer.cancel()
   }
 
-  #askLater(milliseconds = this.#options.everyMs): Timer {
-    this.#written = this.#watched.bytesWritten
-    return this.#options.clock.after(milliseconds, () => this.#askIfQuiet())
+  #schedulePing(milliseconds = this.#options.everyMs): Timer {
+    this.#written = this.#connection.bytesWritten
+    return this.#options.clock.after(milliseconds, () => this.#pingIfIdle())
   }
 
-  #askIfQuiet(): void {
+  #pingIfIdle(): void {
     const { clock, everyMs } = this.#options
-    const leftMs = Math.floor(this.#heardAt + everyMs - clock.now())
-    if (leftMs > 0 && this.#watched.bytesWritten > this.#written) this.#timer = this.#askLater(leftMs)
-    else this.#ask()
+    const remainingMs = Math.floor(this.#lastActivityAt + everyMs - clock.now())
+    if (remainingMs > 0 && this.#connection.bytesWritten > this.#written) this.#timer = this.#schedulePing(remainingMs)
+    else this.#ping()
   }
 
-  #ask(): void {
+  #ping(): void {
     const { clock, timeoutMs } = this.#options
-    const before = this.#arrivals
+    const arrivalsBefore = this.#arrivals
     // If this process was stalled, the response may already have arrived. Process it first.
-    this.#timer = clock.after(timeoutMs, () => clock.soon(() => this.#judge(before)))
-    this.#watched.sendPing(() => {
+    this.#timer = clock.after(timeoutMs, () => clock.soon(() => this.#checkTimeout(arrivalsBefore)))
+    this.#connection.sendPing(() => {
       if (this.#stopped) return
       this.#timer.cancel()
-      this.#timer = this.#askLater()
+      this.#timer = this.#schedulePing()
     })
   }
 
-  #judge(before: number): void {
+  #checkTimeout(arrivalsBefore: number): void {
     if (this.#stopped) return
-    if (this.#arrivals === before) this.#silent()
-    else this.#timer = this.#askLater()
+    if (this.#arrivals === arrivalsBefore) this.#onTimeout()
+    else this.#timer = this.#schedulePing()
   }
 }

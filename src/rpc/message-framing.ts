@@ -8,19 +8,19 @@ export const PREFIX_BYTES = 5
  * Initial buffer size for a message, in bytes. It grows as data arrives, because announcing a huge length costs the
  * sender nothing.
  */
-const FIRST_BYTES = 16 * 1024
+const INITIAL_BUFFER_BYTES = 16 * 1024
 
 /** An outgoing message: a single buffer, or several parts, which avoids concatenating them. */
-export type Outgoing = Uint8Array | readonly Uint8Array[]
+export type OutgoingMessage = Uint8Array | readonly Uint8Array[]
 
 /** Distinguishes an array of parts from a single buffer or an unencoded object. */
-export function isInParts(message: unknown): message is readonly Uint8Array[] {
+export function isMultipart(message: unknown): message is readonly Uint8Array[] {
   return Array.isArray(message)
 }
 
 /** Returns the message as a single buffer. */
-export function whole(message: Outgoing): Uint8Array {
-  return isInParts(message) ? Buffer.concat(message) : message
+export function concatParts(message: OutgoingMessage): Uint8Array {
+  return isMultipart(message) ? Buffer.concat(message) : message
 }
 
 /** Sends messages on any number of streams. */
@@ -28,14 +28,14 @@ export class MessageWriter {
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
 
   /** Writes the prefix of a message whose bytes the caller sends itself. */
-  begin(stream: Http2Stream, length: number): void {
+  writePrefix(stream: Http2Stream, length: number): void {
     this.#prefix.writeUInt32BE(length, 1)
     stream.data(this.#prefix, NO_BYTES)
   }
 
   /** @param message must not be modified afterward */
-  write(stream: Http2Stream, message: Outgoing): void {
-    if (!isInParts(message)) {
+  write(stream: Http2Stream, message: OutgoingMessage): void {
+    if (!isMultipart(message)) {
       this.#prefix.writeUInt32BE(message.length, 1)
       stream.data(this.#prefix, message)
       return
@@ -49,7 +49,7 @@ export class MessageWriter {
 }
 
 /** Receives complete messages. */
-export interface MessageTaker {
+export interface MessageReceiver {
   /** The receiver may keep the bytes. */
   take(message: Buffer, isCompressed: boolean): void
   /** A message of `length` bytes is too large. No more messages follow. */
@@ -59,7 +59,7 @@ export interface MessageTaker {
 /** Assembles messages from chunks of data. */
 export class MessageReader {
   readonly #maxBytes: number
-  readonly #taker: MessageTaker
+  readonly #receiver: MessageReceiver
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
   #prefixBytes = 0
   /** The incomplete message, its full length, and the number of bytes received so far. */
@@ -69,9 +69,9 @@ export class MessageReader {
   #stopped = false
 
   /** @param maxBytes maximum size of a received message */
-  constructor(maxBytes: number, taker: MessageTaker) {
+  constructor(maxBytes: number, receiver: MessageReceiver) {
     this.#maxBytes = maxBytes
-    this.#taker = taker
+    this.#receiver = receiver
   }
 
   /** True if there is an incomplete message. */
@@ -80,7 +80,7 @@ export class MessageReader {
   }
 
   /** True if the incomplete message's prefix has been fully received. */
-  get hasBegun(): boolean {
+  get hasPrefix(): boolean {
     return this.#prefixBytes === PREFIX_BYTES
   }
 
@@ -95,35 +95,35 @@ export class MessageReader {
     for (let at = from; at < to && !this.#stopped;) {
       if (this.#message === undefined) {
         while (this.#prefixBytes < PREFIX_BYTES && at < to) this.#prefix[this.#prefixBytes++] = bytes[at++]!
-        if (this.#prefixBytes < PREFIX_BYTES || !this.#begin()) return
+        if (this.#prefixBytes < PREFIX_BYTES || !this.#startMessage()) return
       }
-      const message = this.#roomy()
-      const taken = bytes.copy(message, this.#bytes, at, to)
-      this.#bytes += taken
-      at += taken
+      const message = this.#growIfFull()
+      const copied = bytes.copy(message, this.#bytes, at, to)
+      this.#bytes += copied
+      at += copied
       if (this.#bytes < this.#length) continue
       this.#message = undefined
       this.#prefixBytes = 0
-      this.#taker.take(message, this.#prefix[0] !== 0)
+      this.#receiver.take(message, this.#prefix[0] !== 0)
     }
   }
 
-  #begin(): boolean {
+  #startMessage(): boolean {
     const length = this.#prefix.readUInt32BE(1)
     if (length > this.#maxBytes) {
       this.stop()
-      this.#taker.tooLarge(length)
+      this.#receiver.tooLarge(length)
       return false
     }
     // Each message gets its own memory, so that retaining it does not retain the whole received chunk.
-    this.#message = Buffer.allocUnsafe(Math.min(length, FIRST_BYTES))
+    this.#message = Buffer.allocUnsafe(Math.min(length, INITIAL_BUFFER_BYTES))
     this.#length = length
     this.#bytes = 0
     return true
   }
 
   /** Returns the message buffer, growing it if it is full. */
-  #roomy(): Buffer {
+  #growIfFull(): Buffer {
     const message = this.#message!
     if (this.#bytes < message.length || message.length === this.#length) return message
     const larger = Buffer.allocUnsafe(Math.min(4 * message.length, this.#length))

@@ -42,7 +42,7 @@ export interface IncomingListener extends MessageListener {
   /** The client has ended its half of the stream. It may still read. */
   ended(): void
   /** The client's backlog, across all of its streams, has drained. `congested` may now be false. */
-  relieved?(): void
+  backlogDrained?(): void
 }
 
 /** The status of a gRPC stream that has ended. */
@@ -58,7 +58,7 @@ export interface StreamStatus {
 }
 
 /** The status of an accepted stream whose connection was lost. */
-export const BROKEN_OFF: StreamStatus = Object.freeze({
+export const CONNECTION_LOST: StreamStatus = Object.freeze({
   code: status.CANCELLED,
   details: 'the connection was lost',
 })
@@ -89,7 +89,7 @@ export interface Caller {
   /** True if the client is no longer waiting for the response, so a read can stop. Default: unknown. */
   readonly cancelled?: boolean
   /** Calls `listener` if the client cancels the call or disconnects, or its deadline passes. */
-  whenCancelled?(run: () => void): void
+  onCancel?(listener: () => void): void
 }
 
 /** The server side of a stream. */
@@ -99,7 +99,7 @@ export interface IncomingStream extends MessageStream, Caller {
   /** True if nothing more may be sent, because the client is not reading its responses. */
   readonly full: boolean
   /** Sets the listener. Must be called once, synchronously in the handler. */
-  hear(listener: IncomingListener): void
+  listen(listener: IncomingListener): void
   /** Ends the stream with an error, after all queued messages. The only event that follows is `closed`. */
   fail(status: StreamStatus): void
 }

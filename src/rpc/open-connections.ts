@@ -4,10 +4,10 @@ import { grpcError } from './grpc-errors.ts'
 import type { CallStatus } from './trailers.ts'
 
 /** A new connection is closed if nothing arrives on it within this many milliseconds. */
-const PATIENCE_MS = 10_000
+const FIRST_DATA_TIMEOUT_MS = 10_000
 
 /** Refused connections are logged at most this often, in milliseconds. */
-const LOG_EVERY_MS = 60_000
+const LOG_INTERVAL_MS = 60_000
 
 /** An accepted connection, of any protocol. */
 export interface AcceptedConnection {
@@ -20,13 +20,13 @@ export interface AcceptedConnection {
    *
    * @param reason sent to the peer
    */
-  destroy(words?: string): void
+  destroy(reason?: string): void
 }
 
 /** A port's connection limits. */
 export interface ConnectionRules {
   /** Maximum number of admitted connections. */
-  readonly most: number
+  readonly max: number
   /** Maximum number of additional short-lived connections: new ones, and those being refused. */
   readonly spare: number
   /** Returns true for a connection that is exempt from the limit. Default: none are. */
@@ -35,7 +35,7 @@ export interface ConnectionRules {
   readonly refusal: string
 }
 
-interface ConnectionParts {
+interface OpenConnectionsDeps {
   readonly clock: Clock
   readonly logger: Pick<Logger, 'warn'>
 }
@@ -47,7 +47,7 @@ interface ConnectionParts {
  */
 export class OpenConnections {
   readonly #rules: ConnectionRules
-  readonly #parts: ConnectionParts
+  readonly #deps: OpenConnectionsDeps
   readonly #admitted = new Set<AcceptedConnection>()
   /** Connections that have not been admitted, oldest first. */
   readonly #pending = new Map<AcceptedConnection, { readonly timer: Timer; established: boolean }>()
@@ -57,9 +57,9 @@ export class OpenConnections {
   /** Suppresses further log lines about refused connections while it runs. */
   #logTimer: Timer | undefined
 
-  constructor(rules: ConnectionRules, parts: ConnectionParts) {
+  constructor(rules: ConnectionRules, deps: OpenConnectionsDeps) {
     this.#rules = rules
-    this.#parts = parts
+    this.#deps = deps
   }
 
   get count(): number {
@@ -73,10 +73,10 @@ export class OpenConnections {
 
   /** Adds a new connection. */
   add(connection: AcceptedConnection): void {
-    const { most, spare } = this.#rules
-    const timer = this.#parts.clock.after(PATIENCE_MS, () => this.#expire(connection))
+    const { max, spare } = this.#rules
+    const timer = this.#deps.clock.after(FIRST_DATA_TIMEOUT_MS, () => this.#expire(connection))
     this.#pending.set(connection, { timer, established: false })
-    if (this.#pending.size > Math.max(most - this.#admitted.size, 0) + spare) this.#makeRoom()
+    if (this.#pending.size > Math.max(max - this.#admitted.size, 0) + spare) this.#makeRoom()
   }
 
   /** Records that the connection has sent something valid. */
@@ -107,8 +107,8 @@ export class OpenConnections {
   }
 
   /** Called when the process has no file descriptor left for another connection. */
-  exhausted(why: string): void {
-    this.#logRefusal(why)
+  exhausted(reason: string): void {
+    this.#logRefusal(reason)
     this.#makeRoom()
   }
 
@@ -131,9 +131,9 @@ export class OpenConnections {
 
   /** Admits a connection if the limits now allow it. Returns whether they do. */
   #tryToAdmit(connection: AcceptedConnection): boolean {
-    const { alwaysAdmitted, most } = this.#rules
+    const { alwaysAdmitted, max } = this.#rules
     const isEstablished = this.#pending.get(connection)?.established === true
-    const isAllowed = alwaysAdmitted?.(connection) === true || (isEstablished && this.#admitted.size < most)
+    const isAllowed = alwaysAdmitted?.(connection) === true || (isEstablished && this.#admitted.size < max)
     if (isAllowed && this.#release(connection)) this.#admitted.add(connection)
     return isAllowed
   }
@@ -157,20 +157,20 @@ export class OpenConnections {
   }
 
   /** Logs the first refused connection immediately, and a count of subsequent ones later. */
-  #logRefusal(why = this.#rules.refusal): void {
+  #logRefusal(reason = this.#rules.refusal): void {
     this.#refused++
     this.#unlogged++
-    if (this.#logTimer === undefined) this.#log(why)
+    if (this.#logTimer === undefined) this.#log(reason)
   }
 
-  #log(why: string): void {
-    const { clock, logger } = this.#parts
-    const what = { connections: this.#admitted.size, refused: this.#unlogged }
-    logger.warn(what, `refusing connections: ${why}`)
+  #log(reason: string): void {
+    const { clock, logger } = this.#deps
+    const fields = { connections: this.#admitted.size, refused: this.#unlogged }
+    logger.warn(fields, `refusing connections: ${reason}`)
     this.#unlogged = 0
-    this.#logTimer = clock.after(LOG_EVERY_MS, () => {
+    this.#logTimer = clock.after(LOG_INTERVAL_MS, () => {
       this.#logTimer = undefined
-      if (this.#unlogged > 0) this.#log(why)
+      if (this.#unlogged > 0) this.#log(reason)
     })
   }
 }

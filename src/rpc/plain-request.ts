@@ -41,25 +41,25 @@ export interface PlainResponse extends Writable {
 export type PlainHandler = (request: PlainRequest, response: PlainResponse) => void
 
 /** A request is aborted if its client sends nothing for this many milliseconds partway through. */
-const SILENCE_MS = 65_000
+const BODY_IDLE_TIMEOUT_MS = 65_000
 
 /** Reads a request body as text. Resolves to undefined if it exceeds `maxBytes`. */
-export async function bodyOf(request: PlainRequest, mostBytes: number): Promise<string | undefined> {
-  const pieces: Buffer[] = []
+export async function readBody(request: PlainRequest, maxBytes: number): Promise<string | undefined> {
+  const chunks: Buffer[] = []
   let size = 0
-  const silence = setTimeout(() => request.destroy(), SILENCE_MS)
+  const idleTimer = setTimeout(() => request.destroy(), BODY_IDLE_TIMEOUT_MS)
   try {
     // Do not destroy the request on an early return, or the client would not receive the error.
-    for await (const piece of request.iterator({ destroyOnReturn: false })) {
-      silence.refresh()
-      size += (piece as Buffer).length
-      if (size > mostBytes) return undefined
-      pieces.push(piece as Buffer)
+    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+      idleTimer.refresh()
+      size += (chunk as Buffer).length
+      if (size > maxBytes) return undefined
+      chunks.push(chunk as Buffer)
     }
   } finally {
-    clearTimeout(silence)
+    clearTimeout(idleTimer)
   }
-  return Buffer.concat(pieces).toString()
+  return Buffer.concat(chunks).toString()
 }
 
 const NO_BYTES = new Uint8Array(0)
@@ -75,7 +75,7 @@ export class PlainExchange implements StreamListener {
     this.request = new Http2Request(stream, headers, connection)
     this.response = new Http2Response(stream, headers.get(':method') === 'HEAD', backlog)
     // Ignore errors from a disconnected client. Without a listener, they would crash the process.
-    for (const each of [this.request, this.response]) each.on('error', () => {})
+    for (const emitter of [this.request, this.response]) emitter.on('error', () => {})
     if (headers.get('expect')?.toLowerCase() === '100-continue') stream.headers(CONTINUE, false)
   }
 
@@ -134,10 +134,10 @@ class Http2Response extends Writable implements PlainResponse {
   headersSent = false
   readonly #stream: Http2Stream
   readonly #isHead: boolean
-  readonly #set: Field[] = []
+  readonly #extraHeaders: Field[] = []
   readonly #backlog: Backlog
   /** Resumes a write that is waiting for the client. */
-  #waiting: (() => void) | undefined
+  #pendingWrite: (() => void) | undefined
 
   /** @param isHead true for a HEAD request, which gets only the headers */
   constructor(stream: Http2Stream, isHead: boolean, backlog: Backlog) {
@@ -148,7 +148,7 @@ class Http2Response extends Writable implements PlainResponse {
   }
 
   setHeader(name: string, value: string): void {
-    this.#set.push([name.toLowerCase(), value])
+    this.#extraHeaders.push([name.toLowerCase(), value])
   }
 
   writeHead(status: number, headers: OutgoingHttpHeaders): void {
@@ -156,7 +156,7 @@ class Http2Response extends Writable implements PlainResponse {
     const fields = Object.entries(headers).map(([name, value]): Field => [name.toLowerCase(), String(value)])
     const date = new Date().toUTCString()
     this.#stream.headers(
-      encodeHeaders([[':status', String(status)], ['date', date], ...this.#set, ...fields]),
+      encodeHeaders([[':status', String(status)], ['date', date], ...this.#extraHeaders, ...fields]),
       this.#isHead,
     )
   }
@@ -171,7 +171,7 @@ class Http2Response extends Writable implements PlainResponse {
     }
     this.#stream.data(NO_BYTES, bytes)
     if (this.#stream.unsentBytes === 0) done()
-    else this.#waiting = done
+    else this.#pendingWrite = done
   }
 
   override _final(done: () => void): void {
@@ -190,8 +190,8 @@ class Http2Response extends Writable implements PlainResponse {
   /** Called when some of the queued data has been sent. */
   left(): void {
     if (this.#stream.unsentBytes > 0) return
-    const go = this.#waiting
-    this.#waiting = undefined
-    go?.()
+    const resume = this.#pendingWrite
+    this.#pendingWrite = undefined
+    resume?.()
   }
 }

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../clock.ts'
-import { AMPLE_BYTES, type NodeBacklog } from './backlog.ts'
+import { DEFAULT_BACKLOG_BYTES, type NodeBacklog } from './backlog.ts'
 
 /** A response up to this size needs no admission to the budget, and is sent in one write. */
 export const SMALL_BYTES = 128 * 1024
@@ -15,7 +15,7 @@ const MAX_PER_CONNECTION = 4
 
 /** Once this many responses are waiting in total, each connection may queue only a few. */
 const MAX_WAITING = 4096
-const MODEST_WAITING = 16
+const WAITING_ALLOWANCE = 16
 
 /** A client has stalled if it takes this many milliseconds to read one slice of its response. */
 export const STALL_MS = 10_000
@@ -45,7 +45,7 @@ export class ResponseBudget {
   readonly #clock: Clock
   readonly #backlog: NodeBacklog
   readonly #maxActive: number
-  readonly #maxKept: number
+  readonly #maxReserved: number
   /** By connection, in round-robin order. */
   readonly #accounts = new Map<unknown, Account>()
   /** The admitted responses, and the bytes that each has reserved. */
@@ -53,16 +53,16 @@ export class ResponseBudget {
   readonly #growing = new Map<BudgetUser, { readonly bytes: number; readonly resume: () => void }>()
   readonly #stalled = new Set<BudgetUser>()
   #overdrawn: BudgetUser | undefined
-  #kept = 0
+  #reserved = 0
   #waiting = 0
 
   /** @param backlog supplies the budget's size, and the unsent responses of all APIs, which count against it */
   constructor(clock: Clock, backlog: NodeBacklog) {
     this.#clock = clock
     this.#backlog = backlog
-    this.maxResponseBytes = backlog.limit < AMPLE_BYTES ? MAX_OVERDRAFT * backlog.limit : Infinity
-    this.#maxKept = backlog.limit / 2
-    this.#maxActive = Math.max(1, Math.floor(this.#maxKept / WORKING_BYTES))
+    this.maxResponseBytes = backlog.limit < DEFAULT_BACKLOG_BYTES ? MAX_OVERDRAFT * backlog.limit : Infinity
+    this.#maxReserved = backlog.limit / 2
+    this.#maxActive = Math.max(1, Math.floor(this.#maxReserved / WORKING_BYTES))
   }
 
   /** Admits a response if it does not have to wait. */
@@ -78,8 +78,8 @@ export class ResponseBudget {
 
   /** Queues a response that `tryAdmit` has refused. Returns false if too many are waiting. */
   enqueue(user: BudgetUser, admitted: () => void): boolean {
-    const own = this.#accounts.get(user.connection)?.waiting.size ?? 0
-    if (this.#waiting >= MAX_WAITING && own >= MODEST_WAITING) return false
+    const queued = this.#accounts.get(user.connection)?.waiting.size ?? 0
+    if (this.#waiting >= MAX_WAITING && queued >= WAITING_ALLOWANCE) return false
     this.#accountOf(user).waiting.set(user, admitted)
     this.#waiting++
     this.#evictStalled()
@@ -87,11 +87,11 @@ export class ResponseBudget {
   }
 
   /** Reserves memory for an admitted response if there is room. */
-  tryKeep(user: BudgetUser, bytes: number): boolean {
-    const kept = this.#kept + bytes
-    const total = kept + this.#active.size * WORKING_BYTES + this.#backlog.bytes
-    if (kept > this.#maxKept || total > this.#backlog.limit) return false
-    this.#keep(user, bytes)
+  tryReserve(user: BudgetUser, bytes: number): boolean {
+    const reserved = this.#reserved + bytes
+    const total = reserved + this.#active.size * WORKING_BYTES + this.#backlog.bytes
+    if (reserved > this.#maxReserved || total > this.#backlog.limit) return false
+    this.#reserve(user, bytes)
     return true
   }
 
@@ -122,20 +122,20 @@ export class ResponseBudget {
   release(user: BudgetUser): void {
     const account = this.#accounts.get(user.connection)
     if (account === undefined) return
-    const kept = this.#active.get(user)
+    const reserved = this.#active.get(user)
     if (account.waiting.delete(user)) this.#waiting--
-    if (kept !== undefined) {
+    if (reserved !== undefined) {
       account.active--
       this.#active.delete(user)
       this.#growing.delete(user)
       this.#stalled.delete(user)
       if (this.#overdrawn === user) this.#overdrawn = undefined
-      this.#kept -= kept
+      this.#reserved -= reserved
     }
     this.#accounts.delete(user.connection)
     // Move the connection to the back of the queue.
     if (account.active + account.waiting.size > 0) this.#accounts.set(user.connection, account)
-    if (kept !== undefined) this.#resumeWaiting()
+    if (reserved !== undefined) this.#resumeWaiting()
   }
 
   #resumeWaiting(): void {
@@ -165,15 +165,15 @@ export class ResponseBudget {
   }
 
   #tryGrow(user: BudgetUser, bytes: number): boolean {
-    if (this.tryKeep(user, bytes)) return true
+    if (this.tryReserve(user, bytes)) return true
     if ((this.#overdrawn ??= user) !== user) return false
-    this.#keep(user, bytes)
+    this.#reserve(user, bytes)
     return true
   }
 
-  #keep(user: BudgetUser, bytes: number): void {
+  #reserve(user: BudgetUser, bytes: number): void {
     this.#active.set(user, this.#active.get(user)! + bytes)
-    this.#kept += bytes
+    this.#reserved += bytes
   }
 
   #accountOf({ connection }: BudgetUser): Account {

@@ -24,9 +24,9 @@ import { MessageWriter } from './message-framing.ts'
 import type { AcceptedConnection, OpenConnections } from './open-connections.ts'
 import { PlainExchange } from './plain-request.ts'
 import { status } from './status.ts'
-import { millisecondsOf } from './timeouts.ts'
-import type { Arrival, TlsAcceptor } from './tls/accepting.ts'
-import { onlyTrailers, type CallStatus } from './trailers.ts'
+import { parseTimeout } from './timeouts.ts'
+import type { AcceptedSocket, TlsAcceptor } from './tls/accepting.ts'
+import { trailersOnly, type CallStatus } from './trailers.ts'
 import type { Turns } from './turns.ts'
 import { AcceptedCall, type UnaryContext, type UnaryHandler } from './unary-call.ts'
 
@@ -86,12 +86,12 @@ export class Server {
   }
 
   /** Adds handlers for unary calls, by path. */
-  answerCalls(handlers: ReadonlyMap<string, UnaryHandler>): void {
+  addUnaryHandlers(handlers: ReadonlyMap<string, UnaryHandler>): void {
     for (const [path, handler] of handlers) this.#unary.set(path, handler)
   }
 
   /** Adds handlers for streams, by path. */
-  answerStreams(handlers: ReadonlyMap<string, AcceptedHandler>): void {
+  addStreamHandlers(handlers: ReadonlyMap<string, AcceptedHandler>): void {
     for (const [path, handler] of handlers) this.#streams.set(path, handler)
   }
 
@@ -141,38 +141,38 @@ export class Server {
 
   #accept(socket: Socket): void {
     const { connections, tls } = this.#options
-    const unrecognised: AcceptedConnection = {
+    const undetected: AcceptedConnection = {
       drain: () => socket.destroy(),
       destroy: () => socket.destroy(),
     }
-    connections.add(unrecognised)
+    connections.add(undetected)
     socket.on('error', () => {})
-    socket.once('close', () => connections.closed(unrecognised))
-    if (tls === undefined) this.#recogniseProtocol({ socket }, unrecognised)
-    else tls.accept(socket, (arrival) => this.#recogniseProtocol(arrival, unrecognised))
+    socket.once('close', () => connections.closed(undetected))
+    if (tls === undefined) this.#detectProtocol({ socket }, undetected)
+    else tls.accept(socket, (incoming) => this.#detectProtocol(incoming, undetected))
   }
 
   /** Distinguishes HTTP/2 from HTTP/1.1 by the first bytes. */
-  #recogniseProtocol(arrival: Arrival, unrecognised: AcceptedConnection): void {
+  #detectProtocol(incoming: AcceptedSocket, undetected: AcceptedConnection): void {
     const { connections, pages } = this.#options
-    const { socket, refusal } = arrival
+    const { socket, refusal } = incoming
     let first: Buffer = Buffer.alloc(0)
-    const listen = (piece: Buffer): void => {
-      first = Buffer.concat([first, piece])
+    const onData = (chunk: Buffer): void => {
+      first = Buffer.concat([first, chunk])
       const length = Math.min(first.length, PREFACE.length)
       const isHttp2 = PREFACE.compare(first, 0, length, 0, length) === 0
       // "PUT" and "POST" start with the same letter as the preface.
       if (isHttp2 && length < 3) return
-      socket.off('data', listen)
+      socket.off('data', onData)
       if (isHttp2) {
-        connections.closed(unrecognised)
-        new ClientConnection(arrival, this.#options, this.#backlog, this.#unary, this.#streams).begin(first)
+        connections.closed(undetected)
+        new ClientConnection(incoming, this.#options, this.#backlog, this.#unary, this.#streams).start(first)
       } else if (pages === undefined) socket.destroy()
-      else if (refusal !== undefined) socket.end(`${FORBIDDEN}${refusal}\n`)
+      else if (refusal !== undefined) socket.end(`${FORBIDDEN_RESPONSE}${refusal}\n`)
       else {
-        connections.established(unrecognised)
+        connections.established(undetected)
         // Connections with a request in progress are left to finish it.
-        unrecognised.drain = () => pages.closeIdleConnections()
+        undetected.drain = () => pages.closeIdleConnections()
         socket.pause()
         socket.unshift(first)
         pages.emit('connection', socket)
@@ -180,18 +180,18 @@ export class Server {
       }
     }
     socket.on('error', () => {})
-    socket.on('data', listen)
+    socket.on('data', onData)
     socket.resume()
   }
 }
 
 /** The start of the response to a rejected HTTP/1.1 client. The reason is appended as the body. */
-const FORBIDDEN = 'HTTP/1.1 403 Forbidden\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n'
+const FORBIDDEN_RESPONSE = 'HTTP/1.1 403 Forbidden\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n'
 
 /** Matches gRPC content types, but not gRPC-Web's, which have the same prefix. */
 const GRPC_CONTENT = /^application\/grpc(?:[+;]|$)/
 
-function isCall(headers: Headers): boolean {
+function isGrpcCall(headers: Headers): boolean {
   return headers.get(':method') === 'POST' && GRPC_CONTENT.test(headers.get('content-type') ?? '')
 }
 
@@ -199,13 +199,13 @@ function isCall(headers: Headers): boolean {
  * Responds immediately, but ends the stream only after the request has ended. Ending it earlier resets the stream, so
  * what the client sees would depend on whether its body arrived in the same packet as its headers.
  */
-function answerInWords(stream: Http2Stream, request: Headers, code: number, words: string): StreamListener {
+function respondWithText(stream: Http2Stream, request: Headers, code: number, text: string): StreamListener {
   const headers = encodeHeaders([
     [':status', String(code)],
     ['content-type', 'text/plain; charset=utf-8'],
   ])
   stream.headers(headers, request.get(':method') === 'HEAD')
-  stream.data(Buffer.from(`${words}\n`), NO_BYTES)
+  stream.data(Buffer.from(`${text}\n`), NO_BYTES)
   return { headers() {}, data() {}, ended: () => stream.end(), closed() {} }
 }
 
@@ -214,7 +214,7 @@ const NO_BYTES = new Uint8Array(0)
 /** A client's HTTP/2 connection. */
 class ClientConnection implements AcceptedConnection {
   readonly #number = nextConnectionNumber()
-  readonly #arrival: Arrival
+  readonly #incoming: AcceptedSocket
   readonly #options: ServerOptions
   readonly #unary: ReadonlyMap<string, UnaryHandler>
   readonly #streams: ReadonlyMap<string, AcceptedHandler>
@@ -226,7 +226,7 @@ class ClientConnection implements AcceptedConnection {
   #keepalive: Keepalive | undefined
 
   constructor(
-    arrival: Arrival,
+    incoming: AcceptedSocket,
     options: ServerOptions,
     nodeBacklog: NodeBacklog,
     unary: ReadonlyMap<string, UnaryHandler>,
@@ -234,14 +234,14 @@ class ClientConnection implements AcceptedConnection {
   ) {
     const { connections, forwarded = false, turns, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
-    this.#arrival = arrival
+    this.#incoming = incoming
     this.#options = options
     this.#unary = unary
     this.#streams = streams
     this.#nodeBacklog = nodeBacklog
     this.#backlog = new Backlog(nodeBacklog)
     connections.add(this)
-    this.#connection = Connection.accept(arrival.socket, this, {
+    this.#connection = Connection.accept(incoming.socket, this, {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
@@ -249,41 +249,41 @@ class ClientConnection implements AcceptedConnection {
     })
   }
 
-  begin(first: Buffer): void {
+  start(first: Buffer): void {
     // Go through the socket's listener, so that this data waits for its turn like the rest.
-    this.#arrival.socket.emit('data', first)
+    this.#incoming.socket.emit('data', first)
   }
 
   drain(): void {
     this.#connection.drain()
   }
 
-  destroy(words?: string): void {
-    this.#connection.destroy(words, words === undefined ? ErrorCode.NoError : ErrorCode.EnhanceYourCalm)
+  destroy(reason?: string): void {
+    this.#connection.destroy(reason, reason === undefined ? ErrorCode.NoError : ErrorCode.EnhanceYourCalm)
   }
 
   get bytesWritten(): number {
-    return this.#arrival.socket.bytesWritten
+    return this.#incoming.socket.bytesWritten
   }
 
   get certified(): readonly string[] | undefined {
-    return this.#arrival.certificate?.names
+    return this.#incoming.certificate?.names
   }
 
-  sendPing(heard: () => void): void {
-    this.#connection.sendPing(heard)
+  sendPing(onAck: () => void): void {
+    this.#connection.sendPing(onAck)
   }
 
   // ---- connection events ----
 
   ready(): void {
     const { connections, keepalive } = this.#options
-    if (this.#arrival.refusal === undefined) connections.established(this)
+    if (this.#incoming.refusal === undefined) connections.established(this)
     if (keepalive !== undefined) this.#keepalive = new Keepalive(this, keepalive, () => this.destroy())
   }
 
-  heard(): void {
-    this.#keepalive?.heard()
+  onActivity(): void {
+    this.#keepalive?.recordActivity()
   }
 
   closed(): void {
@@ -293,24 +293,24 @@ class ClientConnection implements AcceptedConnection {
 
   requested(stream: Http2Stream, headers: Headers): StreamListener | undefined {
     // Clients send the same headers many times, so interpret them only once.
-    const known = headers.memo as UnaryContext | undefined
-    if (known === undefined) {
-      if (!isCall(headers)) return this.#acceptPlain(stream, headers)
-      if (headers.isCut) {
+    const cached = headers.memo as UnaryContext | undefined
+    if (cached === undefined) {
+      if (!isGrpcCall(headers)) return this.#acceptPlain(stream, headers)
+      if (headers.isTruncated) {
         const details = `call metadata is too large: the limit is ${this.#limits.headerBytes} bytes`
         return this.#refuse(stream, { code: status.RESOURCE_EXHAUSTED, details })
       }
     }
-    const details = this.#arrival.refusal
+    const details = this.#incoming.refusal
     if (details !== undefined) {
       this.drain()
       return this.#refuse(stream, { code: status.UNAUTHENTICATED, details })
     }
     const refusal = this.#options.refusalOf?.(headers, this)
     if (refusal !== undefined) return this.#refuse(stream, refusal)
-    if (known !== undefined) return new AcceptedCall(stream, known)
+    if (cached !== undefined) return new AcceptedCall(stream, cached)
     const timeout = headers.get('grpc-timeout')
-    const timeoutMs = timeout === undefined ? undefined : millisecondsOf(timeout)
+    const timeoutMs = timeout === undefined ? undefined : parseTimeout(timeout)
     if (timeout !== undefined && timeoutMs === undefined) {
       return this.#refuse(stream, { code: status.INTERNAL, details: `Invalid grpc-timeout: ${timeout}` })
     }
@@ -326,20 +326,20 @@ class ClientConnection implements AcceptedConnection {
   /** Accepts a non-gRPC request. */
   #acceptPlain(stream: Http2Stream, headers: Headers): StreamListener | undefined {
     const { pages } = this.#options
-    const { refusal } = this.#arrival
+    const { refusal } = this.#incoming
     const path = headers.get(':path')!
     if (this.#backlog.isFull) {
       stream.reset(ErrorCode.EnhanceYourCalm)
       return undefined
     }
-    if (headers.isCut) return answerInWords(stream, headers, 431, 'The request headers are too large.')
+    if (headers.isTruncated) return respondWithText(stream, headers, 431, 'The request headers are too large.')
     if (refusal !== undefined) {
       this.drain()
-      return answerInWords(stream, headers, 403, refusal)
+      return respondWithText(stream, headers, 403, refusal)
     }
-    if (pages === undefined) return answerInWords(stream, headers, 415, 'This port speaks gRPC only.')
+    if (pages === undefined) return respondWithText(stream, headers, 415, 'This port speaks gRPC only.')
     if (this.#unary.has(path) || this.#streams.has(path))
-      return answerInWords(stream, headers, 415, `${path} speaks gRPC only.`)
+      return respondWithText(stream, headers, 415, `${path} speaks gRPC only.`)
     const exchange = new PlainExchange(stream, headers, this.#backlog, this.#number)
     pages.emit('request', exchange.request, exchange.response)
     return exchange
@@ -361,7 +361,7 @@ class ClientConnection implements AcceptedConnection {
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
       isNode: forwarded && isFromNode(headers),
-      isLocal: isLocalCall(this.#arrival.socket, headers),
+      isLocal: isLocalCall(this.#incoming.socket, headers),
       needsLeader: needsLeader(headers),
       trace: traceIn(headers),
       encoding: headers.get('grpc-encoding') ?? 'identity',
@@ -374,7 +374,7 @@ class ClientConnection implements AcceptedConnection {
 
   /** The calling client's name, even for a forwarded call. Only a node with a certificate is trusted to supply it. */
   #callerOf(headers: Headers): string | undefined {
-    const { certificate } = this.#arrival
+    const { certificate } = this.#incoming
     if (certificate === undefined) return undefined
     return this.#options.forwarded === true ? callerOf(headers) : certificate.commonName
   }
@@ -389,7 +389,7 @@ class ClientConnection implements AcceptedConnection {
     if (handler === undefined) {
       return this.#refuse(stream, { code: status.UNIMPLEMENTED, details: `Unknown method ${path}` })
     }
-    const { remoteAddress, remotePort } = this.#arrival.socket
+    const { remoteAddress, remotePort } = this.#incoming.socket
     // A node forwards streams for many clients. One that stops reading must not count against the others.
     const backlog = this.#options.forwarded === true ? new Backlog(this.#nodeBacklog) : this.#backlog
     stream.backlog = backlog
@@ -410,8 +410,8 @@ class ClientConnection implements AcceptedConnection {
   }
 
   /** Responds with an error, or just resets the stream if the client is not reading its responses. */
-  #refuse(stream: Http2Stream, why: CallStatus): undefined {
+  #refuse(stream: Http2Stream, failure: CallStatus): undefined {
     if (this.#backlog.isFull) stream.reset(ErrorCode.EnhanceYourCalm)
-    else stream.headers(onlyTrailers(why), true)
+    else stream.headers(trailersOnly(failure), true)
   }
 }

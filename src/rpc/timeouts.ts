@@ -11,21 +11,21 @@ const UNITS: Readonly<Record<string, number>> = Object.freeze({
 })
 
 /** A `grpc-timeout` has at most eight digits. */
-const LARGEST_COUNT = 99_999_999
+const MAX_COUNT = 99_999_999
 
 /** Decodes a `grpc-timeout` to milliseconds. Returns undefined if it is malformed. */
-export function millisecondsOf(timeout: string): number | undefined {
+export function parseTimeout(timeout: string): number | undefined {
   const [, count, unit] = /^(\d{1,8})([HMSmun])$/.exec(timeout) ?? []
   return unit === undefined ? undefined : Number(count) * UNITS[unit]!
 }
 
 /** Encodes milliseconds as a `grpc-timeout`. */
-export function timeoutOf(milliseconds: number): string {
+export function formatTimeout(milliseconds: number): string {
   for (const unit of 'mSMH') {
     const count = Math.max(0, Math.ceil(milliseconds / UNITS[unit]!))
-    if (count <= LARGEST_COUNT) return `${count}${unit}`
+    if (count <= MAX_COUNT) return `${count}${unit}`
   }
-  return `${LARGEST_COUNT}H`
+  return `${MAX_COUNT}H`
 }
 
 /** Starts a timer for a deadline, which may already have passed or be beyond the range of `setTimeout`. */

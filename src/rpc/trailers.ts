@@ -12,21 +12,21 @@ export interface CallStatus extends StreamStatus {
 /** Maximum size of an encoded status message, in bytes. */
 const MAX_MESSAGE_BYTES = 2700
 
-const HEAD: readonly Field[] = [
+const RESPONSE_FIELDS: readonly Field[] = [
   [':status', '200'],
   ['content-type', 'application/grpc'],
   ['grpc-accept-encoding', ACCEPTED_ENCODINGS],
 ]
 
 /** The default response headers. The status is sent in the trailers. */
-export const ANSWER_HEADERS: Buffer = encodeHeaders(HEAD)
+export const RESPONSE_HEADERS: Buffer = encodeHeaders(RESPONSE_FIELDS)
 
 /** The trailers of a successful call. */
 export const OK_TRAILERS: Buffer = encodeHeaders([['grpc-status', '0']])
 
 /** Encodes response headers with metadata. */
-export function answerHeaders(metadata: Metadata): Buffer {
-  return encodeHeaders([...HEAD, ...fieldsOf(metadata)])
+export function responseHeaders(metadata: Metadata): Buffer {
+  return encodeHeaders([...RESPONSE_FIELDS, ...fieldsOf(metadata)])
 }
 
 /** Encodes a call's trailers. */
@@ -36,8 +36,8 @@ export function trailers({ code, details, metadata }: CallStatus): Buffer {
 }
 
 /** Encodes the combined headers and trailers of a response that has only a status ("Trailers-Only"). */
-export function onlyTrailers({ code, details, metadata }: CallStatus): Buffer {
-  return encodeHeaders([...HEAD, ...statusFields(code, details, metadata)])
+export function trailersOnly({ code, details, metadata }: CallStatus): Buffer {
+  return encodeHeaders([...RESPONSE_FIELDS, ...statusFields(code, details, metadata)])
 }
 
 function statusFields(code: number, details: string, metadata: Metadata | undefined): Field[] {
@@ -50,8 +50,8 @@ function statusFields(code: number, details: string, metadata: Metadata | undefi
  */
 function encodeMessage(details: string): string {
   // `encodeURI` throws on a lone surrogate, which truncated text may end with.
-  const whole = encodeURI(details.toWellFormed())
-  if (whole.length <= MAX_MESSAGE_BYTES) return whole
+  const encoded = encodeURI(details.toWellFormed())
+  if (encoded.length <= MAX_MESSAGE_BYTES) return encoded
   // A character takes up to nine bytes in this encoding.
   return encodeURI(`${details.slice(0, MAX_MESSAGE_BYTES / 9 - 1)}…`.toWellFormed())
 }

@@ -12,7 +12,7 @@ const TURN_MS = 4
 const GAP_MS = 1
 
 /** Received bytes are processed in chunks of this size: about a hundred small requests. */
-const PIECE_BYTES = 16 * 1024
+const CHUNK_BYTES = 16 * 1024
 
 /** A socket is paused while this many of its bytes are queued. */
 const MAX_WAITING_BYTES = 64 * 1024
@@ -59,27 +59,27 @@ export class Turns {
     return (bytes) => {
       // The preface, the settings and their acknowledgment come before or with the first request.
       const isUrgent = ++reads > 3
-      for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
-        const piece = bytes.length <= PIECE_BYTES ? bytes : bytes.subarray(at, at + PIECE_BYTES)
-        waitingBytes += piece.length
-        const take = (): void => {
-          waitingBytes -= piece.length
+      for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
+        const chunk = bytes.length <= CHUNK_BYTES ? bytes : bytes.subarray(at, at + CHUNK_BYTES)
+        waitingBytes += chunk.length
+        const deliver = (): void => {
+          waitingBytes -= chunk.length
           if (waitingBytes === 0 && socket.isPaused()) socket.resume()
-          receive(piece)
+          receive(chunk)
         }
-        this.run(socket, take, isUrgent)
+        this.run(socket, deliver, isUrgent)
       }
       if (waitingBytes >= MAX_WAITING_BYTES) socket.pause()
     }
   }
 
   #time(work: () => void): number {
-    const began = this.#clock.now()
+    const startedAt = this.#clock.now()
     work()
-    const milliseconds = this.#clock.now() - began
-    const gapMs = began - this.#endedAt
+    const milliseconds = this.#clock.now() - startedAt
+    const gapMs = startedAt - this.#endedAt
     this.#spentMs += milliseconds + (gapMs < GAP_MS ? gapMs : 0)
-    this.#endedAt = began + milliseconds
+    this.#endedAt = startedAt + milliseconds
     return milliseconds
   }
 

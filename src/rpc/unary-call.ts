@@ -4,10 +4,10 @@ import { grpcError } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import type { Caller } from './message-stream.ts'
-import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
+import { MessageReader, type MessageReceiver, type MessageWriter, type OutgoingMessage } from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
-import { ANSWER_HEADERS, OK_TRAILERS, onlyTrailers, trailers, type CallStatus } from './trailers.ts'
+import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus } from './trailers.ts'
 import { refusalFor } from '../wire/error-detail.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 
@@ -24,14 +24,14 @@ export interface UnaryCall extends Caller {
   /** True if a read should be rejected: the client has disconnected, or has too many unread responses. */
   readonly congested: boolean
   /** @param trailers additional trailers, encoded with the status; default: none */
-  answer(response: Outgoing, trailers?: Buffer): void
+  respond(response: OutgoingMessage, trailers?: Buffer): void
   /**
    * Starts a response of `length` bytes, to be written as the client reads it. The call can still fail or be
    * canceled.
    */
-  answerInSlices?(length: number): ResponseBody
-  fail(why: CallStatus): void
-  whenCancelled(run: () => void): void
+  respondInSlices?(length: number): ResponseBody
+  fail(failure: CallStatus): void
+  onCancel(listener: () => void): void
 }
 
 /** The body of a response that has been started. */
@@ -42,7 +42,7 @@ export interface ResponseBody {
 }
 
 /** Writes to a `ResponseBody` wait while more than this many bytes are unsent. */
-const ENOUGH_BYTES = 256 * 1024
+const HIGH_WATER_BYTES = 256 * 1024
 
 /** Handles the calls of one method. */
 export type UnaryHandler = (call: UnaryCall) => void
@@ -72,7 +72,7 @@ export interface UnaryContext {
 }
 
 /** A unary call on an HTTP/2 stream. */
-export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
+export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver {
   readonly deadline: number
   request: Bytes = NO_BYTES
   cancelled = false
@@ -82,10 +82,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   readonly #timer: NodeJS.Timeout | undefined
   #messages = 0
   #isCompressed = false
-  #isOver = false
-  #hasBegun = false
+  #isDone = false
+  #headersSent = false
   #resume: (() => void) | undefined
-  #cancelled: (() => void) | undefined
+  #cancelListener: (() => void) | undefined
 
   constructor(stream: Http2Stream, context: UnaryContext) {
     this.#stream = stream
@@ -136,28 +136,28 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   }
 
   get congested(): boolean {
-    return this.#isOver || this.#context.backlog.isCongested
+    return this.#isDone || this.#context.backlog.isCongested
   }
 
-  answer(response: Outgoing, trailers = OK_TRAILERS): void {
+  respond(response: OutgoingMessage, trailers = OK_TRAILERS): void {
     if (!this.#finish()) return
     const stream = this.#stream
-    stream.headers(ANSWER_HEADERS, false)
+    stream.headers(RESPONSE_HEADERS, false)
     this.#context.writer.write(stream, response)
     stream.headers(trailers, true)
   }
 
-  answerInSlices(length: number): ResponseBody {
+  respondInSlices(length: number): ResponseBody {
     const stream = this.#stream
-    if (!this.#isOver) {
-      this.#hasBegun = true
-      stream.headers(ANSWER_HEADERS, false)
-      this.#context.writer.begin(stream, length)
+    if (!this.#isDone) {
+      this.#headersSent = true
+      stream.headers(RESPONSE_HEADERS, false)
+      this.#context.writer.writePrefix(stream, length)
     }
     return {
       write: (bytes) => {
-        if (!this.#isOver) stream.data(NO_BYTES, bytes)
-        if (stream.unsentBytes <= ENOUGH_BYTES) return undefined
+        if (!this.#isDone) stream.data(NO_BYTES, bytes)
+        if (stream.unsentBytes <= HIGH_WATER_BYTES) return undefined
         return new Promise((resolve) => (this.#resume = resolve))
       },
       end: () => {
@@ -166,17 +166,17 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
     }
   }
 
-  fail(why: CallStatus): void {
+  fail(failure: CallStatus): void {
     if (!this.#finish()) return
-    if (!this.#hasBegun) this.#stream.headers(onlyTrailers(why), true)
+    if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
     // Reset the stream, because trailers would queue behind the data that the client is not reading.
-    else if (why.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
-    else if (why.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)
-    else this.#stream.headers(trailers(why), true)
+    else if (failure.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
+    else if (failure.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)
+    else this.#stream.headers(trailers(failure), true)
   }
 
-  whenCancelled(run: () => void): void {
-    this.#cancelled = run
+  onCancel(listener: () => void): void {
+    this.#cancelListener = listener
   }
 
   // ---- stream events ----
@@ -184,7 +184,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   headers(): void {}
 
   left(): void {
-    if (this.#stream.unsentBytes > ENOUGH_BYTES) return
+    if (this.#stream.unsentBytes > HIGH_WATER_BYTES) return
     this.#resume?.()
     this.#resume = undefined
   }
@@ -208,14 +208,14 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   }
 
   ended(): void {
-    if (this.#isOver) return
+    if (this.#isDone) return
     if (this.#reader.isPartial) {
       if (this.#messages > 0)
         this.#refuse(status.UNIMPLEMENTED, `Received a second request message for ${this.path}`)
-      else if (this.#reader.hasBegun)
+      else if (this.#reader.hasPrefix)
         this.#refuse(status.INTERNAL, `Received a truncated request message for ${this.path}`)
     }
-    if (this.#isOver) return
+    if (this.#isDone) return
     if (this.#messages === 0)
       this.#refuse(status.UNIMPLEMENTED, `Received no request message for ${this.path}`)
     else if (this.#isCompressed) this.#decompress()
@@ -223,21 +223,21 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   }
 
   closed(): void {
-    const cancelled = this.#cancelled
-    if (!this.#isOver) {
+    const cancelListener = this.#cancelListener
+    if (!this.#isDone) {
       this.cancelled = true
-      this.#over()
-      cancelled?.()
+      this.#markDone()
+      cancelListener?.()
     }
   }
 
   #decompress(): void {
     const { encoding, handler, maxBytes } = this.#context
-    decompress(this.request, encoding, maxBytes, (whole, wrong) => {
-      if (this.#isOver) return
-      if (whole === undefined) this.fail(wrong!)
+    decompress(this.request, encoding, maxBytes, (decompressed, failure) => {
+      if (this.#isDone) return
+      if (decompressed === undefined) this.fail(failure!)
       else {
-        this.request = whole
+        this.request = decompressed
         handler(this)
       }
     })
@@ -248,10 +248,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   }
 
   #expire(): void {
-    const cancelled = this.#cancelled
+    const cancelListener = this.#cancelListener
     this.cancelled = true
     this.fail({ code: status.DEADLINE_EXCEEDED, details: 'Deadline exceeded' })
-    cancelled?.()
+    cancelListener?.()
   }
 
   /**
@@ -259,21 +259,21 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
    * node is not, because it forwards calls for many clients; it only loses this call.
    */
   #finish(): boolean {
-    if (this.#isOver) return false
-    this.#over()
+    if (this.#isDone) return false
+    this.#markDone()
     if (!this.#context.backlog.isFull) return true
     if (this.forwarded) this.#stream.reset(ErrorCode.EnhanceYourCalm)
     else this.#context.drop()
     return false
   }
 
-  #over(): void {
-    this.#isOver = true
-    this.#cancelled = undefined
+  #markDone(): void {
+    this.#isDone = true
+    this.#cancelListener = undefined
     this.#reader.stop()
     if (this.#timer !== undefined) clearTimeout(this.#timer)
     // The rest of the request is read and discarded.
-    this.#stream.hear(undefined)
+    this.#stream.listen(undefined)
   }
 }
 

@@ -1,7 +1,7 @@
 import type { NodeConfig } from '../config/config.ts'
-import { TlsAcceptor, type Wanted } from '../rpc/tls/accepting.ts'
+import { TlsAcceptor, type ClientAuthMode } from '../rpc/tls/accepting.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
-import { Credentials, type CertificateFiles, type CredentialsParts } from '../rpc/tls/credentials.ts'
+import { Credentials, type CertificateFiles, type CredentialsDeps } from '../rpc/tls/credentials.ts'
 
 /** A port's certificates and its TLS acceptor. */
 interface SecurePort {
@@ -20,31 +20,31 @@ export class NodeCertificates {
   }
 
   /** Loads the certificates. Throws ConfigurationError if they are invalid. */
-  static async load(config: NodeConfig, parts: CredentialsParts): Promise<NodeCertificates> {
-    const wanted = config.tlsCa === undefined ? 'none' : config.tlsClientAuth ? 'required' : 'optional'
-    const port = async (
+  static async load(config: NodeConfig, deps: CredentialsDeps): Promise<NodeCertificates> {
+    const clientAuth = config.tlsCa === undefined ? 'none' : config.tlsClientAuth ? 'required' : 'optional'
+    const loadPort = async (
       {
         cert,
         key,
         ...files
       }: Pick<CertificateFiles, 'flags' | 'ca' | 'crl' | 'uses'> & Partial<CertificateFiles>,
-      shown: Wanted,
+      authMode: ClientAuthMode,
     ): Promise<SecurePort | undefined> => {
       if (cert === undefined || key === undefined) return undefined
-      const credentials = await Credentials.load({ ...files, cert, key }, parts)
-      return { credentials, acceptor: new TlsAcceptor(credentials, shown) }
+      const credentials = await Credentials.load({ ...files, cert, key }, deps)
+      return { credentials, acceptor: new TlsAcceptor(credentials, authMode) }
     }
     const { tlsCert, tlsKey, tlsCa, tlsCrl, peerTlsCert, peerTlsKey, peerTlsCa, peerTlsCrl } = config
-    const clients = await port({ flags: '--tls', cert: tlsCert, key: tlsKey, ca: tlsCa, crl: tlsCrl }, wanted)
+    const clients = await loadPort({ flags: '--tls', cert: tlsCert, key: tlsKey, ca: tlsCa, crl: tlsCrl }, clientAuth)
     try {
       const nodes = {
         cert: peerTlsCert,
         key: peerTlsKey,
         ca: peerTlsCa,
         crl: peerTlsCrl,
-        uses: peerUses(config),
+        uses: peerKeyUsages(config),
       }
-      return new NodeCertificates(clients, await port({ flags: '--peer-tls', ...nodes }, 'nodes'))
+      return new NodeCertificates(clients, await loadPort({ flags: '--peer-tls', ...nodes }, 'nodes'))
     } catch (error) {
       clients?.credentials.close()
       throw error
@@ -77,15 +77,15 @@ export class NodeCertificates {
  * The certificates that a node uses to call another node's client port: those of its own client port. Undefined if
  * that port has no TLS. Throws ConfigurationError if they are invalid.
  */
-export function credentialsToJoin(
+export function loadJoinCredentials(
   { tlsCert: cert, tlsKey: key, tlsCa: ca, tlsCrl: crl }: NodeConfig,
-  parts: CredentialsParts,
+  deps: CredentialsDeps,
 ): Promise<Credentials> | undefined {
   if (cert === undefined || key === undefined) return undefined
-  return Credentials.load({ flags: '--tls', cert, key, ca, crl }, parts)
+  return Credentials.load({ flags: '--tls', cert, key, ca, crl }, deps)
 }
 
 /** In a multi-node cluster, a node also presents its certificate as a client. */
-function peerUses({ peers, join }: NodeConfig): CertificateFiles['uses'] {
+function peerKeyUsages({ peers, join }: NodeConfig): CertificateFiles['uses'] {
   return peers.size > 1 || join !== undefined ? ['server', 'client'] : ['server']
 }

@@ -1,5 +1,5 @@
 import type { ConsoleHandler } from '../console/handler.ts'
-import type { ConsoleParts } from '../console/method.ts'
+import type { ConsoleDeps } from '../console/method.ts'
 import type { PlainRequest, PlainResponse } from '../rpc/plain-request.ts'
 
 /**
@@ -7,12 +7,12 @@ import type { PlainRequest, PlainResponse } from '../rpc/plain-request.ts'
  * the first such request, so it costs nothing until it is used.
  */
 export function lazyConsole(
-  parts: ConsoleParts,
+  deps: ConsoleDeps,
 ): (path: string, request: PlainRequest, response: PlainResponse) => boolean {
   let handler: Promise<ConsoleHandler> | undefined
   return (path, request, response) => {
     if (path !== '/console' && !path.startsWith('/console/')) return false
-    handler ??= import('../console/handler.ts').then(({ consoleHandler }) => consoleHandler(parts))
+    handler ??= import('../console/handler.ts').then(({ consoleHandler }) => consoleHandler(deps))
     handler
       .then((handle) => handle(path, request, response))
       .catch((error: Error) => {

@@ -4,7 +4,7 @@ import type { NodeConfig } from '../config/config.ts'
 import type { PlainHandler, PlainRequest } from '../rpc/plain-request.ts'
 
 /** The methods and headers that an allowed origin may use: the same as in etcd. */
-const ALLOWED = Object.freeze({
+const PREFLIGHT_HEADERS = Object.freeze({
   'Access-Control-Allow-Methods': 'GET, HEAD, POST, OPTIONS',
   'Access-Control-Allow-Headers': 'accept, content-type, authorization',
 })
@@ -19,7 +19,7 @@ const REFUSAL = 'Origin not allowed. Add it to --cors to allow requests from thi
  */
 export function guardOrigins(
   { cors, advertise }: Pick<NodeConfig, 'cors' | 'advertise'>,
-  answer: PlainHandler,
+  next: PlainHandler,
 ): PlainHandler {
   const advertised = parseAddress(advertise, 0).host.toLowerCase()
   return (request, response) => {
@@ -36,8 +36,8 @@ export function guardOrigins(
       response.setHeader('Access-Control-Allow-Origin', origin)
       response.setHeader('Vary', 'Origin')
     }
-    if (request.method !== 'OPTIONS') return answer(request, response)
-    response.writeHead(200, { ...(origin !== undefined && ALLOWED), 'Content-Length': 0 })
+    if (request.method !== 'OPTIONS') return next(request, response)
+    response.writeHead(200, { ...(origin !== undefined && PREFLIGHT_HEADERS), 'Content-Length': 0 })
     response.end()
   }
 }

@@ -26,7 +26,7 @@ const FILES = [
 const HEALTH_NAME = 'grpc/health/v1/health.proto'
 
 /** A .proto file as a `FileDescriptorProto`. */
-interface DescribedFile {
+interface FileDescriptor {
   readonly bytes: Uint8Array
   /** The names of the files that it imports. */
   readonly imports: readonly string[]
@@ -36,19 +36,19 @@ interface DescribedFile {
  * Descriptors for the .proto files of the client-facing services. The descriptors that protobufjs generates are
  * unusable: they lack imports, and their reserved ranges are wrong.
  */
-export class DescribedFiles {
+export class FileDescriptors {
   /** The full names of the services. */
   readonly services: readonly string[]
-  readonly #files = new Map<string, DescribedFile>()
+  readonly #files = new Map<string, FileDescriptor>()
   /** Maps each fully qualified symbol to the name of its file. */
   readonly #symbols = new Map<string, string>()
 
   /** Loads the files, each in a separate turn of the event loop. */
-  static async load(): Promise<DescribedFiles> {
+  static async load(): Promise<FileDescriptors> {
     const root = new protobuf.Root()
     root.resolvePath = (_origin, target) => (isAbsolute(target) ? target : join(PROTOS, target))
     await root.load(FILES, { keepCase: true })
-    return new DescribedFiles(root.resolveAll())
+    return new FileDescriptors(root.resolveAll())
   }
 
   private constructor(root: Namespace) {
@@ -82,7 +82,7 @@ export class DescribedFiles {
    *
    * @param symbol its fully qualified name
    */
-  fileWith(symbol: string): readonly Uint8Array[] | undefined {
+  fileContaining(symbol: string): readonly Uint8Array[] | undefined {
     const name = this.#symbols.get(withoutDot(symbol))
     return name === undefined ? undefined : this.file(name)
   }
@@ -107,18 +107,18 @@ function withoutDot(name: string): string {
 
 /** The full names of an object and everything in it. */
 function symbolsOf(object: ReflectionObject): string[] {
-  const inside: ReflectionObject[] = []
+  const nested: ReflectionObject[] = []
   if (object instanceof protobuf.Type)
-    inside.push(...object.fieldsArray, ...object.oneofsArray, ...object.nestedArray)
-  if (object instanceof protobuf.Service) inside.push(...object.methodsArray)
-  const names = [withoutDot(object.fullName), ...inside.flatMap(symbolsOf)]
+    nested.push(...object.fieldsArray, ...object.oneofsArray, ...object.nestedArray)
+  if (object instanceof protobuf.Service) nested.push(...object.methodsArray)
+  const names = [withoutDot(object.fullName), ...nested.flatMap(symbolsOf)]
   if (!(object instanceof protobuf.Enum)) return names
   // Enum values belong to the enclosing scope, as in C++.
   const scope = withoutDot(object.parent!.fullName)
   return [...names, ...Object.keys(object.values).map((value) => `${scope}.${value}`)]
 }
 
-function describe(name: string, objects: readonly ReflectionObject[]): DescribedFile {
+function describe(name: string, objects: readonly ReflectionObject[]): FileDescriptor {
   const types = objects.filter((each) => each instanceof protobuf.Type)
   const services = objects.filter((each) => each instanceof protobuf.Service)
   const needed = [...types.flatMap(typesIn), ...services.flatMap(typesIn)].map(fileNameOf)
@@ -143,8 +143,8 @@ function typesIn(object: protobuf.Type | protobuf.Service): ReflectionObject[] {
       resolvedResponseType!,
     ])
   }
-  const inside = object.nestedArray.filter((each) => each instanceof protobuf.Type)
-  return [...object.fieldsArray.flatMap(({ resolvedType }) => resolvedType ?? []), ...inside.flatMap(typesIn)]
+  const nested = object.nestedArray.filter((each) => each instanceof protobuf.Type)
+  return [...object.fieldsArray.flatMap(({ resolvedType }) => resolvedType ?? []), ...nested.flatMap(typesIn)]
 }
 
 const REPEATED = 3

@@ -1,10 +1,10 @@
 import type { AddressInfo } from 'node:net'
 import type { Logger } from 'pino'
-import { answerPages, newPageServer, type PageSources } from './pages.ts'
+import { pageHandler, newPageServer, type PageSources } from './pages.ts'
 import { listenOn } from './ports.ts'
 
 /** Probes and Prometheus need only a few. */
-const MOST_CONNECTIONS = 100
+const MAX_CONNECTIONS = 100
 
 /** A listening port for health checks and metrics that requires no certificate. */
 export interface HealthPort {
@@ -23,8 +23,8 @@ export async function openHealthPort(
   logger: Pick<Logger, 'warn'>,
 ): Promise<HealthPort> {
   const server = newPageServer()
-  server.maxConnections = MOST_CONNECTIONS
-  server.on('request', answerPages(sources))
+  server.maxConnections = MAX_CONNECTIONS
+  server.on('request', pageHandler(sources))
   const listen = (host: string, port: number): Promise<number> =>
     new Promise((resolve, reject) => {
       server.once('error', reject).listen({ host, port }, () => {

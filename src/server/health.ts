@@ -3,7 +3,7 @@ import { HealthImplementation } from 'grpc-health-check'
 import type { Clock } from '../clock.ts'
 import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
-import { noLeaderInWords } from '../services/cluster-service.ts'
+import { describeNoLeader } from '../services/cluster-service.ts'
 
 /** How often to check whether a node has finished replaying its log or catching up, in milliseconds. */
 const REPLAY_POLL_MS = 100
@@ -25,7 +25,7 @@ export class NodeHealth {
   readonly #view: () => ReplicaView
   readonly #clock: Clock
   readonly #service = new HealthImplementation()
-  readonly #told = new Map<string, boolean>()
+  readonly #reported = new Map<string, boolean>()
   #stage: 'running' | 'stopping' | 'stopped' = 'running'
   #polling = false
 
@@ -37,22 +37,22 @@ export class NodeHealth {
   /** The liveness checks. If one fails, only a restart helps. */
   live(): readonly HealthCheck[] {
     const stopped = this.#stage === 'stopped'
-    const words = stopped ? 'stopped' : 'running'
-    return [{ name: 'node', etcdName: 'serializable_read', passed: !stopped, words }]
+    const detail = stopped ? 'stopped' : 'running'
+    return [{ name: 'node', etcdName: 'serializable_read', passed: !stopped, words: detail }]
   }
 
   /** The readiness checks. If one fails, clients should use another node; a restart does not help. */
   ready(): readonly HealthCheck[] {
     const { leader, id, peers, term, toReplay, notServing } = this.#view()
-    const runs = this.#stage === 'running'
-    const leads = leader === id ? 'this node is the leader' : `${leader} is the leader`
+    const isRunning = this.#stage === 'running'
+    const leaderText = leader === id ? 'this node is the leader' : `${leader} is the leader`
     return [
-      { name: 'node', passed: runs, words: runs ? 'running' : 'stopping' },
+      { name: 'node', passed: isRunning, words: isRunning ? 'running' : 'stopping' },
       {
         name: 'leader',
         etcdName: 'linearizable_read',
         passed: leader !== undefined,
-        words: leader === undefined ? noLeaderInWords(peers) : `${leads} in term ${term}`,
+        words: leader === undefined ? describeNoLeader(peers) : `${leaderText} in term ${term}`,
       },
       {
         name: 'state',
@@ -84,8 +84,8 @@ export class NodeHealth {
 
   /** Re-evaluates the checks, and notifies clients that watch the gRPC health service of any change. */
   changed(): void {
-    this.#tell('', this.#stage !== 'stopped')
-    this.#tell('balsa.v1.Kv', this.isReady)
+    this.#report('', this.#stage !== 'stopped')
+    this.#report('balsa.v1.Kv', this.isReady)
     if (this.#polling || this.#stage !== 'running') return
     const { toReplay, leader, notServing } = this.#view()
     if (toReplay === 0 && (notServing === undefined || leader === undefined)) return
@@ -103,11 +103,11 @@ export class NodeHealth {
       implementation: UntypedServiceImplementation,
     ): void => {
       const methods = Object.entries(implementation).map(([name, handle]) => {
-        const fresh = (...call: unknown[]): void => {
+        const withRefresh = (...call: unknown[]): void => {
           this.changed()
           ;(handle as (...call: unknown[]) => void)(...call)
         }
-        return [name, fresh]
+        return [name, withRefresh]
       })
       server.addService(definition, Object.fromEntries(methods) as UntypedServiceImplementation)
     }
@@ -115,9 +115,9 @@ export class NodeHealth {
     this.#service.addToServer({ addService })
   }
 
-  #tell(service: string, serves: boolean): void {
-    if (this.#told.get(service) === serves) return
-    this.#told.set(service, serves)
-    this.#service.setStatus(service, serves ? 'SERVING' : 'NOT_SERVING')
+  #report(service: string, isServing: boolean): void {
+    if (this.#reported.get(service) === isServing) return
+    this.#reported.set(service, isServing)
+    this.#service.setStatus(service, isServing ? 'SERVING' : 'NOT_SERVING')
   }
 }

@@ -1,8 +1,8 @@
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { Registry, type Metric } from 'prom-client'
-import { DURATION_BOUNDS_MS, type Durations } from '../clock.ts'
+import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { isArchiveFailing, isStandbyFailing, isStandbyLate, lagBehind } from '../overview.ts'
+import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
 import { METHODS, type RequestMeter, TIMED_EVERY } from '../services/request-meter.ts'
@@ -12,7 +12,7 @@ import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
 
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
-const MEASURE_MS = 100
+const SAMPLE_INTERVAL_MS = 100
 
 /** Reads the node's state. `NodeMetrics` adds the event loop delay. */
 export type ReadNode = () => Promise<Omit<Reading, 'eventLoopDelay'>>
@@ -23,7 +23,7 @@ type Labels = Readonly<Record<string, string>>
 export class NodeMetrics {
   readonly #read: ReadNode
   readonly #registry = new Registry()
-  readonly #eventLoop = monitorEventLoopDelay({ resolution: MEASURE_MS })
+  readonly #eventLoop = monitorEventLoopDelay({ resolution: SAMPLE_INTERVAL_MS })
   #reading: Reading | undefined
 
   constructor(read: ReadNode) {
@@ -58,14 +58,14 @@ export class NodeMetrics {
     const delay = this.#eventLoop
     if (delay.count === 0) return undefined
     // A delay is measured from one timer to the next, so it includes the interval.
-    const seconds = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e9 - MEASURE_MS / 1000)
-    const found = {
+    const seconds = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e9 - SAMPLE_INTERVAL_MS / 1000)
+    const result = {
       median: seconds(delay.percentile(50)),
       p99: seconds(delay.percentile(99)),
       longest: seconds(delay.max),
     }
     delay.reset()
-    return found
+    return result
   }
 }
 
@@ -75,25 +75,25 @@ function valuesOf(metric: NumberMetric | HistogramMetric, reading: Reading): obj
   if (metric.type === 'histogram')
     return metric
       .read(reading)
-      .flatMap(([durations, ...ofLabels]) => samplesOf(name, durations, labelled(labels, ofLabels)))
-  const found = metric.read(reading) ?? []
-  if (typeof found === 'number') return [{ value: found, labels: {} }]
-  return found.map(([value, ...ofLabels]) => ({ value, labels: labelled(labels, ofLabels) }))
+      .flatMap(([durations, ...labelValues]) => samplesOf(name, durations, toLabels(labels, labelValues)))
+  const result = metric.read(reading) ?? []
+  if (typeof result === 'number') return [{ value: result, labels: {} }]
+  return result.map(([value, ...labelValues]) => ({ value, labels: toLabels(labels, labelValues) }))
 }
 
 /** Reads the progress of the archive, which only the leader knows. */
-function ofArchive(
+function archiveMetric(
   read: (archive: ArchiveStatus) => number | undefined,
 ): (reading: Reading) => number | undefined {
   return ({ archive, view }) => (archive !== null && view.role === 'leader' ? read(archive) : undefined)
 }
 
-function labelled(names: readonly string[], values: readonly string[]): Labels {
+function toLabels(names: readonly string[], values: readonly string[]): Labels {
   return Object.fromEntries(names.map((name, i) => [name, values[i]!]))
 }
 
 /** The samples of a histogram. Buckets are cumulative. */
-function samplesOf(name: string, { counts, sumMs }: Durations, labels: Labels): object[] {
+function samplesOf(name: string, { counts, sumMs }: DurationHistogram, labels: Labels): object[] {
   let count = 0
   const buckets = [...DURATION_BOUNDS_MS, Infinity].map((bound, i) => {
     count += counts[i]!
@@ -133,33 +133,33 @@ export interface Reading {
 export interface EventLoopDelay {
   readonly median: number
   readonly p99: number
-  readonly longest: number
+  readonly max: number
 }
 
 /** A value, followed by its label values in order. */
-type Labelled<Value> = readonly [value: Value, ...labels: readonly string[]]
+type Labeled<Value> = readonly [value: Value, ...labels: readonly string[]]
 
-interface Described {
+interface MetricInfo {
   readonly name: string
   readonly help: string
   readonly labels?: readonly string[]
 }
 
 /** A number that is read on each scrape. `read` returns undefined if it is currently unknown. */
-export interface NumberMetric extends Described {
+export interface NumberMetric extends MetricInfo {
   readonly type: 'counter' | 'gauge'
-  readonly read: (node: Reading) => number | undefined | readonly Labelled<number>[]
+  readonly read: (node: Reading) => number | undefined | readonly Labeled<number>[]
 }
 
 /** Durations, in seconds. */
-export interface HistogramMetric extends Described {
+export interface HistogramMetric extends MetricInfo {
   readonly type: 'histogram'
-  readonly read: (node: Reading) => readonly Labelled<Durations>[]
+  readonly read: (node: Reading) => readonly Labeled<DurationHistogram>[]
 }
 
 const ROLES = ['leader', 'follower', 'candidate'] as const
 
-const SECONDS_IN_MS = 1 / 1000
+const SECONDS_PER_MS = 1 / 1000
 
 /**
  * All metrics of a node. To add one, list it here and in the table in docs/metrics.md, which a test compares with
@@ -278,7 +278,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_log_write_running_seconds',
     type: 'gauge',
     help: 'Age of the log write in progress, or 0',
-    read: ({ replica }) => replica.logWrites.runningMs * SECONDS_IN_MS,
+    read: ({ replica }) => replica.logWrites.runningMs * SECONDS_PER_MS,
   },
   {
     name: 'balsa_log_bytes',
@@ -308,7 +308,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_history_used_ratio',
     type: 'gauge',
     help: 'Fraction of the history limit in use',
-    read: ({ replica }) => replica.historyUse.usedPart,
+    read: ({ replica }) => replica.historyUse.usedRatio,
   },
   {
     name: 'balsa_history_next_revision',
@@ -350,7 +350,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_checkpoint_age_seconds',
     type: 'gauge',
     help: 'Time since the last checkpoint',
-    read: ({ disk }) => disk && disk.checkpointAgeMs * SECONDS_IN_MS,
+    read: ({ disk }) => disk && disk.checkpointAgeMs * SECONDS_PER_MS,
   },
   {
     name: 'balsa_revision',
@@ -441,7 +441,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     labels: ['port'],
     help: 'Certificate expiry, in Unix time',
     read: ({ certificates }) =>
-      certificates.map(({ port, expiresAtMs }) => [expiresAtMs * SECONDS_IN_MS, port]),
+      certificates.map(({ port, expiresAtMs }) => [expiresAtMs * SECONDS_PER_MS, port]),
   },
   // ---- the archive ----
   {
@@ -454,22 +454,22 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_archive_failing',
     type: 'gauge',
     help: '1 if the archive is failing or late (leader only)',
-    read: ofArchive((archive) => Number(isArchiveFailing(archive))),
+    read: archiveMetric((archive) => Number(isArchiveFailing(archive))),
   },
   {
     name: 'balsa_archive_lag_seconds',
     type: 'gauge',
     help: 'Age of the oldest unarchived change (leader only)',
     // A leader that has not read the archive yet knows only the age of its own changes.
-    read: ofArchive(({ baseAtMs, behindMs }) =>
-      baseAtMs === 0 && behindMs === 0 ? undefined : behindMs * SECONDS_IN_MS,
+    read: archiveMetric(({ baseAtMs, behindMs }) =>
+      baseAtMs === 0 && behindMs === 0 ? undefined : behindMs * SECONDS_PER_MS,
     ),
   },
   {
     name: 'balsa_archive_revision',
     type: 'gauge',
     help: 'Latest archived revision (leader only)',
-    read: ofArchive(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
+    read: archiveMetric(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
   },
   // ---- a standby ----
   {
@@ -485,8 +485,8 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     // Until the source responds, the lag is measured from the election, which is meaningless unless it is already too
     // high.
     read: ({ follow }) =>
-      follow && (follow.sourceRevision > 0 || isStandbyLate(follow))
-        ? follow.lagMs * SECONDS_IN_MS
+      follow && (follow.sourceRevision > 0 || isStandbyLagging(follow))
+        ? follow.lagMs * SECONDS_PER_MS
         : undefined,
   },
   // ---- the process, using the conventional Node.js metric names ----
@@ -506,7 +506,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'nodejs_eventloop_lag_max_seconds',
     type: 'gauge',
     help: 'Maximum event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay?.longest,
+    read: ({ eventLoopDelay }) => eventLoopDelay?.max,
   },
   {
     name: 'nodejs_heap_size_used_bytes',
@@ -533,6 +533,6 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'process_start_time_seconds',
     type: 'gauge',
     help: 'Process start, in Unix time',
-    read: () => performance.timeOrigin * SECONDS_IN_MS,
+    read: () => performance.timeOrigin * SECONDS_PER_MS,
   },
 ] satisfies (NumberMetric | HistogramMetric)[])

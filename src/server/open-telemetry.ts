@@ -10,7 +10,7 @@ import {
 } from '@opentelemetry/resources'
 import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base'
 import type { Logger } from 'pino'
-import { atMost, systemClock } from '../clock.ts'
+import { waitAtMost, systemClock } from '../clock.ts'
 import type { RequestSpan, Tracer } from '../replica/diagnosis/tracer.ts'
 import { throttle } from '../transport/throttle.ts'
 import { type TraceContext, validTrace } from '../wire/trace-context.ts'
@@ -29,7 +29,7 @@ const FLUSH_MS = 2000
 const WARN_EVERY_MS = 60_000
 
 /** The maximum number of requests traced per second. The spans of a burst would otherwise delay heartbeats. */
-const MOST_TRACED = 50
+const MAX_TRACED_PER_SECOND = 50
 
 /**
  * Records spans with the OpenTelemetry SDK. Registers nothing globally, because the node may be embedded in another
@@ -56,14 +56,14 @@ export class OpenTelemetryTracer implements Tracer {
     this.#tracer = this.#provider.getTracer('balsa', version)
   }
 
-  begin(name: string, parent: TraceContext | undefined): RequestSpan | undefined {
-    const began = Date.now()
-    const second = Math.floor(began / 1000)
+  startSpan(name: string, parent: TraceContext | undefined): RequestSpan | undefined {
+    const startedAt = Date.now()
+    const second = Math.floor(startedAt / 1000)
     if (second !== this.#traced.second) this.#traced = { second, roots: 0, children: 0 }
     const kind = parent === undefined ? 'roots' : 'children'
-    if (this.#traced[kind] >= MOST_TRACED) return undefined
+    if (this.#traced[kind] >= MAX_TRACED_PER_SECOND) return undefined
     const outer = this.#propagator.extract(otel.ROOT_CONTEXT, parent, otel.defaultTextMapGetter)
-    const span = this.#tracer.startSpan(name, { kind: otel.SpanKind.SERVER, startTime: began }, outer)
+    const span = this.#tracer.startSpan(name, { kind: otel.SpanKind.SERVER, startTime: startedAt }, outer)
     if (span.isRecording()) this.#traced[kind]++
     const inner = (): otel.Context => otel.trace.setSpan(outer, span)
     return {
@@ -74,20 +74,20 @@ export class OpenTelemetryTracer implements Tracer {
         return validTrace(headers)
       },
       child: (childName, fromMs, toMs, node) => {
-        const options = { startTime: began + fromMs, attributes: { 'balsa.node': node } }
-        this.#tracer.startSpan(childName, options, inner()).end(began + toMs)
+        const options = { startTime: startedAt + fromMs, attributes: { 'balsa.node': node } }
+        this.#tracer.startSpan(childName, options, inner()).end(startedAt + toMs)
       },
       end(ms, error, attributes) {
         span.setAttributes({ ...attributes, 'error.type': error })
         if (error !== undefined) span.setStatus({ code: otel.SpanStatusCode.ERROR })
-        span.end(began + ms)
+        span.end(startedAt + ms)
       },
     }
   }
 
   /** Never rejects: a failure of the last export has already been logged. */
   close(): Promise<void> {
-    return atMost(systemClock({ keepAlive: true }), FLUSH_MS, this.#provider.shutdown()).catch(() => {})
+    return waitAtMost(systemClock({ keepAlive: true }), FLUSH_MS, this.#provider.shutdown()).catch(() => {})
   }
 }
 

@@ -13,13 +13,13 @@ import { IDENTITY_FILE } from '../storage/identity.ts'
  */
 export function checkPaths(config: NodeConfig): string[] {
   const warnings: string[] = []
-  const check = (key: SettingKey, path: string, isThere: boolean): void => {
+  const check = (key: SettingKey, path: string, exists: boolean): void => {
     const found = shellPath(path)
     if (found === undefined) return
-    const wrong = `--${flagOf(key)} ${path} ${found.why}`
-    if (!isThere) throw new ConfigurationError(`${wrong}: use ${found.meant}`)
+    const problem = `--${flagOf(key)} ${path} ${found.why}`
+    if (!exists) throw new ConfigurationError(`${problem}: use ${found.expanded}`)
     warnings.push(
-      `${wrong}: this node uses ${resolve(path)}. Stop the node, move that to ${found.meant}, and use the new path`,
+      `${problem}: this node uses ${resolve(path)}. Stop the node, move that to ${found.expanded}, and use the new path`,
     )
   }
   check('data', config.dataDir, existsSync(join(config.dataDir, IDENTITY_FILE)))

@@ -10,12 +10,12 @@ import type { CallStatus } from '../rpc/trailers.ts'
  * Admits only peers to the peer port. A peer is recognized by its incarnation, which prevents mistakes but does not
  * stop an attacker who can read the network traffic. With TLS, its certificate must also name it.
  */
-export class PeersOnly {
+export class PeerGuard {
   readonly #directory: Pick<DataDirectory, 'peerIncarnations'>
   readonly #clientAddress: string
-  readonly #greeted: ReadonlySet<string>
+  readonly #helloPaths: ReadonlySet<string>
   /** The node header received on each connection. */
-  readonly #marks = new WeakMap<AcceptedConnection, string>()
+  readonly #nodeHeaders = new WeakMap<AcceptedConnection, string>()
 
   /**
    * @param clientAddress the address at which clients reach this node
@@ -25,36 +25,36 @@ export class PeersOnly {
   constructor(
     directory: Pick<DataDirectory, 'peerIncarnations'>,
     clientAddress: string,
-    greeted: Iterable<string>,
+    helloPaths: Iterable<string>,
   ) {
     this.#directory = directory
     this.#clientAddress = clientAddress
-    this.#greeted = new Set(greeted)
+    this.#helloPaths = new Set(helloPaths)
   }
 
   /** True if the other side of a connection is a known peer. */
   isPeer(connection: AcceptedConnection): boolean {
-    const mark = this.#marks.get(connection)
-    return mark !== undefined && this.#isKnown(mark, connection)
+    const nodeHeader = this.#nodeHeaders.get(connection)
+    return nodeHeader !== undefined && this.#isKnown(nodeHeader, connection)
   }
 
   /** Returns the status to refuse a call with, or undefined if the call is allowed. */
   refusalOf(headers: Headers, connection: AcceptedConnection): CallStatus | undefined {
-    const mark = headers.get(NODE_HEADER)
-    if (mark !== undefined) this.#marks.set(connection, mark)
-    if (this.#greeted.has(headers.get(':path')!)) return undefined
-    if (mark === undefined) {
+    const nodeHeader = headers.get(NODE_HEADER)
+    if (nodeHeader !== undefined) this.#nodeHeaders.set(connection, nodeHeader)
+    if (this.#helloPaths.has(headers.get(':path')!)) return undefined
+    if (nodeHeader === undefined) {
       return grpcError(invalid(`this is the peer port; clients use ${this.#clientAddress}`))
     }
-    if (this.#isKnown(mark, connection)) return undefined
+    if (this.#isKnown(nodeHeader, connection)) return undefined
     const message = 'the request was forwarded by an unknown node'
     return grpcError({ code: 'UNAVAILABLE', message, notExecuted: true, leader: undefined })
   }
 
-  #isKnown(mark: string, { certified }: AcceptedConnection): boolean {
-    const id = mark.split('/', 1)[0]!
+  #isKnown(nodeHeader: string, { certified }: AcceptedConnection): boolean {
+    const id = nodeHeader.split('/', 1)[0]!
     if (certified?.includes(id) === false) return false
     const incarnation = this.#directory.peerIncarnations().get(id)
-    return incarnation !== undefined && mark === nodeHeaderOf({ id, incarnation })
+    return incarnation !== undefined && nodeHeader === nodeHeaderOf({ id, incarnation })
   }
 }

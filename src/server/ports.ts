@@ -9,7 +9,7 @@ import { NodeBacklog } from '../rpc/backlog.ts'
 import { OpenConnections, type ConnectionRules } from '../rpc/open-connections.ts'
 import { Server } from '../rpc/server.ts'
 import { Turns } from '../rpc/turns.ts'
-import type { PeersOnly } from './peers-only.ts'
+import type { PeerGuard } from './peers-only.ts'
 import { PEER_WINDOW_BYTES, peerKeepalive } from '../transport/dialing.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { statusMethod } from '../wire/services.ts'
@@ -28,10 +28,10 @@ const CLIENT_WINDOW_BYTES = 1024 * 1024
 /** How often clients are pinged, in milliseconds. Some vanish without closing their connection. */
 const CLIENT_KEEPALIVE_MS = 30_000
 /** A client that does not respond to a ping within this time is considered gone, in milliseconds. */
-const CLIENT_SILENCE_MS = 20_000
+const CLIENT_PING_TIMEOUT_MS = 20_000
 
 /** Served even above the connection limit. Otherwise a full node would look dead and be restarted. */
-const ALWAYS_ANSWERED: ReadonlySet<string> = new Set(['/grpc.health.v1.Health/Check', statusMethod.path])
+const ALWAYS_SERVED: ReadonlySet<string> = new Set(['/grpc.health.v1.Health/Check', statusMethod.path])
 
 /** A port, with its server and its connections. */
 export interface Port {
@@ -66,9 +66,9 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const certificates = await NodeCertificates.load(config, { clock, logger })
   const openFiles = openFilesLimit()
   const rules = rulesForClients(config.maxConnections, openFiles, peers)
-  if (rules.most < config.maxConnections) {
-    const what = { maxConnections: rules.most, openFiles }
-    logger.info(what, 'the open file limit allows fewer client connections than --max-connections')
+  if (rules.max < config.maxConnections) {
+    const fields = { maxConnections: rules.max, openFiles }
+    logger.info(fields, 'the open file limit allows fewer client connections than --max-connections')
   }
   const connections = new OpenConnections(rules, { clock, logger })
   const backlog = new NodeBacklog(config.responseBytes, clock)
@@ -80,9 +80,9 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
     maxRequestBytes: config.maxRequestBytes + MESSAGE_OVERHEAD_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,
     refusalOf: (headers, connection) =>
-      ALWAYS_ANSWERED.has(headers.get(':path')!) ? undefined : connections.refusalOf(connection),
+      ALWAYS_SERVED.has(headers.get(':path')!) ? undefined : connections.refusalOf(connection),
     windowBytes: CLIENT_WINDOW_BYTES,
-    keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_SILENCE_MS, clock },
+    keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_PING_TIMEOUT_MS, clock },
     pages,
     turns,
     tls: certificates.clients?.acceptor,
@@ -105,18 +105,18 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
 export function newPeerPort(
   { electionMs }: NodeConfig,
   logger: Logger,
-  peersOnly: PeersOnly,
+  peerGuard: PeerGuard,
   { backlog, certificates }: ClientPort,
 ): Port {
   const clock = systemClock()
-  const connections = new OpenConnections(rulesForPeers(peersOnly), { clock, logger })
+  const connections = new OpenConnections(rulesForPeers(peerGuard), { clock, logger })
   const server = new Server({
     connections,
     backlog,
     forwarded: true,
     maxRequestBytes: MAX_MESSAGE_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,
-    refusalOf: (headers, connection) => peersOnly.refusalOf(headers, connection),
+    refusalOf: (headers, connection) => peerGuard.refusalOf(headers, connection),
     windowBytes: PEER_WINDOW_BYTES,
     keepalive: peerKeepalive(electionMs, clock),
     tls: certificates.nodes?.acceptor,
@@ -133,16 +133,16 @@ const OWN_FILES = 64
 const FILES_PER_PEER = 8
 
 /** The share of the process's open files that LevelDB may use for its tables. */
-const SHARE_OF_TABLES = 0.2
+const TABLE_FILES_SHARE = 0.2
 
 /** The maximum number of peer port connections not yet known to come from a peer. */
-const STRANGERS = 16
+const MAX_UNIDENTIFIED = 16
 
 /**
  * The maximum number of client connections beyond the limit. They stay open briefly, so that clients receive the
  * refusal.
  */
-const MOST_SPARE = 256
+const MAX_SPARE = 256
 
 /**
  * The maximum number of files and sockets this process may have open; Infinity if unknown. Node.js raises the soft
@@ -164,21 +164,21 @@ function openFilesLimit(): number {
  * @param openFiles the process's open file limit
  * @param peers the number of other nodes
  */
-export function rulesForClients(wanted: number, openFiles: number, peers: number): ConnectionRules {
-  const reserved = OWN_FILES + FILES_PER_PEER * peers + STRANGERS
-  const free = Math.max(Math.floor(openFiles * (1 - SHARE_OF_TABLES)) - reserved, 2)
-  const most = Math.floor(Math.min(wanted, free * 0.9))
+export function rulesForClients(configured: number, openFiles: number, peers: number): ConnectionRules {
+  const reserved = OWN_FILES + FILES_PER_PEER * peers + MAX_UNIDENTIFIED
+  const free = Math.max(Math.floor(openFiles * (1 - TABLE_FILES_SHARE)) - reserved, 2)
+  const max = Math.floor(Math.min(configured, free * 0.9))
   const refusal =
-    `this node has reached its limit of ${most} client connections (--max-connections, or fewer if the open file ` + 'limit is low): close unused connections, or use another node'
-  return { most, spare: Math.floor(Math.min(free - most, MOST_SPARE)), refusal }
+    `this node has reached its limit of ${max} client connections (--max-connections, or fewer if the open file ` + 'limit is low): close unused connections, or use another node'
+  return { max, spare: Math.floor(Math.min(free - max, MAX_SPARE)), refusal }
 }
 
 /** The rules for the peer port. Peers can always connect. */
-function rulesForPeers(peersOnly: PeersOnly): ConnectionRules {
+function rulesForPeers(peerGuard: PeerGuard): ConnectionRules {
   return {
-    most: 0,
-    spare: STRANGERS,
-    alwaysAdmitted: (connection) => peersOnly.isPeer(connection),
+    max: 0,
+    spare: MAX_UNIDENTIFIED,
+    alwaysAdmitted: (connection) => peerGuard.isPeer(connection),
     refusal: 'this is the peer port, and it has too many connections that are not from peers',
   }
 }
@@ -187,12 +187,12 @@ function rulesForPeers(peersOnly: PeersOnly): ConnectionRules {
  * How long to wait for an address, in milliseconds. A machine's addresses and DNS may come up only after the node has
  * started.
  */
-const PATIENCE_MS = 30_000
+const ADDRESS_WAIT_MS = 30_000
 /** The delay between attempts, in milliseconds. */
-const PAUSE_MS = 250
+const RETRY_DELAY_MS = 250
 
 /** Errors for an address that this machine does not have, or a name that cannot be resolved. */
-const MAY_PASS: ReadonlySet<string | undefined> = new Set([
+const TRANSIENT_ERRORS: ReadonlySet<string | undefined> = new Set([
   'EADDRNOTAVAIL',
   'ENOTFOUND',
   'EAI_AGAIN',
@@ -201,7 +201,7 @@ const MAY_PASS: ReadonlySet<string | undefined> = new Set([
   'EAI_NONAME',
 ])
 
-export interface ListeningParts {
+export interface ListenDeps {
   readonly logger: Pick<Logger, 'warn'>
   /** Default: the system clock, which keeps the process alive while waiting. */
   readonly clock?: Clock
@@ -218,26 +218,26 @@ export async function listenOn(
   server: Pick<Server, 'listen'>,
   address: string,
   flag: string,
-  { logger, clock = systemClock({ keepAlive: true }) }: ListeningParts,
+  { logger, clock = systemClock({ keepAlive: true }) }: ListenDeps,
 ): Promise<string> {
   const { host, port } = parseAddress(address, 0)
-  const until = clock.now() + PATIENCE_MS
+  const deadline = clock.now() + ADDRESS_WAIT_MS
   for (let attempt = 1; ; attempt++) {
     try {
       return formatAddress({ host, port: await server.listen(host, port) })
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
-      const why = `Cannot listen on ${address}: ${message}.`
-      if (!MAY_PASS.has(code)) {
+      const problem = `Cannot listen on ${address}: ${message}.`
+      if (!TRANSIENT_ERRORS.has(code)) {
         const advice = `Stop the process that uses the port, or choose another port with ${flag}`
-        throw new ConfigurationError(`${why} ${advice}`, { cause: error })
+        throw new ConfigurationError(`${problem} ${advice}`, { cause: error })
       }
-      if (clock.now() >= until) {
+      if (clock.now() >= deadline) {
         const advice = `This machine does not have that address: restart the node once it does, or correct ${flag}`
-        throw new NotReadyError(`${why} ${advice}`, { cause: error })
+        throw new NotReadyError(`${problem} ${advice}`, { cause: error })
       }
-      if (attempt === 1) logger.warn(`${why} Waiting for the ${flag} address to become available`)
+      if (attempt === 1) logger.warn(`${problem} Waiting for the ${flag} address to become available`)
     }
-    await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve))
+    await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve))
   }
 }

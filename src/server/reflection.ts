@@ -2,10 +2,10 @@ import type { ServerDuplexStream, ServiceDefinition, UntypedServiceImplementatio
 import { type Duplex, Transform } from 'node:stream'
 import { status } from '../rpc/status.ts'
 import { bytes, list, message, optional, string, uint } from '../wire/codec.ts'
-import { DescribedFiles } from './descriptors.ts'
+import { FileDescriptors } from './descriptors.ts'
 
 /** Exactly one of these fields is set. */
-interface Question {
+interface ReflectionRequest {
   readonly file: string | undefined
   readonly symbol: string | undefined
   readonly extension: { readonly of: string } | undefined
@@ -13,7 +13,7 @@ interface Question {
   readonly services: string | undefined
 }
 
-const question = message<Question>({
+const requestCodec = message<ReflectionRequest>({
   file: [3, optional(string)],
   symbol: [4, optional(string)],
   extension: [5, optional(message<{ readonly of: string }>({ of: [1, string] }))],
@@ -22,12 +22,12 @@ const question = message<Question>({
 })
 
 /** A request with its encoded bytes, which the response echoes. */
-interface Asked extends Question {
+interface ReceivedRequest extends ReflectionRequest {
   readonly bytes: Buffer
 }
 
 /** Only `question` and one other field are set. */
-interface Answer {
+interface ReflectionResponse {
   readonly question?: Uint8Array | undefined
   readonly files?: { readonly files: readonly Uint8Array[] } | undefined
   readonly extensions?: { readonly of: string } | undefined
@@ -35,19 +35,19 @@ interface Answer {
   readonly error?: { readonly code: number; readonly message: string } | undefined
 }
 
-const answer = message<Answer>({
+const responseCodec = message<ReflectionResponse>({
   question: [2, optional(bytes)],
-  files: [4, optional(message<NonNullable<Answer['files']>>({ files: [1, list(bytes, 'files')] }))],
-  extensions: [5, optional(message<NonNullable<Answer['extensions']>>({ of: [1, string] }))],
+  files: [4, optional(message<NonNullable<ReflectionResponse['files']>>({ files: [1, list(bytes, 'files')] }))],
+  extensions: [5, optional(message<NonNullable<ReflectionResponse['extensions']>>({ of: [1, string] }))],
   services: [
     6,
     optional(
-      message<NonNullable<Answer['services']>>({
+      message<NonNullable<ReflectionResponse['services']>>({
         services: [1, list(message<{ readonly name: string }>({ name: [1, string] }), 'services')],
       }),
     ),
   ],
-  error: [7, optional(message<NonNullable<Answer['error']>>({ code: [1, uint], message: [2, string] }))],
+  error: [7, optional(message<NonNullable<ReflectionResponse['error']>>({ code: [1, uint], message: [2, string] }))],
 })
 
 /** Accepts services written for grpc-js. */
@@ -60,19 +60,19 @@ interface Server {
  * (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md). The .proto files are loaded on first use.
  */
 export function addReflection(server: Server): void {
-  let files: Promise<DescribedFiles> | undefined
-  const answerAll = (call: ServerDuplexStream<Asked, Buffer>): void => {
-    const answers = new Transform({
+  let files: Promise<FileDescriptors> | undefined
+  const handleStream = (call: ServerDuplexStream<ReceivedRequest, Buffer>): void => {
+    const responses = new Transform({
       objectMode: true,
-      transform(asked: Asked, _encoding, done) {
-        files ??= DescribedFiles.load()
+      transform(request: ReceivedRequest, _encoding, done) {
+        files ??= FileDescriptors.load()
         files
-          .then((described) => answer.encode({ question: asked.bytes, ...answerTo(asked, described) }))
+          .then((descriptors) => responseCodec.encode({ question: request.bytes, ...responseTo(request, descriptors) }))
           .then((bytes) => done(null, bytes), done)
       },
     })
-    answers.on('error', (error) => call.emit('error', error))
-    call.pipe(answers).pipe(call as unknown as Duplex)
+    responses.on('error', (error) => call.emit('error', error))
+    call.pipe(responses).pipe(call as unknown as Duplex)
   }
   // The two versions differ only in name. Many clients support only the older one.
   for (const version of ['v1', 'v1alpha']) {
@@ -80,37 +80,37 @@ export function addReflection(server: Server): void {
       path: `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`,
       requestStream: true,
       responseStream: true,
-      requestSerialize: ({ bytes }: Asked) => bytes,
-      requestDeserialize: (bytes: Buffer): Asked => ({ ...question.decode(bytes), bytes }),
-      responseSerialize: same,
-      responseDeserialize: same,
+      requestSerialize: ({ bytes }: ReceivedRequest) => bytes,
+      requestDeserialize: (bytes: Buffer): ReceivedRequest => ({ ...requestCodec.decode(bytes), bytes }),
+      responseSerialize: passThrough,
+      responseDeserialize: passThrough,
     }
-    server.addService({ ServerReflectionInfo: method }, { ServerReflectionInfo: answerAll })
+    server.addService({ ServerReflectionInfo: method }, { ServerReflectionInfo: handleStream })
   }
 }
 
-function same(message: Buffer): Buffer {
+function passThrough(message: Buffer): Buffer {
   return message
 }
 
-function answerTo(asked: Asked, described: DescribedFiles): Answer {
-  const { file, symbol, extension, extensionsOf, services } = asked
-  const missing = (what: string): Answer => ({
+function responseTo(request: ReceivedRequest, descriptors: FileDescriptors): ReflectionResponse {
+  const { file, symbol, extension, extensionsOf, services } = request
+  const notFound = (what: string): ReflectionResponse => ({
     error: { code: status.NOT_FOUND, message: `There is no ${what}` },
   })
-  if (services !== undefined) return { services: { services: described.services.map((name) => ({ name })) } }
+  if (services !== undefined) return { services: { services: descriptors.services.map((name) => ({ name })) } }
   if (file !== undefined) {
-    const files = described.file(file)
-    return files === undefined ? missing(`file ${file}`) : { files: { files } }
+    const files = descriptors.file(file)
+    return files === undefined ? notFound(`file ${file}`) : { files: { files } }
   }
   if (symbol !== undefined) {
-    const files = described.fileWith(symbol)
-    return files === undefined ? missing(`symbol ${symbol}`) : { files: { files } }
+    const files = descriptors.fileContaining(symbol)
+    return files === undefined ? notFound(`symbol ${symbol}`) : { files: { files } }
   }
   // None of these messages can be extended.
-  if (extension !== undefined) return missing(`extension of ${extension.of}`)
-  if (extensionsOf !== undefined && described.fileWith(extensionsOf) !== undefined) {
+  if (extension !== undefined) return notFound(`extension of ${extension.of}`)
+  if (extensionsOf !== undefined && descriptors.fileContaining(extensionsOf) !== undefined) {
     return { extensions: { of: extensionsOf } }
   }
-  return missing(`message ${extensionsOf ?? 'in the request'}`)
+  return notFound(`message ${extensionsOf ?? 'in the request'}`)
 }

@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
-import type { Archiving } from '../archive/writer/archiving.ts'
+import type { ArchiveManager } from '../archive/writer/archiving.ts'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
-import type { ConsoleParts } from '../console/method.ts'
+import type { ConsoleDeps } from '../console/method.ts'
 import { REPORT, reportHandler } from '../console/raft/gatherer.ts'
 import { jsonGateway } from '../etcd/json/gateway.ts'
 import { etcdServices } from '../etcd/services.ts'
@@ -33,21 +33,21 @@ import { lazyConsole } from './console.ts'
 import type { NodeHealth } from './health.ts'
 import type { PageSources } from './pages.ts'
 import { addReflection } from './reflection.ts'
-import { digestsHandler, type Upkeep } from './upkeep.ts'
-import { logLevelHere } from '../services/log-level-service.ts'
+import { digestsHandler, type BackgroundTasks } from './upkeep.ts'
+import { localLogLevel } from '../services/log-level-service.ts'
 import type { Standby } from '../follow/standby.ts'
 import { followRequest, followResponse } from '../wire/follow.ts'
 
-export interface ServicesParts extends Pick<ConsoleParts, 'recorder' | 'controlNode'> {
+export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNode'> {
   readonly config: NodeConfig
   readonly loaded: LoadedReplica
   readonly replica: Replica
   readonly channels: PeerChannels
   readonly observer: RequestObserver
   readonly health: NodeHealth
-  readonly archiving: Archiving
+  readonly archiveManager: ArchiveManager
   readonly standby: Standby
-  readonly upkeep: Upkeep
+  readonly backgroundTasks: BackgroundTasks
   readonly certificates: NodeCertificates
   readonly version: string
   readonly buildCommit?: string | undefined
@@ -64,22 +64,22 @@ export interface ServicesParts extends Pick<ConsoleParts, 'recorder' | 'controlN
  * Adds all services to a node's ports. Both ports serve client requests: the peer port gets those that other nodes
  * forward. Returns the services that the node needs afterward.
  */
-export function addServices(parts: ServicesParts): {
+export function addServices(deps: ServicesDeps): {
   readonly exchanges: ExchangeService
   /** Serves etcd's JSON API and the console. */
   readonly http: PageSources['others']
 } {
-  const { config, loaded, replica, channels, upkeep, certificates, clients, peers, version } = parts
+  const { config, loaded, replica, channels, backgroundTasks, certificates, clients, peers, version } = deps
   const { id } = config
   const { members } = loaded
   const { identity } = loaded.directory
   const { clusterId, clusterName } = identity
-  const { meter } = parts.observer
-  const failed = (why: ErrorDetail): void => meter.failed(why)
+  const { meter } = deps.observer
+  const failed = (error: ErrorDetail): void => meter.failed(error)
   const callers = new Callers(replica)
   const clock = systemClock()
-  const budget = new ResponseBudget(clock, parts.backlog)
-  const router = new Router({ replica, callers, channels, observer: parts.observer, clock, budget })
+  const budget = new ResponseBudget(clock, deps.backlog)
+  const router = new Router({ replica, callers, channels, observer: deps.observer, clock, budget })
   const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
   members.onChange(() => exchanges.clusterChanged())
   const atLeader = {
@@ -87,13 +87,13 @@ export function addServices(parts: ServicesParts): {
       replica,
       callers,
       { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus },
-      (request) => parts.archiving.set(request),
+      (request) => deps.archiveManager.set(request),
     ),
     follow: operatorMethod(
       replica,
       callers,
       { path: followMethod.path, request: followRequest, response: followResponse },
-      (request) => parts.standby.answer(request),
+      (request) => deps.standby.handle(request),
     ),
     members: membersAtLeader(replica, callers, identity),
     transfer: transferAtLeader(replica, callers),
@@ -102,23 +102,23 @@ export function addServices(parts: ServicesParts): {
     ...unaryHandlers(router, replica.applied, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
-  clients.answerCalls(calls)
-  clients.answerCalls(unaryHandlers(router, replica.applied, [logLevelHere(id, parts.logger, callers)]))
+  clients.addUnaryHandlers(calls)
+  clients.addUnaryHandlers(unaryHandlers(router, replica.applied, [localLogLevel(id, deps.logger, callers)]))
   const watch = watchHandler({
     watches: replica.watches,
     callers,
     limits: config,
     cluster: () => replica.cluster,
   })
-  clients.answerStreams(
+  clients.addStreamHandlers(
     new Map([
       [kvMethods.Exchange.path, exchanges.handle],
       [kvMethods.Watch.path, watch],
     ]),
   )
-  peers.answerCalls(calls)
-  peers.answerCalls(new Map([[REPORT.path, reportHandler(() => parts.recorder.report())]]))
-  peers.answerStreams(
+  peers.addUnaryHandlers(calls)
+  peers.addUnaryHandlers(new Map([[REPORT.path, reportHandler(() => deps.recorder.report())]]))
+  peers.addStreamHandlers(
     new Map([
       [kvMethods.Exchange.path, exchanges.handleRelayed],
       [forwardMethod.path, exchanges.handleForwarded],
@@ -135,16 +135,16 @@ export function addServices(parts: ServicesParts): {
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
     maxTxnOps: config.maxTxnOps,
     budget,
-    async writeSnapshot(leastRevision, signal) {
+    async writeSnapshot(minRevision, signal) {
       const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
       // A snapshot fails well before writes would be refused.
       const options = { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes, signal }
-      return EtcdSnapshotWriter.from(await replica.snapshot(leastRevision), options)
+      return EtcdSnapshotWriter.from(await replica.snapshot(minRevision), options)
     },
     tls: { clients: certificates.clients !== undefined, nodes: certificates.nodes !== undefined },
   })
-  clients.answerCalls(etcd.unary)
-  clients.answerStreams(etcd.streams)
+  clients.addUnaryHandlers(etcd.unary)
+  clients.addStreamHandlers(etcd.streams)
   const { Backup, StateDigests, Status } = clusterMethods()
   const digests = digestsHandler(id, clusterId, replica.digests)
   const description = {
@@ -153,13 +153,13 @@ export function addServices(parts: ServicesParts): {
     clusterId,
     clusterName,
     version,
-    buildCommit: parts.buildCommit,
+    buildCommit: deps.buildCommit,
     pid: process.pid,
-    clientAddress: parts.clientAddress,
+    clientAddress: deps.clientAddress,
     peerAddress: config.peerAdvertise,
-    archive: () => parts.archiving.status,
-    follow: () => parts.standby.status,
-    alarm: () => upkeep.alarm,
+    archive: () => deps.archiveManager.status,
+    follow: () => deps.standby.status,
+    alarm: () => backgroundTasks.alarm,
     certificates: () => certificates.status,
   }
   const status = statusReaders(replica, description, meter, clock)
@@ -169,13 +169,13 @@ export function addServices(parts: ServicesParts): {
     { Status, Backup, StateDigests },
     { Status: statusHandler(status.exact), Backup: backup, StateDigests: digests },
   )
-  parts.health.addTo(clients)
+  deps.health.addTo(clients)
   addReflection(clients)
   peers.addService({ Status, StateDigests }, { Status: statusHandler(status.quick), StateDigests: digests })
   const gateway = jsonGateway(etcd)
   const webConsole = lazyConsole({
-    recorder: parts.recorder,
-    controlNode: parts.controlNode,
+    recorder: deps.recorder,
+    controlNode: deps.controlNode,
     config,
     description,
     readStatus: status.quick,

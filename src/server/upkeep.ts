@@ -3,7 +3,7 @@ import type { Logger } from 'pino'
 import type { Clock, Timer } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { Scrubber } from '../replica/health/scrubber.ts'
-import { type StateDigests, StateWatch } from '../replica/health/state-watch.ts'
+import { type StateDigests, StateChecker } from '../replica/health/state-watch.ts'
 import type { Members } from '../replica/members.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
@@ -13,9 +13,9 @@ import { clusterMethods } from '../wire/proto.ts'
 import { membersMethod } from '../wire/services.ts'
 
 /** The timeout for a request to another node, in milliseconds. */
-const ASK_MS = 2000
+const REQUEST_TIMEOUT_MS = 2000
 
-export interface UpkeepParts {
+export interface BackgroundTasksDeps {
   readonly replica: Replica
   readonly directory: DataDirectory
   readonly members: Members
@@ -28,13 +28,13 @@ export interface UpkeepParts {
  * A node's background tasks: checking its data, so that damage is found while other nodes still have good copies, and
  * reporting members that have moved.
  */
-export class Upkeep {
+export class BackgroundTasks {
   readonly #scrubber: Scrubber
-  readonly #watch: StateWatch
-  readonly #addressReports: AddressReports
+  readonly #stateChecker: StateChecker
+  readonly #addressReporter: AddressReporter
 
-  constructor(config: NodeConfig, parts: UpkeepParts) {
-    const { clock, directory, channels, logger, members, replica } = parts
+  constructor(config: NodeConfig, deps: BackgroundTasksDeps) {
+    const { clock, directory, channels, logger, members, replica } = deps
     const { clusterId } = directory.identity
     const scrubber = new Scrubber(
       {
@@ -47,39 +47,39 @@ export class Upkeep {
       config,
     )
     this.#scrubber = scrubber
-    this.#watch = new StateWatch(
+    this.#stateChecker = new StateChecker(
       {
         digests: replica.digests,
         members,
         clock,
         logger,
-        async ask(id) {
-          const answer = await channels.ask(clusterMethods().StateDigests, {}, id, ASK_MS)
-          const ours = Buffer.from(answer.clusterId).equals(clusterId) && answer.id === id
-          return ours ? answer.digests : []
+        async fetchDigests(id) {
+          const response = await channels.invoke(clusterMethods().StateDigests, {}, id, REQUEST_TIMEOUT_MS)
+          const isExpectedNode = Buffer.from(response.clusterId).equals(clusterId) && response.id === id
+          return isExpectedNode ? response.digests : []
         },
         intervalMs: config.compareStatesMs,
       },
-      { damaged: (error) => replica.fail(error), suspicious: () => scrubber.soon() },
+      { damaged: (error) => replica.fail(error), suspicious: () => scrubber.scrubNow() },
     )
-    this.#addressReports = new AddressReports(config, parts)
+    this.#addressReporter = new AddressReporter(config, deps)
   }
 
   /** Describes a divergence between the nodes' states; undefined if none is known. */
   get alarm(): string | undefined {
-    return this.#watch.alarm
+    return this.#stateChecker.alarm
   }
 
   start(): void {
     this.#scrubber.start()
-    this.#watch.start()
-    this.#addressReports.start()
+    this.#stateChecker.start()
+    this.#addressReporter.start()
   }
 
   /** Resolves once the scrubber has stopped reading. */
   async stop(): Promise<void> {
-    this.#watch.stop()
-    this.#addressReports.stop()
+    this.#stateChecker.stop()
+    this.#addressReporter.stop()
     await this.#scrubber.stop()
   }
 }
@@ -89,19 +89,19 @@ export class Upkeep {
  * reports it to the leader, because the leader may not find them all if several move at the same time. Reports are
  * repeated until the recorded addresses are correct.
  */
-class AddressReports {
+class AddressReporter {
   readonly #config: NodeConfig
-  readonly #parts: UpkeepParts
+  readonly #deps: BackgroundTasksDeps
   #timer: Timer | undefined
   #stopped = false
 
-  constructor(config: NodeConfig, parts: UpkeepParts) {
+  constructor(config: NodeConfig, deps: BackgroundTasksDeps) {
     this.#config = config
-    this.#parts = parts
+    this.#deps = deps
   }
 
   start(): void {
-    this.#timer = this.#parts.clock.after(this.#config.electionMs, () => {
+    this.#timer = this.#deps.clock.after(this.#config.electionMs, () => {
       // A report that is refused or lost is retried in the next round.
       void this.#report()
         .catch(() => undefined)
@@ -117,13 +117,13 @@ class AddressReports {
   }
 
   async #report(): Promise<void> {
-    const { channels, logger, replica } = this.#parts
+    const { channels, logger, replica } = this.#deps
     const changes = replica.addresses.updates()
     const leader = replica.leaderHint()
     if (changes.length === 0 || leader === undefined) return
     const request = { changes, force: false }
     if (leader.id !== this.#config.id) {
-      await channels.ask(membersMethod, request, leader.id, ASK_MS)
+      await channels.invoke(membersMethod, request, leader.id, REQUEST_TIMEOUT_MS)
     } else if ((await replica.memberChanges.change(request)) === undefined) {
       const moved = Object.fromEntries(changes.map((change) => [change.id, change.peerAddress]))
       logger.info({ moved }, 'recorded new member addresses')

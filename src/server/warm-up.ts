@@ -44,24 +44,24 @@ const WARM_UP_FLAGS: Flags = [['--semi-space-growth-factor=1', '--semi-space-gro
 
 type Flags = readonly (readonly [flag: string, usual: string])[]
 
-const FOLDER_PREFIX = 'balsa-warm-up-'
+const DIR_PREFIX = 'balsa-warm-up-'
 
 /** A warm-up directory older than this is considered abandoned, in milliseconds. */
 const ABANDONED_MS = 3_600_000
 
 /** The part of a running node that a warm-up needs. */
-interface Warmed {
+interface WarmUpNode {
   readonly clientAddress: string
   stop(): Promise<void>
 }
 
-type IsOver = (round: number) => boolean
+type IsDone = (round: number) => boolean
 
 /** Starts a node in this process. */
-type Start = (config: NodeConfig, options: { logger: Logger; version: string }) => Promise<Warmed>
+type StartNode = (config: NodeConfig, options: { logger: Logger; version: string }) => Promise<WarmUpNode>
 
-export interface WarmUpParts {
-  readonly start: Start
+export interface WarmUpDeps {
+  readonly start: StartNode
   readonly logger: Logger
   readonly clock: Clock
   /** A counter that increases with each request the node serves and each entry it applies. */
@@ -69,7 +69,7 @@ export interface WarmUpParts {
   /** Set if the node has its process to itself. */
   readonly setV8Flag?: ((flag: string) => void) | undefined
   /** Default: the system's temporary directory. */
-  readonly temporary?: string
+  readonly tempDir?: string
   readonly rounds?: number
 }
 
@@ -79,12 +79,12 @@ export interface WarmUpParts {
  *
  * @returns a function that stops the warm-up
  */
-export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
-  const { clock, work, setV8Flag } = parts
+export function warmUpWhenQuiet(deps: WarmUpDeps): () => Promise<void> {
+  const { clock, work, setV8Flag } = deps
   // Only Node 24's V8 has all of these flags, and an unknown flag would print an error.
   const canSet = setV8Flag !== undefined && process.versions.v8.startsWith('13.')
-  const use = (flags: Flags, isOn: boolean): void => {
-    if (canSet) for (const [flag, usual] of flags) setV8Flag(isOn ? flag : usual)
+  const setFlags = (flags: Flags, isOn: boolean): void => {
+    if (canSet) for (const [flag, defaultFlag] of flags) setV8Flag(isOn ? flag : defaultFlag)
   }
   let last = { at: clock.now(), work: work() }
   let isStopped = false
@@ -95,12 +95,12 @@ export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
   const check = (): void => {
     const isQuiet = !isBusy()
     // After load, there is memory worth releasing.
-    if (!isQuiet && running !== undefined) return use(QUIET_FLAGS, false)
+    if (!isQuiet && running !== undefined) return setFlags(QUIET_FLAGS, false)
     last = { at: clock.now(), work: work() }
     timer = clock.after(CHECK_MS, check)
     if (!isQuiet || running !== undefined) return
-    use([...QUIET_FLAGS, ...WARM_UP_FLAGS], true)
-    running = run(parts, () => isStopped || isBusy()).then(() => use(WARM_UP_FLAGS, false))
+    setFlags([...QUIET_FLAGS, ...WARM_UP_FLAGS], true)
+    running = run(deps, () => isStopped || isBusy()).then(() => setFlags(WARM_UP_FLAGS, false))
   }
   let timer = clock.after(CHECK_MS, check)
   return async () => {
@@ -110,9 +110,9 @@ export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
   }
 }
 
-async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
-  const { start, logger, temporary = tmpdir(), rounds = ROUNDS } = parts
-  const began = performance.now()
+async function run(deps: WarmUpDeps, isDone: () => boolean): Promise<void> {
+  const { start, logger, tempDir = tmpdir(), rounds = ROUNDS } = deps
+  const startedAt = performance.now()
   let directory: string | undefined
   // Also runs if a signal ends the process during the warm-up.
   const remove = (): void => {
@@ -120,11 +120,11 @@ async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
   }
   process.once('exit', remove)
   try {
-    directory = mkdtempSync(join(temporary, FOLDER_PREFIX))
-    await callLeaderAndFollower(start, directory, (round) => round >= rounds || isOver())
+    directory = mkdtempSync(join(tempDir, DIR_PREFIX))
+    await callLeaderAndFollower(start, directory, (round) => round >= rounds || isDone())
     remove()
-    await removeAbandoned(temporary)
-    logger.debug({ milliseconds: Math.round(performance.now() - began) }, 'warmed up')
+    await removeAbandoned(tempDir)
+    logger.debug({ milliseconds: Math.round(performance.now() - startedAt) }, 'warmed up')
   } catch (error) {
     remove()
     logger.info({ err: error }, 'warm-up failed: occasional calls may be slightly slower')
@@ -134,19 +134,19 @@ async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
 }
 
 /** Removes the directories of processes that were killed during their warm-up. */
-async function removeAbandoned(temporary: string): Promise<void> {
-  const names = await readdir(temporary).catch(() => [])
-  for (const name of names.filter((each) => each.startsWith(FOLDER_PREFIX))) {
-    const folder = join(temporary, name)
+async function removeAbandoned(tempDir: string): Promise<void> {
+  const names = await readdir(tempDir).catch(() => [])
+  for (const name of names.filter((each) => each.startsWith(DIR_PREFIX))) {
+    const dir = join(tempDir, name)
     try {
-      if ((await lstat(folder)).mtimeMs < Date.now() - ABANDONED_MS) await rm(folder, { recursive: true })
+      if ((await lstat(dir)).mtimeMs < Date.now() - ABANDONED_MS) await rm(dir, { recursive: true })
     } catch {
       // It is already gone, or belongs to another user.
     }
   }
 }
 
-async function callLeaderAndFollower(start: Start, directory: string, isOver: IsOver): Promise<void> {
+async function callLeaderAndFollower(start: StartNode, directory: string, isDone: IsDone): Promise<void> {
   const ports = await freePorts(2)
   const peers = ports.map((port, i) => `n${i + 1}=127.0.0.1:${port}`).join(',')
   // The directory is a unique cluster name: other nodes on this machine may be warming up at the same time.
@@ -171,7 +171,7 @@ async function callLeaderAndFollower(start: Start, directory: string, isOver: Is
   try {
     const failed = starts.find((each) => each.status === 'rejected')
     if (failed !== undefined) throw failed.reason
-    await callAll(channels, isOver)
+    await callAll(channels, isDone)
   } finally {
     for (const channel of channels) channel.close()
     await Promise.all(nodes.map((node) => node.stop()))
@@ -179,7 +179,7 @@ async function callLeaderAndFollower(start: Start, directory: string, isOver: Is
 }
 
 /** Sends the most common etcd client requests to the leader and the follower in turn. */
-async function callAll(channels: readonly Channel[], isOver: IsOver): Promise<void> {
+async function callAll(channels: readonly Channel[], isDone: IsDone): Promise<void> {
   const { Put, Range, Txn } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
   const { Watch } = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch')
   const { Lock, Unlock } = methodsOf(loadEtcdProtos(), 'v3lockpb.Lock')
@@ -187,13 +187,13 @@ async function callAll(channels: readonly Channel[], isOver: IsOver): Promise<vo
   const call = (channel: Channel, { path, requestSerialize }: Method, request: object): Promise<Uint8Array> =>
     new Promise((resolve, reject) => {
       channel.call(path, requestSerialize(request), CALL_TIMEOUT_MS, {
-        answered: resolve,
+        succeeded: resolve,
         failed: ({ details }) => reject(new Error(details)),
       })
     })
   const watchAll = Watch!.requestSerialize({ create_request: all })
   for (const channel of channels) channel.stream(Watch!.path, { message() {}, closed() {} }).send(watchAll)
-  for (let round = 0; !isOver(round); round++) {
+  for (let round = 0; !isDone(round); round++) {
     const channel = channels[round % channels.length]!
     // Some keys are new, and some are replaced.
     const key = Buffer.from(`k${round % 101}`)

@@ -1,5 +1,5 @@
-import { type Clock, DURATION_BOUNDS_MS, type Durations, type Timer } from '../clock.ts'
-import { ACTIVITY_KEPT_MS, type NodeActivity } from '../overview.ts'
+import { type Clock, DURATION_BOUNDS_MS, type DurationHistogram, type Timer } from '../clock.ts'
+import { ACTIVITY_RETENTION_MS, type NodeActivity } from '../overview.ts'
 import { type MethodName, METHODS, type RequestMeter } from './request-meter.ts'
 
 const SAMPLE_MS = 1000
@@ -7,7 +7,7 @@ const SAMPLE_MS = 1000
 /** Latencies are computed over this many samples, because only some requests are timed. */
 const LATENCY_SAMPLES = 10
 
-const READS: ReadonlySet<MethodName> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
+const READ_METHODS: ReadonlySet<MethodName> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
 
 /** A node's counters at one point in time. */
 interface Totals {
@@ -26,13 +26,13 @@ interface Totals {
  */
 export class ActivityRecorder {
   readonly #meter: RequestMeter
-  readonly #syncs: Durations
+  readonly #syncs: DurationHistogram
   readonly #clock: Clock
   readonly #totals: Totals[]
   readonly #samples: (Omit<NodeActivity, 'ageMs'> & { readonly at: number })[] = []
   #timer: Timer
 
-  constructor(meter: RequestMeter, syncs: Durations, clock: Clock) {
+  constructor(meter: RequestMeter, syncs: DurationHistogram, clock: Clock) {
     this.#meter = meter
     this.#syncs = syncs
     this.#clock = clock
@@ -46,7 +46,7 @@ export class ActivityRecorder {
     const older = this.#samples.findLastIndex(({ at }) => now - at > milliseconds)
     return this.#samples
       .slice(Math.min(older + 1, this.#samples.length - 1))
-      .map(({ at, ...figures }) => ({ ageMs: Math.round(now - at), ...figures }))
+      .map(({ at, ...values }) => ({ ageMs: Math.round(now - at), ...values }))
   }
 
   stop(): void {
@@ -70,7 +70,7 @@ export class ActivityRecorder {
       millicores: rate('cpuMs'),
       memoryBytes: this.#memoryBytes(),
     })
-    if (this.#samples.length > ACTIVITY_KEPT_MS / SAMPLE_MS) this.#samples.shift()
+    if (this.#samples.length > ACTIVITY_RETENTION_MS / SAMPLE_MS) this.#samples.shift()
     if (this.#totals.push(now) > LATENCY_SAMPLES) this.#totals.shift()
     this.#timer = this.#clock.after(SAMPLE_MS, () => this.#sample())
   }
@@ -80,7 +80,7 @@ export class ActivityRecorder {
     const syncs = [...this.#syncs.counts]
     const requests = syncs.map(() => 0)
     for (const method of METHODS) {
-      counts[READS.has(method) ? 'reads' : 'writes'] += this.#meter.countOf(method)
+      counts[READ_METHODS.has(method) ? 'reads' : 'writes'] += this.#meter.countOf(method)
       this.#meter.durationsOf(method).counts.forEach((count, i) => (requests[i]! += count))
     }
     for (const { notExecuted, unknown } of this.#meter.failures.values())

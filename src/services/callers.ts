@@ -1,19 +1,19 @@
 import { createHash } from 'node:crypto'
-import { ADMINISTRATION, EXPIRED, type Rights, ROOT, TOO_MANY, WRONG, WRONG_TOKEN } from '../kv/rights.ts'
+import { ADMIN_ONLY, EXPIRED_TOKEN, type AccessControl, ROOT, THROTTLED_LOGIN, INVALID_LOGIN, INVALID_TOKEN } from '../kv/rights.ts'
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-import { hashPassword, isPassword } from '../wire/rights.ts'
-import { RENEWED_MS, type TokenUser, userOfToken } from '../wire/token.ts'
+import { hashPassword, verifyPassword } from '../wire/rights.ts'
+import { RENEWABLE_TOKEN_TTL_MS, type TokenUser, verifyToken } from '../wire/token.ts'
 
 /** The maximum number of cached results. */
-const MOST_KNOWN = 10_000
+const MAX_CACHED = 10_000
 
 /**
  * The maximum number of passwords hashed concurrently. Each occupies one of the four threads shared with the log for
  * about 50 ms.
  */
-const MOST_AT_A_TIME = 2
+const MAX_CONCURRENT_HASHES = 2
 
 interface Credentials {
   readonly name: string
@@ -21,7 +21,7 @@ interface Credentials {
 }
 
 /** A cached authentication result. It is valid as long as the stored password for `name` is unchanged. */
-interface Known {
+interface CachedResult {
   readonly name: string
   readonly stored: Uint8Array
   /** The authenticated user: `name`, or WRONG. */
@@ -35,7 +35,7 @@ interface Known {
 /** The users and leases against which callers are authenticated. */
 export interface CallersSource {
   /** The current users and roles. */
-  readonly rights: Rights
+  readonly rights: AccessControl
   /** The leases, some of which keep tokens alive. Default: none. */
   readonly machine?: { readonly leases: Pick<HeldLeases, 'find'> }
 }
@@ -47,7 +47,7 @@ export interface CallersSource {
 export class Callers {
   readonly #source: CallersSource
   /** Keyed by the hash of the authorization header. */
-  readonly #known = new Map<string, Known>()
+  readonly #cache = new Map<string, CachedResult>()
   /**
    * Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password.
    */
@@ -56,13 +56,13 @@ export class Callers {
   #last = { header: '', hash: hashOf('') }
   #running = 0
   /** Callbacks that resume the queued hash computations. */
-  readonly #waiting: (() => void)[] = []
-  readonly #mostChecks: number
+  readonly #waiters: (() => void)[] = []
+  readonly #maxChecks: number
 
   /** @param maxChecks the maximum number of running and queued checks */
-  constructor(source: CallersSource, mostChecks = 1000) {
+  constructor(source: CallersSource, maxChecks = 1000) {
     this.#source = source
-    this.#mostChecks = mostChecks
+    this.#maxChecks = maxChecks
   }
 
   /**
@@ -77,37 +77,37 @@ export class Callers {
     if (authorization !== this.#last.header)
       this.#last = { header: authorization, hash: hashOf(authorization) }
     const { hash } = this.#last
-    const known = this.#knownBy(hash)
-    if (known !== undefined) return known
-    const holder = this.#holderOf(authorization)
-    if (holder === 'expired') return EXPIRED
-    if (holder === 'wrong') return WRONG_TOKEN
+    const cached = this.#cachedUser(hash)
+    if (cached !== undefined) return cached
+    const holder = this.#verifyToken(authorization)
+    if (holder === 'expired') return EXPIRED_TOKEN
+    if (holder === 'wrong') return INVALID_TOKEN
     if (holder !== undefined) {
       const { name } = holder
-      this.#remember(hash, { ...holder, user: name, stored: rights.user(name)!.password })
+      this.#addToCache(hash, { ...holder, user: name, stored: rights.user(name)!.password })
       return name
     }
-    const given = credentialsOf(authorization)
-    return given === undefined ? WRONG : this.#userWith(hash, given)
+    const credentials = credentialsOf(authorization)
+    return credentials === undefined ? INVALID_LOGIN : this.#userWith(hash, credentials)
   }
 
   /**
    * Returns the name if the password matches. The name may contain a colon, which Basic authentication cannot
    * represent.
    */
-  userWith(given: Credentials): string | Promise<string> {
-    const hash = hashOf(JSON.stringify([given.name, given.password]))
-    return this.#knownBy(hash) ?? this.#userWith(hash, given)
+  userWith(credentials: Credentials): string | Promise<string> {
+    const hash = hashOf(JSON.stringify([credentials.name, credentials.password]))
+    return this.#cachedUser(hash) ?? this.#userWith(hash, credentials)
   }
 
-  #userWith(hash: string, given: Credentials): string | Promise<string> {
-    const stored = this.#source.rights.user(given.name)?.password
-    if (stored === undefined || stored.length === 0) return WRONG
+  #userWith(hash: string, credentials: Credentials): string | Promise<string> {
+    const stored = this.#source.rights.user(credentials.name)?.password
+    if (stored === undefined || stored.length === 0) return INVALID_LOGIN
     const name = `${hash} ${Buffer.from(stored).toString('base64')}`
     let check = this.#checks.get(name)
     if (check === undefined) {
-      if (this.#checks.size >= this.#mostChecks) return TOO_MANY
-      check = this.#check(hash, given, stored).finally(() => this.#checks.delete(name))
+      if (this.#checks.size >= this.#maxChecks) return THROTTLED_LOGIN
+      check = this.#check(hash, credentials, stored).finally(() => this.#checks.delete(name))
       this.#checks.set(name, check)
     }
     return check
@@ -120,34 +120,34 @@ export class Callers {
    * @param ifRenewed the value to return for a token that is renewed by use. Default: its expiry if it is not used
    *   again
    */
-  expiryOf(asking: Caller, ifRenewed = Date.now() + RENEWED_MS): number {
-    const token = this.tokenOf(asking)
+  expiryOf(caller: Caller, ifRenewed = Date.now() + RENEWABLE_TOKEN_TTL_MS): number {
+    const token = this.tokenOf(caller)
     if (token === undefined) return Infinity
     return token.lease === undefined ? token.expiresAtMs : ifRenewed
   }
 
-  hasToken(asking: Caller): boolean {
-    return this.tokenOf(asking) !== undefined
+  hasToken(caller: Caller): boolean {
+    return this.tokenOf(caller) !== undefined
   }
 
   /** Returns the request's token, if it is valid. */
   tokenOf({ authorization = '' }: Caller): TokenUser | undefined {
-    const holder = this.#holderOf(authorization)
+    const holder = this.#verifyToken(authorization)
     return typeof holder === 'object' ? holder : undefined
   }
 
   /** Resolves to an error if the caller may not administer the cluster; otherwise to undefined. */
-  async refusalOf(asking: Caller): Promise<ErrorDetail | undefined> {
-    const user = await this.userOf(asking)
-    return this.#source.rights.refusalOf(user, ADMINISTRATION)
+  async refusalOf(caller: Caller): Promise<ErrorDetail | undefined> {
+    const user = await this.userOf(caller)
+    return this.#source.rights.refusalOf(user, ADMIN_ONLY)
   }
 
   /** Verifies a bearer token (RFC 6750). Returns undefined if the header has none. */
-  #holderOf(authorization: string): TokenUser | 'expired' | 'wrong' | undefined {
+  #verifyToken(authorization: string): TokenUser | 'expired' | 'wrong' | undefined {
     const token = /^bearer +(.*)$/i.exec(authorization)?.[1]
     if (token === undefined) return undefined
     const storedOf = (name: string): Uint8Array | undefined => this.#source.rights.user(name)?.password
-    return userOfToken(token, storedOf, Date.now(), (lease) => this.#hasLease(lease))
+    return verifyToken(token, storedOf, Date.now(), (lease) => this.#hasLease(lease))
   }
 
   #hasLease(id: bigint): boolean {
@@ -155,50 +155,50 @@ export class Callers {
   }
 
   async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<string> {
-    const user = (await this.#inTurn(() => isPassword(password, stored))) ? name : WRONG
-    this.#remember(hash, { name, user, stored, expiresAtMs: Infinity })
+    const user = (await this.#withHashSlot(() => verifyPassword(password, stored))) ? name : INVALID_LOGIN
+    this.#addToCache(hash, { name, user, stored, expiresAtMs: Infinity })
     return user
   }
 
   /** Hashes a new password, under the same limit as logins. Resolves to undefined if too many are waiting. */
   async hash(password: string): Promise<Uint8Array | undefined> {
-    return this.#waiting.length < this.#mostChecks ? this.#inTurn(() => hashPassword(password)) : undefined
+    return this.#waiters.length < this.#maxChecks ? this.#withHashSlot(() => hashPassword(password)) : undefined
   }
 
-  async #inTurn<Result>(hashing: () => Promise<Result>): Promise<Result> {
-    if (this.#running < MOST_AT_A_TIME) this.#running++
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve))
+  async #withHashSlot<Result>(computeHash: () => Promise<Result>): Promise<Result> {
+    if (this.#running < MAX_CONCURRENT_HASHES) this.#running++
+    else await new Promise<void>((resolve) => this.#waiters.push(resolve))
     try {
-      return await hashing()
+      return await computeHash()
     } finally {
       // Hand the slot to the next waiter.
-      const next = this.#waiting.shift()
+      const next = this.#waiters.shift()
       if (next === undefined) this.#running--
       else next()
     }
   }
 
   /** Returns the cached user for this hash, or undefined if there is none or the password has changed since. */
-  #knownBy(hash: string): string | undefined {
-    const known = this.#known.get(hash)
-    if (known === undefined || !this.#isStored(known)) return undefined
-    const { user, expiresAtMs, lease } = known
-    return Date.now() < expiresAtMs || (lease !== undefined && this.#hasLease(lease)) ? user : EXPIRED
+  #cachedUser(hash: string): string | undefined {
+    const cached = this.#cache.get(hash)
+    if (cached === undefined || !this.#isPasswordUnchanged(cached)) return undefined
+    const { user, expiresAtMs, lease } = cached
+    return Date.now() < expiresAtMs || (lease !== undefined && this.#hasLease(lease)) ? user : EXPIRED_TOKEN
   }
 
-  #isStored({ name, stored }: Known): boolean {
-    const now = this.#source.rights.user(name)?.password
-    return now !== undefined && Buffer.compare(now, stored) === 0
+  #isPasswordUnchanged({ name, stored }: CachedResult): boolean {
+    const currentPassword = this.#source.rights.user(name)?.password
+    return currentPassword !== undefined && Buffer.compare(currentPassword, stored) === 0
   }
 
-  #remember(hash: string, known: Known): void {
-    if (this.#known.size >= MOST_KNOWN) this.#known.delete(this.#known.keys().next().value!)
-    this.#known.set(hash, known)
+  #addToCache(hash: string, cached: CachedResult): void {
+    if (this.#cache.size >= MAX_CACHED) this.#cache.delete(this.#cache.keys().next().value!)
+    this.#cache.set(hash, cached)
   }
 }
 
-function hashOf(given: string): string {
-  return createHash('sha256').update(given).digest('base64')
+function hashOf(text: string): string {
+  return createHash('sha256').update(text).digest('base64')
 }
 
 /** Parses Basic authentication credentials (RFC 7617). Returns undefined if there are none. */

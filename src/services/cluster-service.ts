@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import type { handleUnaryCall } from '@grpc/grpc-js'
-import { atMost, type Clock } from '../clock.ts'
+import { waitAtMost, type Clock } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
 import {
   transferRequest,
@@ -46,7 +46,7 @@ export interface NodeDescription {
 export type ReadStatus = (request: StatusRequest) => Promise<StatusResponse>
 
 /** Consoles poll every second, so they get cached file sizes up to this many milliseconds old. */
-const DISK_KEPT_MS = 5000
+const DISK_CACHE_MS = 5000
 
 /** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
@@ -65,7 +65,7 @@ export function statusReaders(
   const readDisk = async (): Promise<void> => {
     staleAt = Infinity
     disk = await replica.diskStatus()
-    staleAt = clock.now() + DISK_KEPT_MS
+    staleAt = clock.now() + DISK_CACHE_MS
   }
   const status = ({ activityMs }: StatusRequest): StatusResponse => ({
     ...statusOf(replica.view(), disk, description),
@@ -74,7 +74,7 @@ export function statusReaders(
   return {
     exact: (request) => readDisk().then(() => status(request)),
     async quick(request) {
-      if (clock.now() >= staleAt) await atMost(clock, DISK_WAIT_MS, readDisk())
+      if (clock.now() >= staleAt) await waitAtMost(clock, DISK_WAIT_MS, readDisk())
       return status(request)
     },
   }
@@ -104,8 +104,8 @@ export function transferAtLeader(
       }
       void callers.refusalOf(request.caller).then((refusal) => {
         if (refusal !== undefined) return request.fail(refusal)
-        return replica.leadership.begin(to === '' ? undefined : to).then(
-          (answer) => request.succeed(answer),
+        return replica.leadership.transferTo(to === '' ? undefined : to).then(
+          (newLeader) => request.succeed(newLeader),
           (error: unknown) => request.fail(detailOf(error)),
         )
       })
@@ -174,14 +174,14 @@ function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, membe
 
 /** Returns "serving", or the reason why this node cannot serve. */
 function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | undefined): string {
-  if (leader === undefined) return noLeaderInWords(peers)
+  if (leader === undefined) return describeNoLeader(peers)
   if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
   if (memory?.isLow) return `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`
   return 'serving'
 }
 
 /** Explains why no leader is known, as far as the peer connections show. */
-export function noLeaderInWords(peers: ReplicaView['peers']): string {
+export function describeNoLeader(peers: ReplicaView['peers']): string {
   const refused = peers.find(({ refusal }) => refusal !== '')
   if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
   const connected = peers.filter((peer) => peer.connected).length

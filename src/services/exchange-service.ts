@@ -25,7 +25,7 @@ import {
   type ClientRequest,
 } from '../wire/frames.ts'
 import { assertRoom, Reader, WireError } from '../wire/protobuf.ts'
-import { ANSWER_OVERHEAD_BYTES, type ReadAnswer, readResultSize } from '../wire/reads.ts'
+import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../wire/reads.ts'
 import { exchangeMethod } from '../wire/services.ts'
 import type { Command, CommandResult } from '../wire/types.ts'
 import type { Callers } from './callers.ts'
@@ -78,7 +78,7 @@ const PROTOCOL = Object.freeze({ min: 1, max: 1 })
 const FRAME_BYTES = 256 * 1024
 
 /** The maximum number of requests from a client frame that are decoded and submitted in one step. */
-const PIECE_REQUESTS = 256
+const REQUESTS_PER_SLICE = 256
 
 /** The protobuf tag of a request in a client frame. */
 const REQUEST_TAG = 0x12
@@ -110,39 +110,39 @@ type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
  *
  * All responses from one event loop turn (one commit, or one round of reads) are sent in a single frame.
  */
-class ClientStream implements IncomingListener, Responder<CommandResult | ReadAnswer> {
+class ClientStream implements IncomingListener, Responder<CommandResult | ReadResponse> {
   readonly stream: 'client' | 'node'
   readonly #host: ClientHost
   readonly #turns: Turns
   readonly #client: IncomingStream
   readonly #caller: Caller
-  readonly #over: () => void
+  readonly #onClosed: () => void
   readonly #keepalive: StreamKeepalive
-  readonly #answers = new ServerFrameWriter()
+  readonly #responses = new ServerFrameWriter()
   #stage: Stage
   /** The newest protocol version that both sides support. */
   #protocol = 0
   #relay: Relay | undefined
   /** The number of requests awaiting a response. */
-  #owed = 0
+  #pendingCount = 0
   #flushing = false
   /** True if the relaying node waits until it has applied the acknowledged writes. */
   #wantsApplied = false
   /** True if the buffered responses include writes. */
   #hasWritten = false
   /** True if the client has half-closed the stream and is waiting for its remaining responses. */
-  #asksNoMore = false
+  #isHalfClosed = false
   /**
    * Frames received while the stream is paused for a password check or a long frame. Undefined if it is not paused.
    */
-  #early: Uint8Array[] | undefined
+  #pausedFrames: Uint8Array[] | undefined
   /** The number of bytes flushed so far, and the large responses that count as sent once it reaches their `end`. */
-  #leftBytes = 0
+  #flushedBytes = 0
   readonly #sending: { readonly end: number; readonly sent: () => void }[] = []
-  readonly #whenGone = new Set<() => void>()
+  readonly #goneListeners = new Set<() => void>()
 
   /** @param onClosed called once, when the stream has ended */
-  constructor(host: ClientHost, turns: Turns, client: IncomingStream, origin: Origin, over: () => void) {
+  constructor(host: ClientHost, turns: Turns, client: IncomingStream, origin: Origin, onClosed: () => void) {
     this.stream = origin === 'node' ? 'node' : 'client'
     this.#stage = origin === 'node' ? 'serving' : 'greeting'
     this.#host = host
@@ -150,18 +150,18 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#client = client
     const { connection, peerName, authorization } = client
     this.#caller = { connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
-    this.#over = over
+    this.#onClosed = onClosed
     this.#keepalive = new StreamKeepalive(
       host.clock,
-      () => this.#owed > 0 || this.#early !== undefined,
+      () => this.#pendingCount > 0 || this.#pausedFrames !== undefined,
       () => this.#send(KEEPALIVE),
     )
-    client.hear(this)
+    client.listen(this)
   }
 
   /** Pushes the current leader and member addresses to the client, even if it has no pending requests. */
   clusterChanged(): void {
-    if (this.#stage === 'serving' && this.stream === 'client') this.#greet()
+    if (this.#stage === 'serving' && this.stream === 'client') this.#sendHello()
   }
 
   /** Ends the stream, so that the client switches to another node. */
@@ -177,13 +177,13 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
 
   message(bytes: Uint8Array): void {
     if (this.stream === 'node') return this.#read(bytes)
-    this.#keepalive.watch()
+    this.#keepalive.arm()
     if (this.#relay !== undefined) {
       this.#relay.toLeader(bytes)
       return
     }
-    if (this.#early !== undefined) {
-      this.#early.push(bytes)
+    if (this.#pausedFrames !== undefined) {
+      this.#pausedFrames.push(bytes)
       return
     }
     // The whole stream waits while its password is checked, so that its requests stay in order.
@@ -195,69 +195,69 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     else this.#read(bytes)
   }
 
-  #pause(early: Uint8Array[]): void {
-    this.#early = early
+  #pause(pausedFrames: Uint8Array[]): void {
+    this.#pausedFrames = pausedFrames
     this.#client.pause()
   }
 
   #resume(): void {
-    const early = this.#early!
-    this.#early = undefined
+    const pausedFrames = this.#pausedFrames!
+    this.#pausedFrames = undefined
     if (this.#stage === 'closed') return
     this.#client.resume()
     const isReady = this.#stage === 'serving' && !(this.#host.callers.userOf(this.#caller) instanceof Promise)
-    if (isReady) this.#readInTurns(early)
-    else for (const frame of early) this.message(frame)
-    if (this.#asksNoMore) this.ended()
+    if (isReady) this.#readInTurns(pausedFrames)
+    else for (const frame of pausedFrames) this.message(frame)
+    if (this.#isHalfClosed) this.ended()
   }
 
   /** Later frames wait for the last slice, so that requests stay in order. */
   #readInTurns(frames: readonly Uint8Array[]): void {
-    let pieces: Uint8Array[]
+    let slices: Uint8Array[]
     try {
-      pieces = frames.flatMap(piecesOf)
+      slices = frames.flatMap(splitFrame)
     } catch (error) {
-      return this.#unreadable(error)
+      return this.#rejectMalformed(error)
     }
-    if (pieces.length === 1) return this.#read(pieces[0]!)
+    if (slices.length === 1) return this.#read(slices[0]!)
     let next = 0
     const readNext = (): void => {
-      const piece = pieces[next++]!
-      if (this.#stage === 'serving') this.#read(piece)
+      const slice = slices[next++]!
+      if (this.#stage === 'serving') this.#read(slice)
       // Resume outside this turn, which would otherwise include the next frame's turns.
-      if (next === pieces.length && this.#early !== undefined) queueMicrotask(() => this.#resume())
+      if (next === slices.length && this.#pausedFrames !== undefined) queueMicrotask(() => this.#resume())
     }
-    pieces.forEach(() => this.#turns.run(this.#caller.connection, readNext))
-    if (next < pieces.length) this.#pause([])
+    slices.forEach(() => this.#turns.run(this.#caller.connection, readNext))
+    if (next < slices.length) this.#pause([])
   }
 
   #read(bytes: Uint8Array): void {
     try {
       const frame = decodeClientFrame(bytes)
       if (this.#stage === 'serving') this.#receive(frame)
-      else if (frame.hello !== undefined) this.#begin(frame.hello)
+      else if (frame.hello !== undefined) this.#handleHello(frame.hello)
       else this.#refuse('the first frame of an Exchange stream must be a hello')
     } catch (error) {
-      this.#unreadable(error)
+      this.#rejectMalformed(error)
     }
   }
 
-  #unreadable(error: unknown): void {
+  #rejectMalformed(error: unknown): void {
     if (!(error instanceof WireError)) throw error
     this.#refuse(`malformed frame: ${error.message}`)
   }
 
   left(bytes: number): void {
-    this.#relay?.clientTook()
-    this.#leftBytes += bytes
-    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#leftBytes) this.#sending.shift()!.sent()
+    this.#relay?.clientDrained()
+    this.#flushedBytes += bytes
+    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#flushedBytes) this.#sending.shift()!.sent()
   }
 
   ended(): void {
-    this.#asksNoMore = true
-    if (this.#early !== undefined) return
+    this.#isHalfClosed = true
+    if (this.#pausedFrames !== undefined) return
     if (this.#relay !== undefined) this.#relay.endOfRequests()
-    else if (this.#owed === 0) queueMicrotask(this.#flush)
+    else if (this.#pendingCount === 0) queueMicrotask(this.#flush)
   }
 
   closed(): void {
@@ -266,19 +266,19 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#keepalive.stop()
     this.#relay?.close()
     // Newest first: the newer reads are still queued, and must not be admitted as the older ones are released.
-    for (const run of [...this.#whenGone].reverse()) run()
-    this.#over()
+    for (const run of [...this.#goneListeners].reverse()) run()
+    this.#onClosed()
   }
 
   // ---- hello ----
 
-  #begin(hello: ClientHello): void {
+  #handleHello(hello: ClientHello): void {
     const { channels, id, replica } = this.#host
     const { min, max } = PROTOCOL
     if (hello.protocolMin > max || hello.protocolMax < min) {
-      const theirs = `${hello.protocolMin} to ${hello.protocolMax}`
+      const clientVersions = `${hello.protocolMin} to ${hello.protocolMax}`
       this.#refuse(
-        `the client supports protocol ${theirs}, but this node supports ${min} to ${max}: use compatible versions`,
+        `the client supports protocol ${clientVersions}, but this node supports ${min} to ${max}: use compatible versions`,
       )
       return
     }
@@ -299,10 +299,10 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#stage = 'serving'
     this.#protocol = Math.min(hello.protocolMax, max)
     this.#wantsApplied = this.#caller.forwarded === true && hello.wantsApplied === true
-    this.#greet()
+    this.#sendHello()
   }
 
-  #greet(): void {
+  #sendHello(): void {
     const { id: nodeId, replica } = this.#host
     const [leader, members] = [replica.leaderHint(), replica.memberChanges.clientAddresses()]
     this.#send(encodeServerHello({ protocol: this.#protocol, ...replica.cluster, nodeId, leader, members }))
@@ -316,7 +316,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
   // ---- requests ----
 
   #receive({ requests, refused }: ClientFrame): void {
-    this.#owed += requests.length + refused.length
+    this.#pendingCount += requests.length + refused.length
     for (const { id, error } of refused) this.#reject(id, error)
     for (const request of requests) this.#submit(request)
   }
@@ -348,12 +348,12 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     }
   }
 
-  #callerOf({ connection: theirs, peerName, authorization, trace }: ClientRequest): Caller {
+  #callerOf({ connection: clientConnection, peerName, authorization, trace }: ClientRequest): Caller {
     if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
     // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
     // certificate name.
     const isCertified = this.#client.certified !== undefined
-    const connection = `${this.#caller.connection}/${theirs}`
+    const connection = `${this.#caller.connection}/${clientConnection}`
     return {
       connection,
       peerName: (isCertified && peerName) || undefined,
@@ -392,68 +392,68 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     return this.#stage === 'closed' || this.#client.congested
   }
 
-  readonly pacing: Pacing<CommandResult | ReadAnswer> = {
+  readonly pacing: Pacing<CommandResult | ReadResponse> = {
     send: (result, request, sent) => {
       this.succeeded(result, request)
       this.#flush()
       const { unsentBytes } = this.#client
       if (unsentBytes === 0 || this.#stage === 'closed') sent()
-      else this.#sending.push({ end: this.#leftBytes + unsentBytes, sent })
+      else this.#sending.push({ end: this.#flushedBytes + unsentBytes, sent })
     },
     whenGone: (run) => {
-      this.#whenGone.add(run)
-      return () => void this.#whenGone.delete(run)
+      this.#goneListeners.add(run)
+      return () => void this.#goneListeners.delete(run)
     },
   }
 
-  succeeded(result: CommandResult | ReadAnswer, { id }: Request): void {
+  succeeded(result: CommandResult | ReadResponse, { id }: Request): void {
     if ('entries' in result) {
       const { revision, entries, rest } = result
       // Flush the buffered responses before a large one. Clients have their own message size limit, and no single
       // response exceeds the default.
       const size = readResultSize(revision, entries, rest)
-      if (this.#answers.size + size + ANSWER_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
-      this.#answers.read(id, revision, entries, rest, size)
+      if (this.#responses.size + size + RESPONSE_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
+      this.#responses.read(id, revision, entries, rest, size)
     } else {
       this.#hasWritten = true
-      this.#answers.result(id, result)
+      this.#responses.result(id, result)
     }
     this.#flushSoon()
   }
 
   failed(error: ErrorDetail, id: number): void {
-    this.#answers.error(id, error)
+    this.#responses.error(id, error)
     this.#flushSoon()
   }
 
   held(holding: Holding | undefined, id: number): void {
-    if (holding === undefined) this.#answers.notHeld(id)
-    else if (this.stream === 'client') this.#answers.held(id, holding)
+    if (holding === undefined) this.#responses.notHeld(id)
+    else if (this.stream === 'client') this.#responses.held(id, holding)
     this.#flushSoon()
   }
 
   /** A microtask runs after the driver's cycle has finished, when all of its responses are buffered. */
   #flushSoon(): void {
-    if (this.#answers.size >= FRAME_BYTES) this.#flush()
-    if (this.#flushing || this.#answers.empty) return
+    if (this.#responses.size >= FRAME_BYTES) this.#flush()
+    if (this.#flushing || this.#responses.empty) return
     this.#flushing = true
     queueMicrotask(this.#flush)
   }
 
   readonly #flush = (): void => {
     this.#flushing = false
-    if (!this.#answers.empty) {
-      this.#owed -= this.#answers.count
+    if (!this.#responses.empty) {
+      this.#pendingCount -= this.#responses.count
       const { applied, status } = this.#host.replica
-      const tellsCommit = this.stream === 'node' && this.#hasWritten
-      const frame = tellsCommit ? this.#answers.take(applied.index, status.term) : this.#answers.take()
+      const includesCommit = this.stream === 'node' && this.#hasWritten
+      const frame = includesCommit ? this.#responses.take(applied.index, status.term) : this.#responses.take()
       if (this.#stage !== 'closed') {
         if (this.#wantsApplied && this.#hasWritten) this.#send(encodeApplied(applied.index))
         this.#send(frame)
       }
       this.#hasWritten = false
     }
-    if (this.#asksNoMore && this.#owed === 0 && this.#early === undefined && this.#stage !== 'closed')
+    if (this.#isHalfClosed && this.#pendingCount === 0 && this.#pausedFrames === undefined && this.#stage !== 'closed')
       this.#client.end()
   }
 
@@ -468,25 +468,25 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
 }
 
 /** Splits a client frame at request boundaries into smaller frames. Throws a WireError if the frame is malformed. */
-function piecesOf(frame: Uint8Array): Uint8Array[] {
+function splitFrame(frame: Uint8Array): Uint8Array[] {
   const reader = new Reader(frame)
-  const pieces: Uint8Array[] = []
+  const slices: Uint8Array[] = []
   let [start, count] = [0, 0]
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     reader.skip(tag)
     if (tag !== REQUEST_TAG) continue
     assertRoom(count++, 'requests')
-    if (count % PIECE_REQUESTS === 0) pieces.push(frame.subarray(start, (start = reader.position)))
+    if (count % REQUESTS_PER_SLICE === 0) slices.push(frame.subarray(start, (start = reader.position)))
   }
-  if (start < frame.length) pieces.push(frame.subarray(start))
-  return pieces
+  if (start < frame.length) slices.push(frame.subarray(start))
+  return slices
 }
 
 /**
  * The keepalive interval, in milliseconds. It must stay well below the client library's `QUIET_MS`, the period of
  * silence after which clients try other nodes.
  */
-const EVERY_MS = 150
+const KEEPALIVE_INTERVAL_MS = 150
 
 /**
  * Sends regular keepalives on a client's stream while a response is pending or a long request is arriving. Otherwise
@@ -494,7 +494,7 @@ const EVERY_MS = 150
  */
 class StreamKeepalive {
   readonly #clock: Clock
-  readonly #owes: () => boolean
+  readonly #isWaiting: () => boolean
   readonly #send: () => void
   #incoming = false
   #timer: Timer | undefined
@@ -503,21 +503,21 @@ class StreamKeepalive {
    * @param isWaiting returns whether the client is waiting for a response
    * @param send sends the client an empty frame
    */
-  constructor(clock: Clock, owes: () => boolean, send: () => void) {
+  constructor(clock: Clock, isWaiting: () => boolean, send: () => void) {
     this.#clock = clock
-    this.#owes = owes
+    this.#isWaiting = isWaiting
     this.#send = send
   }
 
   /** Call when requests arrive. */
-  watch(): void {
-    this.#timer ??= this.#clock.after(EVERY_MS, this.#due)
+  arm(): void {
+    this.#timer ??= this.#clock.after(KEEPALIVE_INTERVAL_MS, this.#onTimer)
   }
 
   /** Call when part of a request arrives. */
   arriving(): void {
     this.#incoming = true
-    this.watch()
+    this.arm()
   }
 
   /** Call when the client is gone. */
@@ -526,11 +526,11 @@ class StreamKeepalive {
     this.#timer = undefined
   }
 
-  readonly #due = (): void => {
+  readonly #onTimer = (): void => {
     this.#timer = undefined
-    if (!this.#incoming && !this.#owes()) return
+    if (!this.#incoming && !this.#isWaiting()) return
     this.#incoming = false
-    this.watch()
+    this.arm()
     this.#send()
   }
 }

@@ -1,7 +1,7 @@
 import { isOwnPassword } from '../kv/rights.ts'
 import type { Codec } from '../wire/codec.ts'
 import { refusal, refusalFor } from '../wire/error-detail.ts'
-import { encodedRead, futureRevision, type ReadAnswer, type ReadRequest } from '../wire/reads.ts'
+import { encodedRead, futureRevision, type ReadResponse, type ReadRequest } from '../wire/reads.ts'
 import { rightsTable } from '../wire/rights.ts'
 import { kvMethods } from '../wire/services.ts'
 import type { Command, CommandResult, KeyEntry, Operation, SessionChange } from '../wire/types.ts'
@@ -14,26 +14,26 @@ import type { MethodName } from './request-meter.ts'
 import type { Method } from './request.ts'
 
 type Write = Omit<Method<Command, CommandResult>, 'path'>
-type Read = Omit<Method<ReadRequest, ReadAnswer>, 'path'>
+type Read = Omit<Method<ReadRequest, ReadResponse>, 'path'>
 type Response = Codec<Partial<CommandResult>, CommandResult>
 
 /** Defaults for the result fields that a response may omit. */
-const UNSAID: CommandResult = Object.freeze({ revision: 0, succeeded: true, current: undefined, session: 0 })
+const RESULT_DEFAULTS: CommandResult = Object.freeze({ revision: 0, succeeded: true, current: undefined, session: 0 })
 
 function resultOf({ encode, decode }: Response): Codec<CommandResult> {
-  return { encode, decode: (bytes) => ({ ...UNSAID, ...decode(bytes) }) }
+  return { encode, decode: (bytes) => ({ ...RESULT_DEFAULTS, ...decode(bytes) }) }
 }
 
-function write<Asked extends Command>(request: Codec<Asked>, response: Response): Write {
+function write<Body extends Command>(request: Codec<Body>, response: Response): Write {
   return {
     kind: 'command',
-    request: request,
+    request,
     response: resultOf(response),
-    execute: (asked, { store }) => store.write(asked.body, asked, asked.bytes),
+    execute: (pending, { store }) => store.write(pending.body, pending, pending.bytes),
   }
 }
 
-function change<Type extends SessionChange['type'], Fields>(
+function sessionChange<Type extends SessionChange['type'], Fields>(
   type: Type,
   request: Codec<Fields>,
   response: Response,
@@ -42,12 +42,12 @@ function change<Type extends SessionChange['type'], Fields>(
     kind: 'other',
     request: { encode: request.encode, decode: (bytes) => ({ type, ...request.decode(bytes) }) },
     response: resultOf(response),
-    execute: (asked, { store }) => store.changeSession(asked.body as unknown as SessionChange, asked),
+    execute: (pending, { store }) => store.changeSession(pending.body as unknown as SessionChange, pending),
   }
 }
 
-function read(request: Codec<ReadRequest>, response: Codec<ReadAnswer>): Read {
-  return { kind: 'read', request, response, execute: (asked, { store }) => store.read(asked) }
+function read(request: Codec<ReadRequest>, response: Codec<ReadResponse>): Read {
+  return { kind: 'read', request, response, execute: (pending, { store }) => store.read(pending) }
 }
 
 const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
@@ -59,7 +59,7 @@ function leaseRead(renew: boolean): Read {
   const { leasesRequest, leasesResponse } = leases
   return read(
     {
-      encode: (asked) => leasesRequest.encode(asked.leases!),
+      encode: (body) => leasesRequest.encode(body.leases!),
       decode: (bytes) => ({ ...LATEST, leases: { ...leasesRequest.decode(bytes), renew } }),
     },
     {
@@ -134,8 +134,8 @@ export const KV_METHODS = withPaths({
       decode: (bytes) => ({ ...NO_ENTRIES, rest: { ...NO_REST, rights: rightsTable.decode(bytes) } }),
     },
   ),
-  OpenSession: change('open', sessions.openSessionRequest, sessions.openSessionResponse),
-  CloseSession: change('close', sessions.closeSessionRequest, sessions.closeSessionResponse),
+  OpenSession: sessionChange('open', sessions.openSessionRequest, sessions.openSessionResponse),
+  CloseSession: sessionChange('close', sessions.closeSessionRequest, sessions.closeSessionResponse),
 } satisfies Readonly<Record<MethodName, unknown>>)
 
 function withPaths<Methods extends Partial<Record<keyof typeof kvMethods, object>>>(
@@ -148,7 +148,7 @@ function withPaths<Methods extends Partial<Record<keyof typeof kvMethods, object
   return Object.freeze(Object.fromEntries(named)) as ReturnType<typeof withPaths<Methods>>
 }
 
-const METHOD_OF: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> = Object.freeze({
+const METHOD_BY_OPERATION: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> = Object.freeze({
   put: KV_METHODS.Put,
   putMany: KV_METHODS.PutMany,
   delete: KV_METHODS.Delete,
@@ -161,10 +161,10 @@ const METHOD_OF: Readonly<Record<Operation['type'], Method<Command, CommandResul
 })
 
 export function methodOfWrite({ type }: Operation): Method<Command, CommandResult> {
-  return METHOD_OF[type]
+  return METHOD_BY_OPERATION[type]
 }
 
-export function methodOfRead({ keys, range, leases, rights }: ReadRequest): Method<ReadRequest, ReadAnswer> {
+export function methodOfRead({ keys, range, leases, rights }: ReadRequest): Method<ReadRequest, ReadResponse> {
   if (rights) return KV_METHODS.Rights
   if (leases !== undefined) return leases.renew ? KV_METHODS.KeepLeaseAlive : KV_METHODS.LeaseTimeToLive
   return range !== undefined ? KV_METHODS.Range : keys.length === 1 ? KV_METHODS.Get : KV_METHODS.GetMany

@@ -2,13 +2,13 @@ import type { Clock, Timer } from '../clock.ts'
 import type { LocalRead } from '../replica/pending.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import { type BudgetUser, type ResponseBudget, SMALL_BYTES, WORKING_BYTES } from '../rpc/response-budget.ts'
-import { type ReadAnswer, readResultSize } from '../wire/reads.ts'
-import type { Pacing, ReadTurn, Request } from './request.ts'
+import { type ReadResponse, readResultSize } from '../wire/reads.ts'
+import type { Pacing, ReadAdmission, Request } from './request.ts'
 
 /** The size of a full page with the default limits. */
 const PAGE_BYTES = 4 * 1024 * 1024
 
-export interface LargeReadParts {
+export interface LargeReadDeps {
   readonly budget: ResponseBudget
   readonly clock: Clock
   /** Retries a request. */
@@ -20,41 +20,41 @@ export interface LargeReadParts {
  * node's budget until the client has consumed it. A read that must wait discards its result and runs again when
  * admitted, so that waiting uses no memory.
  */
-export class LargeRead implements BudgetUser, ReadTurn {
+export class LargeRead implements BudgetUser, ReadAdmission {
   readonly connection: unknown
   /** Keeps one client's pages below the backlog at which its small reads would be refused. */
   readonly maxPerConnection = 3
-  readonly #parts: LargeReadParts
-  readonly #request: Request<LocalRead, ReadAnswer>
-  readonly #pacing: Pacing<ReadAnswer>
+  readonly #deps: LargeReadDeps
+  readonly #request: Request<LocalRead, ReadResponse>
+  readonly #pacing: Pacing<ReadResponse>
   readonly #body: LocalRead
   #stage: 'probing' | 'waiting' | 'reading' | 'sending' = 'probing'
   #stopListening: (() => void) | undefined
   #stallTimer: Timer | undefined
 
-  constructor(parts: LargeReadParts, request: Request<LocalRead, ReadAnswer>, pacing: Pacing<ReadAnswer>) {
+  constructor(deps: LargeReadDeps, request: Request<LocalRead, ReadResponse>, pacing: Pacing<ReadResponse>) {
     this.connection = request.connection
-    this.#parts = parts
+    this.#deps = deps
     this.#request = request
     this.#pacing = pacing
     this.#body = request.body
     if (request.body.range !== undefined) request.body = { ...request.body, pageBytes: SMALL_BYTES }
   }
 
-  isReady(answer: ReadAnswer): boolean {
+  isReady(result: ReadResponse): boolean {
     if (this.#stage !== 'probing') return true
-    const { budget } = this.#parts
-    const { revision, entries, rest } = answer
+    const { budget } = this.#deps
+    const { revision, entries, rest } = result
     const size = readResultSize(revision, entries, rest)
     const limit = this.#body.range?.limit || Infinity
-    const isCut = rest?.more === true && entries.length < limit
-    if (!isCut && size <= SMALL_BYTES) return true
-    const expected = isCut ? Math.min(PAGE_BYTES, (size * limit) / Math.max(1, entries.length)) : size
+    const isTruncated = rest?.more === true && entries.length < limit
+    if (!isTruncated && size <= SMALL_BYTES) return true
+    const expected = isTruncated ? Math.min(PAGE_BYTES, (size * limit) / Math.max(1, entries.length)) : size
     const extra = Math.max(0, Math.ceil(expected) - WORKING_BYTES)
     this.#request.body = this.#body
     this.#stopListening = this.#pacing.whenGone(() => this.#cancel())
     const isAdmitted = budget.tryAdmit(this)
-    if (isAdmitted && !isCut && (extra === 0 || budget.tryKeep(this, extra))) {
+    if (isAdmitted && !isTruncated && (extra === 0 || budget.tryReserve(this, extra))) {
       this.#stage = 'reading'
       return true
     }
@@ -64,18 +64,18 @@ export class LargeRead implements BudgetUser, ReadTurn {
     return false
   }
 
-  respond(answer: ReadAnswer): void {
+  respond(result: ReadResponse): void {
     const request = this.#request
-    if (this.#stage === 'probing') return request.responder.succeeded(answer, request)
+    if (this.#stage === 'probing') return request.responder.succeeded(result, request)
     this.#stage = 'sending'
-    this.#stallTimer = this.#parts.budget.awaitClient(this)
-    this.#pacing.send(answer, request, () => this.release())
+    this.#stallTimer = this.#deps.budget.awaitClient(this)
+    this.#pacing.send(result, request, () => this.release())
   }
 
   release(): void {
     this.#stopListening?.()
     this.#stallTimer?.cancel()
-    this.#parts.budget.release(this)
+    this.#deps.budget.release(this)
   }
 
   /** The response has already been handed to the connection, where the limits on unread responses apply. */
@@ -85,13 +85,13 @@ export class LargeRead implements BudgetUser, ReadTurn {
 
   #reserve(bytes: number): void {
     if (bytes === 0) this.#run()
-    else this.#parts.budget.grow(this, bytes, () => this.#run())
+    else this.#deps.budget.grow(this, bytes, () => this.#run())
   }
 
   #run(): void {
     this.#stage = 'reading'
     // Deferred, because the budget or the replica is in the middle of another read.
-    this.#parts.clock.soon(() => this.#parts.attempt(this.#request))
+    this.#deps.clock.soon(() => this.#deps.attempt(this.#request))
   }
 
   /** A read that is already running is stopped by the replica. */

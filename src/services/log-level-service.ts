@@ -12,7 +12,7 @@ import type { Callers } from './callers.ts'
 import type { Method } from './request.ts'
 
 /** `Cluster.LogLevel`: gets or sets this node's log level. It is never forwarded, so it works without a leader. */
-export function logLevelHere(
+export function localLogLevel(
   id: string,
   logger: Logger,
   callers: Pick<Callers, 'refusalOf'>,

@@ -1,7 +1,7 @@
 import type { Clock } from '../clock.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Diagnosis } from '../replica/diagnosis/diagnosis.ts'
-import { rounded, type SlowLog } from '../replica/diagnosis/slow-log.ts'
+import { roundMs, type SlowLog } from '../replica/diagnosis/slow-log.ts'
 import type { Tracer } from '../replica/diagnosis/tracer.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { ReadRequest } from '../wire/reads.ts'
@@ -21,7 +21,7 @@ const WAITS_FOR = Object.freeze({
 
 type Stage = keyof typeof WAITS_FOR
 
-export interface ObserverParts {
+export interface ObserverDeps {
   readonly id: NodeId
   readonly clock: Clock
   readonly log: SlowLog
@@ -36,24 +36,24 @@ export interface ObserverParts {
  */
 export class RequestObserver {
   readonly meter = new RequestMeter()
-  readonly #parts: ObserverParts
+  readonly #deps: ObserverDeps
 
-  constructor(parts: ObserverParts) {
-    this.#parts = parts
+  constructor(deps: ObserverDeps) {
+    this.#deps = deps
   }
 
   /** Call when an attempt starts. Time spent checking a password before the first attempt is not counted. */
   attempted(request: Request): void {
-    const { clock, tracer } = this.#parts
+    const { clock, tracer } = this.#deps
     request.attemptedAt = clock.now()
     request.confirmedAt = 0
     if (request.attempts > 0) return
     request.startedAt = request.attemptedAt
-    request.span = tracer?.begin(request.method.path.slice(1), request.caller.trace)
+    request.span = tracer?.startSpan(request.method.path.slice(1), request.caller.trace)
   }
 
   finished(request: Request, error?: ErrorDetail): void {
-    const { clock, log } = this.#parts
+    const { clock, log } = this.#deps
     const { leader, method, span } = request
     const ms = clock.now() - request.startedAt
     const durations = method.name === undefined ? undefined : this.meter.count(method.name)
@@ -66,11 +66,11 @@ export class RequestObserver {
     }
     // A redirect is not a failure: the request gets its span on the node that it goes to next.
     const isTraced = span !== undefined && span.isSampled && error?.code !== 'NOT_LEADER'
-    if (isTraced || ms > log.limitMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
+    if (isTraced || ms > log.thresholdMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
   }
 
   #report(request: Request, ms: number, error: string | undefined, isTraced: boolean): void {
-    const { diagnosis, id, log } = this.#parts
+    const { diagnosis, id, log } = this.#deps
     const { leader, startedAt, user } = request
     const span = isTraced ? request.span : undefined
     const method = request.method.path.slice(request.method.path.lastIndexOf('/') + 1)
@@ -97,21 +97,21 @@ export class RequestObserver {
         span.child(node === id ? 'write log' : 'replicate', from, to, node)
       span.end(ms, error, { 'rpc.method': method, 'balsa.log.index': index })
     }
-    if (ms <= log.limitMs && !log.isDebug) return
-    const disksMs = disks.map(({ node, from, to }) => [node, rounded(to - from)] as const)
+    if (ms <= log.thresholdMs && !log.isDebug) return
+    const disksMs = disks.map(({ node, from, to }) => [node, roundMs(to - from)] as const)
     const fields = {
       method,
       user,
       error,
       index,
       forwardedTo: leader?.id,
-      stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, rounded(to - from)])),
+      stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, roundMs(to - from)])),
       disksMs: disks.length > 0 ? Object.fromEntries(disksMs) : undefined,
       traceId: span?.context()?.traceparent.split('-')[1],
     }
     const longest = stages.reduce((a, b) => (b.to - b.from > a.to - a.from ? b : a))
-    if (ms > log.limitMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)
-    else log.debug('handled a request', { ms: rounded(ms), ...fields })
+    if (ms > log.thresholdMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)
+    else log.debug('handled a request', { ms: roundMs(ms), ...fields })
   }
 }
 

@@ -12,13 +12,13 @@ import type { Method } from './request.ts'
  *
  * @param run called on the leader. If it throws a BalsaError, the caller receives that error's code.
  */
-export function operatorMethod<Request, Answer extends object>(
+export function operatorMethod<Request, Result extends object>(
   replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
-  method: Pick<Method<Request, Answer>, 'path' | 'request' | 'response'>,
-  run: (request: Request) => Promise<Answer | ErrorDetail>,
-): Method<Request, Answer> {
-  async function answer(request: Request, caller: Caller): Promise<Answer | ErrorDetail> {
+  method: Pick<Method<Request, Result>, 'path' | 'request' | 'response'>,
+  run: (request: Request) => Promise<Result | ErrorDetail>,
+): Method<Request, Result> {
+  async function handle(request: Request, caller: Caller): Promise<Result | ErrorDetail> {
     // A follower checks before forwarding, because only it knows where the call came from.
     const denied = await callers.refusalOf(caller)
     if (denied !== undefined) return denied
@@ -36,7 +36,7 @@ export function operatorMethod<Request, Answer extends object>(
     ...method,
     kind: 'other',
     execute(request) {
-      void answer(request.body, request.caller)
+      void handle(request.body, request.caller)
         .catch((error: unknown) =>
           error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
         )

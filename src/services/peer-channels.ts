@@ -13,7 +13,7 @@ import type { UnaryMethod } from '../wire/services.ts'
 export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>
 
 /** Nothing listens here, so a call to a node without an address fails like a call to a node that is down. */
-const NOWHERE = '127.0.0.1:0'
+const UNREACHABLE_ADDRESS = '127.0.0.1:0'
 
 /**
  * Channels for calls to other nodes. They use peer addresses, because client addresses may be unreachable from here,
@@ -31,11 +31,11 @@ export class PeerChannels {
 
   /** A removed leader may still be called briefly, until a new one is elected. */
   to(id: NodeId): PeerChannel {
-    const known = this.#channels.get(id)
+    const existing = this.#channels.get(id)
     const address = this.#members.others.get(id)
-    if (known !== undefined && (address === undefined || known.address === address)) return known
-    known?.close()
-    const channel = this.#open(address ?? NOWHERE)
+    if (existing !== undefined && (address === undefined || existing.address === address)) return existing
+    existing?.close()
+    const channel = this.#open(address ?? UNREACHABLE_ADDRESS)
     this.#channels.set(id, channel)
     return channel
   }
@@ -44,23 +44,23 @@ export class PeerChannels {
    * Sends this node's own request to another node, which skips permission checks for it. Rejects with an Error that
    * has gRPC's `code` and `details`.
    */
-  async ask<Request, Response>(
+  async invoke<Request, Response>(
     method: UnaryMethod<Request, Response>,
     request: Request,
     id: NodeId,
     timeoutMs: number,
   ): Promise<Response> {
     const response = await new Promise<Uint8Array>((resolve, reject) => {
-      const fail = (why: CallStatus): void => {
+      const fail = (cause: CallStatus): void => {
         clearTimeout(timer)
-        reject(Object.assign(new Error(why.details), why))
+        reject(Object.assign(new Error(cause.details), cause))
       }
       const call = this.to(id).call(method.path, method.requestSerialize(request), timeoutMs, {
-        answered(bytes) {
+        succeeded(bytes) {
           clearTimeout(timer)
           resolve(bytes)
         },
-        failed: (why, trailers) => fail(grpcError(errorIn(trailers) ?? unreached(why, id))),
+        failed: (cause, trailers) => fail(grpcError(errorIn(trailers) ?? unreachableError(cause, id))),
       })
       const timer = startTimer(timeoutMs, () => {
         call.abort()
@@ -86,12 +86,12 @@ export class PeerChannels {
  * Returns the error for a call that got no response. The outcome is unknown, unless the request definitely did not
  * arrive.
  */
-export function unreached(why: StreamStatus, leader: NodeId): ErrorDetail {
-  const timedOut = why.code === status.DEADLINE_EXCEEDED
+export function unreachableError(cause: StreamStatus, leader: NodeId): ErrorDetail {
+  const timedOut = cause.code === status.DEADLINE_EXCEEDED
   return {
     code: timedOut ? 'TIMEOUT' : 'UNAVAILABLE',
-    message: `the leader, ${leader}, ${timedOut ? 'did not respond in time' : `could not be reached: ${why.details}`}`,
-    notExecuted: why.unprocessed === true,
+    message: `the leader, ${leader}, ${timedOut ? 'did not respond in time' : `could not be reached: ${cause.details}`}`,
+    notExecuted: cause.unprocessed === true,
     leader: undefined,
   }
 }

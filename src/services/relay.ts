@@ -51,7 +51,7 @@ export class Relay implements MessageListener {
   }
 
   /** Call when the client has consumed some of the leader's frames. */
-  clientTook(): void {
+  clientDrained(): void {
     if (this.#client.unsentBytes <= MAX_RELAYED_BYTES) this.#leader.resume()
   }
 
@@ -87,17 +87,17 @@ export class Relay implements MessageListener {
       if (this.#client.unsentBytes > MAX_RELAYED_BYTES) this.#leader.pause()
     } else if (upTo > this.#applied.index) {
       this.#leader.pause()
-      this.#cancelWait = this.#applied.whenReached(upTo, () => this.#goOn())
+      this.#cancelWait = this.#applied.whenReached(upTo, () => this.#releaseHeld())
     }
   }
 
-  #goOn(): void {
+  #releaseHeld(): void {
     this.#cancelWait = undefined
     const held = this.#held
     this.#held = []
     for (const bytes of held) this.message(bytes)
     if (this.#cancelWait !== undefined) return
-    this.clientTook()
+    this.clientDrained()
     if (this.#ending !== undefined) this.closed(this.#ending.why)
   }
 
@@ -105,11 +105,11 @@ export class Relay implements MessageListener {
     if (this.#leader.unsentBytes <= MAX_RELAYED_BYTES) this.#client.resume()
   }
 
-  closed(why: StreamStatus | undefined): void {
-    if (this.#cancelWait !== undefined) this.#ending = { why }
-    else if (why === undefined) this.#client.end()
+  closed(cause: StreamStatus | undefined): void {
+    if (this.#cancelWait !== undefined) this.#ending = { why: cause }
+    else if (cause === undefined) this.#client.end()
     else {
-      const details = `the stream to the leader broke: ${why.details}`
+      const details = `the stream to the leader broke: ${cause.details}`
       this.#client.fail({ code: status.UNAVAILABLE, details })
     }
   }

@@ -1,4 +1,4 @@
-import { Durations } from '../clock.ts'
+import { DurationHistogram } from '../clock.ts'
 import { GRPC_STATUS, type ErrorCode } from '../errors.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 
@@ -24,13 +24,13 @@ interface FailureCounts {
 interface Tally {
   /** Stored in a typed array, because V8 would otherwise allocate a new heap number on every request. */
   readonly count: Float64Array
-  readonly durations: Durations
+  readonly durations: DurationHistogram
 }
 
 /** Counts a node's requests by method, and times a sample of them. */
 export class RequestMeter {
   readonly #tallies = Object.fromEntries(
-    METHODS.map((method) => [method, { count: new Float64Array(1), durations: new Durations() }]),
+    METHODS.map((method) => [method, { count: new Float64Array(1), durations: new DurationHistogram() }]),
   ) as Readonly<Record<MethodName, Tally>>
   /**
    * Every code is initialized up front, because Prometheus misses the first increase of a counter that starts at 1.
@@ -40,7 +40,7 @@ export class RequestMeter {
   )
 
   /** Counts a request. Returns the histogram for its duration if it is sampled. */
-  count(method: MethodName): Durations | undefined {
+  count(method: MethodName): DurationHistogram | undefined {
     const { count, durations } = this.#tallies[method]
     return (count[0]!++ & (TIMED_EVERY - 1)) === 0 ? durations : undefined
   }
@@ -59,7 +59,7 @@ export class RequestMeter {
     return this.#tallies[method].count[0]!
   }
 
-  durationsOf(method: MethodName): Durations {
+  durationsOf(method: MethodName): DurationHistogram {
     return this.#tallies[method].durations
   }
 

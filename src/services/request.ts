@@ -5,7 +5,7 @@ import type { LeaderHint } from '../errors.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
-import type { ReadAnswer } from '../wire/reads.ts'
+import type { ReadResponse } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 
@@ -69,10 +69,10 @@ export interface Pacing<Result> {
 }
 
 /** A read's slot in the response budget. */
-export interface ReadTurn {
+export interface ReadAdmission {
   /** False if the result must be discarded. The request then either runs again when admitted, or fails. */
-  isReady(answer: ReadAnswer): boolean
-  respond(answer: ReadAnswer): void
+  isReady(result: ReadResponse): boolean
+  respond(result: ReadResponse): void
   /** Call if the request ends without `respond`. */
   release(): void
 }
@@ -109,7 +109,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   confirmedAt = 0
   index = 0
   span: RequestSpan | undefined
-  turn: ReadTurn | undefined
+  admission: ReadAdmission | undefined
 
   constructor(
     completion: Completion,
@@ -137,7 +137,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     return this.responder.congested === true || this.caller.cancelled === true
   }
 
-  get needsCommitNews(): boolean {
+  get needsCommitNotice(): boolean {
     return this.caller.forwarded === true && this.responder.stream !== 'node'
   }
 

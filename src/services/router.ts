@@ -4,18 +4,18 @@ import type { Replica } from '../replica/replica.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ResponseBudget } from '../rpc/response-budget.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
+import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
-import { Forwarder, type ForwarderParts } from './forwarder.ts'
-import { LargeRead, type LargeReadParts } from './large-read.ts'
+import { Forwarder, type ForwarderDeps } from './forwarder.ts'
+import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import type { RequestObserver } from './observer.ts'
 import { type Completion, type Method, Request, type Responder } from './request.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
-const PAUSE_MS = 25
+const RETRY_DELAY_MS = 25
 
-export interface RouterParts extends ForwarderParts {
-  readonly replica: ForwarderParts['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
+export interface RouterDeps extends ForwarderDeps {
+  readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestObserver
   readonly clock: Clock
@@ -31,20 +31,20 @@ export interface RouterParts extends ForwarderParts {
  */
 export class Router implements Completion {
   readonly observer: RequestObserver
-  readonly #parts: RouterParts
+  readonly #deps: RouterDeps
   readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
   readonly #forwarder: Forwarder
-  readonly #largeReads: LargeReadParts | undefined
+  readonly #largeReads: LargeReadDeps | undefined
 
-  constructor(parts: RouterParts) {
-    this.observer = parts.observer
-    this.#parts = parts
-    this.#node = { store: parts.replica.store, callers: parts.callers }
-    this.#forwarder = new Forwarder(parts, (request) => {
-      request.turn?.release()
-      parts.observer.finished(request)
+  constructor(deps: RouterDeps) {
+    this.observer = deps.observer
+    this.#deps = deps
+    this.#node = { store: deps.replica.store, callers: deps.callers }
+    this.#forwarder = new Forwarder(deps, (request) => {
+      request.admission?.release()
+      deps.observer.finished(request)
     })
-    const { budget, clock } = parts
+    const { budget, clock } = deps
     this.#largeReads = budget && { budget, clock, attempt: (request) => this.#attempt(request) }
   }
 
@@ -59,24 +59,24 @@ export class Router implements Completion {
   ): void {
     const request: Request = new Request(this, method, body, caller, responder, id, bytes)
     if (method.mayBeLarge === true && this.#largeReads !== undefined) {
-      const read = request as Request<ReadRequest, ReadAnswer>
+      const read = request as Request<ReadRequest, ReadResponse>
       const { pacing } = read.responder
-      if (pacing !== undefined) read.turn = new LargeRead(this.#largeReads, read, pacing)
+      if (pacing !== undefined) read.admission = new LargeRead(this.#largeReads, read, pacing)
     }
     this.#attempt(request)
   }
 
   #attempt(request: Request): void {
-    const { callers, replica } = this.#parts
+    const { callers, replica } = this.#deps
     if (request.caller.authorization !== undefined || request.caller.peerName !== undefined)
       request.authenticatedAt = replica.applied.index
     const user = callers.userOf(request.caller)
-    if (user instanceof Promise) void user.then((known) => this.#route(request, known))
+    if (user instanceof Promise) void user.then((resolvedUser) => this.#route(request, resolvedUser))
     else this.#route(request, user)
   }
 
   #route(request: Request, user: string | undefined): void {
-    const { observer, replica } = this.#parts
+    const { observer, replica } = this.#deps
     request.user = user
     request.leader = undefined
     observer.attempted(request)
@@ -96,31 +96,31 @@ export class Router implements Completion {
   }
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
-    const { method, responder, turn } = request
-    if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
+    const { method, responder, admission } = request
+    if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
     if (error !== undefined) return this.#finish(request, error)
-    if (turn?.isReady(result as ReadAnswer) === false) return
+    if (admission?.isReady(result as ReadResponse) === false) return
     this.observer.finished(request)
-    if (turn === undefined) responder.succeeded(result, request)
-    else turn.respond(result as ReadAnswer)
+    if (admission === undefined) responder.succeeded(result, request)
+    else admission.respond(result as ReadResponse)
   }
 
   failed(request: Request, error: ErrorDetail): void {
-    const { leader: asked, method } = request
+    const { leader: forwardedTo, method } = request
     const { code, leader, notExecuted } = error
-    if (asked === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
+    if (forwardedTo === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
       return this.#forward(request, leader)
     // The leader changed before it accepted the request. This node may be the leader now.
-    const hasMoved = asked !== undefined && notExecuted && (leader?.term ?? 0) > asked.term
-    if (hasMoved && request.attempts === 1) return this.#attempt(request)
-    if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
-    if (this.#waitsForLeader(request, error)) this.#parts.clock.after(PAUSE_MS, () => this.#attempt(request))
+    const leaderChanged = forwardedTo !== undefined && notExecuted && (leader?.term ?? 0) > forwardedTo.term
+    if (leaderChanged && request.attempts === 1) return this.#attempt(request)
+    if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
+    if (this.#shouldWaitForLeader(request, error)) this.#deps.clock.after(RETRY_DELAY_MS, () => this.#attempt(request))
     else this.#finish(request, error)
   }
 
   #finish(request: Request, error: ErrorDetail): void {
-    request.turn?.release()
+    request.admission?.release()
     this.observer.finished(request, error)
     request.responder.failed(error, request.id)
   }
@@ -129,18 +129,18 @@ export class Router implements Completion {
    * True if a read was authenticated against an older state than it was served from, and authentication would now
    * give a different result. A lagging node may have accepted a revoked password, or rejected a new one.
    */
-  #hasOtherUser({ caller, authenticatedAt, confirmedAt, leader, user }: Request): boolean {
-    const { callers, replica } = this.#parts
+  #hasUserChanged({ caller, authenticatedAt, confirmedAt, leader, user }: Request): boolean {
+    const { callers, replica } = this.#deps
     if (confirmedAt === 0 || leader !== undefined) return false
     if (caller.authorization === undefined && caller.peerName === undefined) return false
     return replica.applied.index !== authenticatedAt && callers.userOf(caller) !== user
   }
 
-  #waitsForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
+  #shouldWaitForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
     const { leaderWaitMs = 0 } = responder
-    if (leaderWaitMs === 0 || !isForLackOfLeader(error, method.kind === 'read')) return false
+    if (leaderWaitMs === 0 || !isNoLeaderError(error, method.kind === 'read')) return false
     const isOverdue = caller.cancelled === true || (caller.deadline ?? Infinity) <= Date.now()
-    return !isOverdue && this.#parts.clock.now() < startedAt + leaderWaitMs
+    return !isOverdue && this.#deps.clock.now() < startedAt + leaderWaitMs
   }
 }
 
@@ -152,6 +152,6 @@ function mayForward({ caller, responder }: Request): boolean {
  * True if nothing was done because there is no leader. An error with a reason is final, so there is no point in
  * waiting.
  */
-export function isForLackOfLeader({ code, reason, notExecuted }: ErrorDetail, isRead: boolean): boolean {
+export function isNoLeaderError({ code, reason, notExecuted }: ErrorDetail, isRead: boolean): boolean {
   return (notExecuted || isRead) && reason === undefined && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
 }

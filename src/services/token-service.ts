@@ -1,4 +1,4 @@
-import { type Rights, unauthenticated } from '../kv/rights.ts'
+import { type AccessControl, unauthenticated } from '../kv/rights.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
@@ -9,12 +9,12 @@ import type { Callers } from './callers.ts'
 
 /** The current users, and the reason, if any, why this node's copy cannot be trusted. */
 interface TokenSource {
-  readonly rights: Rights
-  readonly standing: { readonly refusal: ErrorDetail | undefined }
+  readonly rights: AccessControl
+  readonly servingGuard: { readonly refusal: ErrorDetail | undefined }
 }
 
-const DEFAULT_SECONDS = 12 * 3600
-export const MOST_TOKEN_SECONDS = 30 * 24 * 3600
+const DEFAULT_TOKEN_SECONDS = 12 * 3600
+export const MAX_TOKEN_SECONDS = 30 * 24 * 3600
 
 /**
  * `Kv.IssueToken`. Each node issues tokens on its own, based on the users it knows.
@@ -24,11 +24,11 @@ export const MOST_TOKEN_SECONDS = 30 * 24 * 3600
 export function tokenHandler(
   source: TokenSource,
   callers: Pick<Callers, 'userOf' | 'expiryOf'>,
-  failed: (why: ErrorDetail) => void,
+  failed: (error: ErrorDetail) => void,
 ): UnaryHandler {
   return (call) => {
     void issue(call, source, callers).then((outcome) => {
-      if ('token' in outcome) return call.answer(issueTokenResponse.encode(outcome))
+      if ('token' in outcome) return call.respond(issueTokenResponse.encode(outcome))
       failed(outcome)
       call.fail(grpcError(outcome))
     })
@@ -40,9 +40,9 @@ async function issue(
   source: TokenSource,
   callers: Pick<Callers, 'userOf' | 'expiryOf'>,
 ): Promise<IssueTokenResponse | ErrorDetail> {
-  const seconds = wantedSeconds(call.request)
+  const seconds = requestedSeconds(call.request)
   if (typeof seconds === 'string') return invalid(seconds)
-  const { refusal } = source.standing
+  const { refusal } = source.servingGuard
   if (refusal !== undefined) return refusal
   // Read before the check: if the password changes in the meantime, the token must become invalid along with the old
   // password.
@@ -54,18 +54,18 @@ async function issue(
   if (name === undefined || stored === undefined) return unauthenticated(name)
   if (stored.length === 0)
     return invalid(`cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`)
-  const wantedMs = Math.ceil(Date.now() / 1000 + seconds) * 1000
-  const expiresAtMs = Math.min(wantedMs, callers.expiryOf(call))
+  const requestedExpiryMs = Math.ceil(Date.now() / 1000 + seconds) * 1000
+  const expiresAtMs = Math.min(requestedExpiryMs, callers.expiryOf(call))
   return { token: tokenFor(name, stored, expiresAtMs), expiresAtMs }
 }
 
 /** Returns the requested token lifetime in seconds, or an error message if the request is invalid. */
-function wantedSeconds(request: Uint8Array): number | string {
+function requestedSeconds(request: Uint8Array): number | string {
   try {
     const { ttlSeconds } = issueTokenRequest.decode(request)
-    if (ttlSeconds > MOST_TOKEN_SECONDS)
-      return `the maximum token lifetime is ${MOST_TOKEN_SECONDS} seconds (30 days)`
-    return ttlSeconds === 0 ? DEFAULT_SECONDS : ttlSeconds
+    if (ttlSeconds > MAX_TOKEN_SECONDS)
+      return `the maximum token lifetime is ${MAX_TOKEN_SECONDS} seconds (30 days)`
+    return ttlSeconds === 0 ? DEFAULT_TOKEN_SECONDS : ttlSeconds
   } catch (error) {
     if (!(error instanceof WireError)) throw error
     return error.message

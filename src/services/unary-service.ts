@@ -22,9 +22,9 @@ export function unaryHandlers(
       body = method.request.decode(call.request)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
-      const why = invalid(error.message)
-      router.observer.meter.failed(why)
-      return call.fail(grpcError(why))
+      const detail = invalid(error.message)
+      router.observer.meter.failed(detail)
+      return call.fail(grpcError(detail))
     }
     router.submit(method, body, call, new UnaryResponder(call, applied))
   }
@@ -50,32 +50,32 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
 
   send(result: unknown, { method }: Request, sent: () => void): void {
     const response = method.response.encode(result)
-    const body = this.call.answerInSlices?.(response.length)
+    const body = this.call.respondInSlices?.(response.length)
     const end = (): void => {
-      if (body === undefined) this.call.answer(response)
+      if (body === undefined) this.call.respond(response)
       else body.end()
       sent()
     }
-    const room = body?.write(response)
-    if (room === undefined) end()
-    else void room.then(end)
+    const drained = body?.write(response)
+    if (drained === undefined) end()
+    else void drained.then(end)
   }
 
   whenGone(run: () => void): () => void {
     let isListening = true
-    this.call.whenCancelled(() => isListening && run())
+    this.call.onCancel(() => isListening && run())
     return () => void (isListening = false)
   }
 
   succeeded(result: unknown, { index, method }: Request): void {
     const response = method.response.encode(result)
-    if (!this.call.forwarded || index === 0) return this.call.answer(response)
+    if (!this.call.forwarded || index === 0) return this.call.respond(response)
     // The node that forwarded a write waits until it has applied the write too.
     const trailers = encodeHeaders([
       ['grpc-status', '0'],
       [APPLIED_TRAILER, String(this.#applied.index)],
     ])
-    this.call.answer(response, trailers)
+    this.call.respond(response, trailers)
   }
 
   failed(error: ErrorDetail): void {

@@ -1,7 +1,7 @@
 import { rangeProblem, type RequestLimits } from '../replica/store.ts'
 import type { IncomingListener, IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
-import { ENCODED_NEWS } from '../watch/events.ts'
+import { WATCH_RESPONSE_FORMAT } from '../watch/events.ts'
 import type { OpenWatch, Watches, WatchSink } from '../watch/watches.ts'
 import { WireError } from '../wire/protobuf.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
@@ -9,7 +9,7 @@ import type { ClusterIds } from '../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../wire/watch.ts'
 import type { Callers } from './callers.ts'
 
-export interface WatchHandlerParts {
+export interface WatchHandlerDeps {
   readonly watches: Watches
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly limits: RequestLimits
@@ -18,37 +18,37 @@ export interface WatchHandlerParts {
 }
 
 /** `Kv.Watch`: one stream per watch. Every node serves watches from its local state. */
-export function watchHandler(parts: WatchHandlerParts): StreamHandler {
-  return (client) => client.hear(new WatchStream(parts, client))
+export function watchHandler(deps: WatchHandlerDeps): StreamHandler {
+  return (client) => client.listen(new WatchStream(deps, client))
 }
 
 /**
  * Sending to a watch pauses while more than this many bytes are buffered for it. The client's other watches may still
  * be reading, so this is far below the per-client limit.
  */
-const MOST_UNSENT_BYTES = 1024 * 1024
+const MAX_UNSENT_BYTES = 1024 * 1024
 
 class WatchStream implements IncomingListener, WatchSink {
-  readonly #parts: WatchHandlerParts
+  readonly #deps: WatchHandlerDeps
   readonly #client: IncomingStream
   #watch: OpenWatch | undefined
-  #hasAsked = false
+  #hasRequest = false
   #isClosed = false
   /** When the client's token expires, in milliseconds since the Unix epoch. */
   #expiresAtMs = Infinity
   user: string | undefined
 
-  constructor(parts: WatchHandlerParts, client: IncomingStream) {
-    this.#parts = parts
+  constructor(deps: WatchHandlerDeps, client: IncomingStream) {
+    this.#deps = deps
     this.#client = client
   }
 
   message(bytes: Uint8Array): void {
-    if (this.#hasAsked) return this.#refuse('a watch stream accepts only one request')
-    this.#hasAsked = true
+    if (this.#hasRequest) return this.#refuse('a watch stream accepts only one request')
+    this.#hasRequest = true
     try {
       const request = watchRequest.decode(bytes)
-      const problem = rangeProblem(request, this.#parts.limits)
+      const problem = rangeProblem(request, this.#deps.limits)
       if (problem === undefined) void this.#open(request)
       else this.#refuse(problem.message)
     } catch (error) {
@@ -58,15 +58,15 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   async #open(request: WatchRequest): Promise<void> {
-    const { callers, watches } = this.#parts
+    const { callers, watches } = this.#deps
     const user = callers.userOf(this.#client)
     this.user = user instanceof Promise ? await user : user
     this.#expiresAtMs = callers.expiryOf(this.#client)
-    if (this.#isClosed || !this.#introduce(request.clusterId)) return
+    if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)
     if (error === undefined) this.#watch = watches.open(request, this)
     else {
-      this.#client.send(ENCODED_NEWS.farewell(error))
+      this.#client.send(WATCH_RESPONSE_FORMAT.errorMessage(error))
       this.#client.end()
     }
   }
@@ -75,10 +75,10 @@ class WatchStream implements IncomingListener, WatchSink {
    * If the client tracks a cluster id, sends it this node's. Returns false if they differ, in which case the client
    * has been refused.
    */
-  #introduce(followed: Uint8Array | undefined): boolean {
-    if (followed === undefined) return true
-    const cluster = this.#parts.cluster()
-    const error = refusalFor(followed, cluster)
+  #sendClusterIds(expectedId: Uint8Array | undefined): boolean {
+    if (expectedId === undefined) return true
+    const cluster = this.#deps.cluster()
+    const error = clusterMismatch(expectedId, cluster)
     this.#client.send(watchResponse.encode({ revision: 0, events: [], error, cluster }))
     if (error !== undefined) this.#client.end()
     return error === undefined
@@ -88,7 +88,7 @@ class WatchStream implements IncomingListener, WatchSink {
     this.#watch?.drained()
   }
 
-  relieved(): void {
+  backlogDrained(): void {
     this.#watch?.drained()
   }
 
@@ -107,13 +107,13 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   get congested(): boolean {
-    return this.#client.unsentBytes > MOST_UNSENT_BYTES || this.#client.congested
+    return this.#client.unsentBytes > MAX_UNSENT_BYTES || this.#client.congested
   }
 
   send(message: Uint8Array): void {
-    const isOver = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
+    const isExpired = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
     // The client reconnects and then gets a token-expired error.
-    if (isOver) this.#client.end()
+    if (isExpired) this.#client.end()
     else this.#client.send(message)
   }
 
@@ -128,10 +128,10 @@ class WatchStream implements IncomingListener, WatchSink {
 }
 
 /** Returns the error if a client that expects the given cluster cannot watch this one; otherwise undefined. */
-function refusalFor(followed: Uint8Array, { clusterId, ancestors }: ClusterIds): ErrorDetail | undefined {
-  const isFollowed = (id: Uint8Array): boolean => Buffer.compare(id, followed) === 0
-  if (followed.length === 0 || isFollowed(clusterId)) return undefined
-  return ancestors.some(isFollowed)
+function clusterMismatch(expectedId: Uint8Array, { clusterId, ancestors }: ClusterIds): ErrorDetail | undefined {
+  const isExpected = (id: Uint8Array): boolean => Buffer.compare(id, expectedId) === 0
+  if (expectedId.length === 0 || isExpected(clusterId)) return undefined
+  return ancestors.some(isExpected)
     ? refusal('RESTORED', 'the cluster was restored: read the current state again and watch from there')
     : refusal('WRONG_CLUSTER', 'this node belongs to a different cluster: check the endpoints')
 }

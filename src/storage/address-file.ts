@@ -4,7 +4,7 @@ import type { Disk } from './disk.ts'
 export const ADDRESS_FILE = 'address'
 
 /** Persists the address by which the cluster knows this node. */
-export interface AddressMemory {
+export interface AddressStore {
   /** Undefined if no address has been saved yet. */
   readonly address: string | undefined
   /** Resolves once the address is durable. Rejects with DiskError or DiskFullError. */
@@ -15,10 +15,10 @@ export interface AddressMemory {
  * Stores the address in a file. If the file is missing or corrupt, the node is assumed not to have moved. If it did
  * move, its peers can only find it if their own settings list the new address.
  */
-export class AddressFile implements AddressMemory {
+export class AddressFile implements AddressStore {
   readonly #disk: Disk
   #address: string | undefined
-  #writing: Promise<void> = Promise.resolve()
+  #pendingWrite: Promise<void> = Promise.resolve()
 
   private constructor(disk: Disk, address: string | undefined) {
     this.#disk = disk
@@ -36,16 +36,16 @@ export class AddressFile implements AddressMemory {
   }
 
   remember(address: string): Promise<void> {
-    if (address === this.#address) return this.#writing
+    if (address === this.#address) return this.#pendingWrite
     this.#address = address
     // Writes are serialized because they share a temporary file.
-    const written = this.#writing.then(() => this.#disk.replaceFile(ADDRESS_FILE, encodeChecked(address)))
-    this.#writing = written.catch(() => undefined)
+    const written = this.#pendingWrite.then(() => this.#disk.replaceFile(ADDRESS_FILE, encodeChecked(address)))
+    this.#pendingWrite = written.catch(() => undefined)
     return written
   }
 
   /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
-    await this.#writing
+    await this.#pendingWrite
   }
 }

@@ -1,19 +1,19 @@
 import type { Clock } from '../clock.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
 import type { OlderCopyError } from '../errors.ts'
-import { AddressFile, type AddressMemory } from './address-file.ts'
+import { AddressFile, type AddressStore } from './address-file.ts'
 import { PeersFile } from './peers-file.ts'
 import { readVerdict, writeVerdict } from './verdict-file.ts'
 import { damaged } from './disk-failure.ts'
 import type { Database, Disk, DiskSpace } from './disk.ts'
 import {
-  drawIncarnation,
+  randomIncarnation,
   newIdentity,
   readIdentity,
   writeIdentity,
   type ClusterToJoin,
   type Identity,
-  type IdentityExpected,
+  type ExpectedIdentity,
 } from './identity.ts'
 import { LevelLogStore } from './log/level-log-store.ts'
 import { ENTRY_KEYS, readState } from './log/log-records.ts'
@@ -22,18 +22,18 @@ import type { LogStore, RecoveredLog } from './log/log-store.ts'
 import { Mark } from './log/mark.ts'
 import { createSnapshotBuilder } from './snapshot/builder.ts'
 import type { SnapshotBuilder } from './snapshot/snapshot.ts'
-import { StartsFile, type StartMemory } from './starts-file.ts'
-import { STATE, StateDirectories } from './state/state-directories.ts'
+import { StartsFile, type StartStore } from './starts-file.ts'
+import { STATE_PREFIX, StateDirectories } from './state/state-directories.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /** The database names of the log and the initial state. */
 export const LOG = 'log'
-export const FIRST_STATE = `${STATE}1`
+export const FIRST_STATE = `${STATE_PREFIX}1`
 
 /** The write buffer is large so that appends do not stall while LevelDB flushes and compacts tables. */
 export const LOG_OPTIONS = { writeBufferSize: 8 * 1024 * 1024, cacheSize: 8 * 1024 * 1024 }
 
-export interface DataDirectoryOptions extends IdentityExpected {
+export interface DataDirectoryOptions extends ExpectedIdentity {
   readonly clock: Clock
   /**
    * Generates the incarnation on the first start, and the random number that identifies each start. Default: random.
@@ -61,7 +61,7 @@ export interface DataDirectory {
    * Switches to another state, which the log must already record as current. Opens it, waits for `adopt` to switch
    * over, then closes and removes the old state.
    */
-  replaceState(name: string, take: (store: StateStore) => Promise<void>): Promise<void>
+  replaceState(name: string, adopt: (store: StateStore) => Promise<void>): Promise<void>
   /** Removes a state other than the current one. */
   removeState(name: string): Promise<void>
   /** Starts building a state from a snapshot. Throws SnapshotError if `meta` is invalid. */
@@ -70,13 +70,13 @@ export interface DataDirectory {
   peerIncarnations(): ReadonlyMap<NodeId, number>
   /** Resolves once the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
   rememberPeer(id: NodeId, incarnation: number): Promise<void>
-  readonly starts: StartMemory
+  readonly starts: StartStore
   /** The address at which peers reach this node. */
-  readonly address: AddressMemory
+  readonly address: AddressStore
   /**
    * Marks the directory as unusable, so that no node will start on it again. Rejects with DiskError or DiskFullError.
    */
-  giveUp(why: OlderCopyError): Promise<void>
+  retire(reason: OlderCopyError): Promise<void>
   /** Returns the file system's free space. Rejects with DiskError if it cannot be determined. */
   space(): Promise<DiskSpace>
   /** Returns the size of the log and state files. Rejects with DiskError if they cannot be read. */
@@ -105,16 +105,16 @@ export interface DirectoryUsage {
  * that it is an older copy. Also throws DiskError and DiskFullError.
  */
 export async function openDataDirectory(disk: Disk, options: DataDirectoryOptions): Promise<DataDirectory> {
-  const before = await readIdentity(disk, options)
+  const existingIdentity = await readIdentity(disk, options)
   const verdict = await readVerdict(disk)
   if (verdict !== undefined) throw verdict
   const opened: { close(): Promise<void> }[] = []
   try {
-    const createIfMissing = before === undefined
+    const createIfMissing = existingIdentity === undefined
     const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing })
     opened.push(database)
     // From here on, LevelDB's lock keeps other processes out, but one of them may have just created the directory.
-    const identity = before ?? (await readIdentity(disk, options))
+    const identity = existingIdentity ?? (await readIdentity(disk, options))
     if (identity === undefined) await assertUnused(disk, database)
     const mark = await Mark.open(disk)
     opened.unshift(mark)
@@ -128,28 +128,28 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     await states.open(identity === undefined)
     if (identity === undefined) await assertEmpty(disk, states.store)
     const peers = await (identity === undefined ? PeersFile.create(disk) : PeersFile.open(disk))
-    const draw = options.drawIncarnation ?? drawIncarnation
+    const draw = options.drawIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
-    const own = identity ?? newIdentity(options, draw(), await options.join?.())
-    if (identity === undefined) await writeIdentity(disk, own)
+    const ownIdentity = identity ?? newIdentity(options, draw(), await options.join?.())
+    if (identity === undefined) await writeIdentity(disk, ownIdentity)
     return {
       path: disk.path,
-      identity: own,
+      identity: ownIdentity,
       firstStart: identity === undefined,
       logStore,
       get stateStore() {
         return states.store
       },
       newStateName: () => states.newName(),
-      replaceState: (name, take) => states.replace(name, take),
+      replaceState: (name, adopt) => states.replace(name, adopt),
       removeState: (name) => disk.removeDatabase(name),
       buildState: (name, meta) => createSnapshotBuilder({ disk, name, clock, meta }),
       peerIncarnations: () => peers.incarnations(),
       rememberPeer: (id, incarnation) => peers.remember(id, incarnation),
       starts,
       address,
-      giveUp: (why) => writeVerdict(disk, why),
+      retire: (reason) => writeVerdict(disk, reason),
       space: () => disk.space(),
       usage: () => usageOf(disk),
       async verifyLogFiles(pace) {
@@ -164,13 +164,13 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       },
     }
   } catch (error) {
-    for (const part of opened) await part.close()
+    for (const resource of opened) await resource.close()
     throw error
   }
 }
 
 async function usageOf(disk: Disk): Promise<DirectoryUsage> {
-  const states = (await disk.list()).filter((name) => name.startsWith(STATE))
+  const states = (await disk.list()).filter((name) => name.startsWith(STATE_PREFIX))
   const sizes = await Promise.all([LOG, ...states].map((name) => disk.databaseBytes(name)))
   const [logBytes = 0, ...stateSizes] = sizes
   return { logBytes, stateBytes: stateSizes.reduce((sum, size) => sum + size, 0) }
@@ -198,12 +198,12 @@ async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
  */
 export function checkAnchor(state: LogPosition, recovered: RecoveredLog, path: string): void {
   const { anchor, boundary, last } = recovered
-  const what = `The state in ${path} includes everything up to entry ${state.index}`
-  if (state.index < boundary.index) throw damaged(`${what}, but the log starts after entry ${boundary.index}`)
-  if (anchor === undefined) throw damaged(`${what}, but the log ends at entry ${last.index}`)
+  const summary = `The state in ${path} includes everything up to entry ${state.index}`
+  if (state.index < boundary.index) throw damaged(`${summary}, but the log starts after entry ${boundary.index}`)
+  if (anchor === undefined) throw damaged(`${summary}, but the log ends at entry ${last.index}`)
   if (anchor.index !== state.index || anchor.term !== state.term || anchor.checksum !== state.checksum) {
     throw damaged(
-      `${what} of term ${state.term} (checksum ${hex(state.checksum)}), but log entry ${anchor.index} ` + `has term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
+      `${summary} of term ${state.term} (checksum ${hex(state.checksum)}), but log entry ${anchor.index} ` + `has term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
     )
   }
 }

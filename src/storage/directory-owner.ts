@@ -18,12 +18,12 @@ export interface Owner {
  * even if `work` failed. Merely opening LevelDB creates files, which the node would otherwise be unable to open.
  * Directories that do not belong to a node are left alone.
  */
-export async function keepingOwner<T>(directory: string, work: () => Promise<T>): Promise<T> {
-  const owner = isNodeDirectory(directory) ? otherOwnerOf(directory) : undefined
+export async function preserveOwnership<T>(directory: string, work: () => Promise<T>): Promise<T> {
+  const owner = isNodeDirectory(directory) ? nonRootOwnerOf(directory) : undefined
   try {
     return await work()
   } finally {
-    giveTo(owner, directory)
+    transferOwnership(owner, directory)
   }
 }
 
@@ -33,7 +33,7 @@ export function isNodeDirectory(directory: string): boolean {
 }
 
 /** Returns the directory's owner if this process is root and the owner is not; otherwise undefined. */
-export function otherOwnerOf(directory: string): Owner | undefined {
+export function nonRootOwnerOf(directory: string): Owner | undefined {
   if (process.geteuid?.() !== ROOT) return undefined
   // A volume may be owned by root, with the node writing to it through group permissions.
   return [statSync(directory), lstatSync(join(directory, LOG), { throwIfNoEntry: false })].find(
@@ -45,14 +45,14 @@ export function otherOwnerOf(directory: string): Owner | undefined {
  * Transfers everything that root owns in a directory to `owner`. The directory may be a symlink, but symlinks inside
  * it are not followed.
  */
-export function giveTo(owner: Owner | undefined, directory: string): void {
+export function transferOwnership(owner: Owner | undefined, directory: string): void {
   if (owner === undefined) return
   const visit = (path: string): void => {
     try {
       const stats = lstatSync(path)
       // A file with multiple hard links may be a root-owned file from elsewhere.
-      const isOwn = stats.isDirectory() || (stats.isFile() && stats.nlink === 1)
-      if (isOwn && stats.uid === ROOT) lchownSync(path, owner.uid, owner.gid)
+      const isSafeToChown = stats.isDirectory() || (stats.isFile() && stats.nlink === 1)
+      if (isSafeToChown && stats.uid === ROOT) lchownSync(path, owner.uid, owner.gid)
       if (stats.isDirectory()) visitAll(path)
     } catch (error) {
       // If the node turns out to be running, its files can disappear at any time.

@@ -10,26 +10,26 @@ interface Failure {
  * Converts a failed write into the error that stops the node: DiskFullError if the disk is full, otherwise DiskError.
  * There is no way to know how much of the data was written.
  */
-export function writeFailure(error: unknown, what: string): StopError {
+export function writeFailure(error: unknown, context: string): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
-  if (isFull(failure)) {
-    return new DiskFullError(`${what}: no space left on device. Free up some space, then try again.`, {
+  if (isDiskFull(failure)) {
+    return new DiskFullError(`${context}: no space left on device. Free up some space, then try again.`, {
       cause: error,
     })
   }
-  return new DiskError(`${what}: ${failure.message}`, { cause: error })
+  return new DiskError(`${context}: ${failure.message}`, { cause: error })
 }
 
 /**
  * Converts a failed read into DamagedDataError if LevelDB found its files corrupt or missing, and into DiskError
  * otherwise.
  */
-export function readFailure(error: unknown, what: string): StopError {
+export function readFailure(error: unknown, context: string): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
-  if (isDamage(failure)) return damaged(`${what}: ${failure.message}`, error)
-  return new DiskError(`${what}: ${failure.message}`, { cause: error })
+  if (isCorruption(failure)) return damaged(`${context}: ${failure.message}`, error)
+  return new DiskError(`${context}: ${failure.message}`, { cause: error })
 }
 
 /**
@@ -46,24 +46,24 @@ export function openFailure(error: unknown, location: string): StopError {
       { cause: error },
     )
   }
-  const what = `${location} cannot be opened`
-  if (isFull(failure)) return writeFailure(error, what)
-  return readFailure(error, what)
+  const context = `${location} cannot be opened`
+  if (isDiskFull(failure)) return writeFailure(error, context)
+  return readFailure(error, context)
 }
 
 /** Creates a DamagedDataError that describes the damage and what to do about it. */
-export function damaged(whatAndWhere: string, cause?: unknown): DamagedDataError {
+export function damaged(description: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
-    `${whatAndWhere}. The node will not serve damaged data. ` + 'Run `balsa recover --data DIR` for a diagnosis and repair options; ' + 'keep the directory for inspection until then.',
+    `${description}. The node will not serve damaged data. ` + 'Run `balsa recover --data DIR` for a diagnosis and repair options; ' + 'keep the directory for inspection until then.',
     { cause },
   )
 }
 
-function isFull(failure: Failure): boolean {
+function isDiskFull(failure: Failure): boolean {
   return failure.code === 'ENOSPC' || failure.code === 'EDQUOT' || /no space left/i.test(failure.message)
 }
 
-function isDamage(failure: Failure): boolean {
+function isCorruption(failure: Failure): boolean {
   if (failure.code === 'LEVEL_CORRUPTION') return true
   return /no such file|does not exist/i.test(failure.message)
 }

@@ -4,7 +4,7 @@ import { promisify } from 'node:util'
 import type { DiskSpace } from './disk.ts'
 
 /** The result of `statfs`. Newer Node.js versions also report `frsize`, the block size. */
-interface FileSystem {
+interface FileSystemStats {
   /** On Linux, the optimal transfer size. Elsewhere, and on most disks, this is also the block size. */
   readonly bsize: number
   readonly frsize?: number
@@ -13,41 +13,41 @@ interface FileSystem {
 }
 
 /** Blocks are rarely smaller. */
-const USUAL_BLOCK_BYTES = 4096
+const DEFAULT_BLOCK_BYTES = 4096
 
 /** The timeout for the `stat` command that reports the block size. */
-const ASKING_MS = 5000
+const STAT_TIMEOUT_MS = 5000
 
-export interface SpaceParts {
-  readonly statfs: (path: string) => Promise<FileSystem>
+export interface SpaceProbeDeps {
+  readonly statfs: (path: string) => Promise<FileSystemStats>
   /** Returns the block size of the file system that contains `path`. Rejects if it cannot be determined. */
-  readonly blockBytes: (path: string, system: Pick<FileSystem, 'bsize'>) => Promise<number>
+  readonly blockBytes: (path: string, stats: Pick<FileSystemStats, 'bsize'>) => Promise<number>
 }
 
-const SYSTEM: SpaceParts = {
+const SYSTEM_DEPS: SpaceProbeDeps = {
   statfs,
   async blockBytes(path, { bsize }) {
     if (process.platform !== 'linux') return bsize
-    const told = await promisify(execFile)('stat', ['-f', '-c', '%S', path], { timeout: ASKING_MS })
-    return Number(told.stdout)
+    const output = await promisify(execFile)('stat', ['-f', '-c', '%S', path], { timeout: STAT_TIMEOUT_MS })
+    return Number(output.stdout)
   },
 }
 
 /** Measures the free space of the file system that contains a directory. */
-export class SpaceFinder {
+export class SpaceProbe {
   readonly #path: string
-  readonly #parts: SpaceParts
+  readonly #deps: SpaceProbeDeps
   #blockBytes: Promise<number> | undefined
 
-  constructor(path: string, parts = SYSTEM) {
+  constructor(path: string, deps = SYSTEM_DEPS) {
     this.#path = path
-    this.#parts = parts
+    this.#deps = deps
   }
 
   /** Rejects with the underlying system error. */
   async space(): Promise<DiskSpace> {
-    const { bsize, frsize, blocks, bavail } = await this.#parts.statfs(this.#path)
-    const blockBytes = frsize ?? (await (this.#blockBytes ??= this.#find(bsize)))
+    const { bsize, frsize, blocks, bavail } = await this.#deps.statfs(this.#path)
+    const blockBytes = frsize ?? (await (this.#blockBytes ??= this.#detectBlockBytes(bsize)))
     // Some network file systems report sizes that a number cannot represent exactly.
     const bytes = (count: number): number => Math.min(count * blockBytes, Number.MAX_SAFE_INTEGER)
     return { freeBytes: bytes(bavail), totalBytes: bytes(blocks) }
@@ -58,9 +58,9 @@ export class SpaceFinder {
    * Falls back to the default size, because underestimating free space only rejects writes, while overestimating it
    * fills the disk.
    */
-  async #find(bsize: number): Promise<number> {
-    if (bsize <= USUAL_BLOCK_BYTES) return bsize
-    const found = await this.#parts.blockBytes(this.#path, { bsize }).catch(() => Number.NaN)
-    return found > 0 ? Math.min(found, bsize) : USUAL_BLOCK_BYTES
+  async #detectBlockBytes(bsize: number): Promise<number> {
+    if (bsize <= DEFAULT_BLOCK_BYTES) return bsize
+    const detected = await this.#deps.blockBytes(this.#path, { bsize }).catch(() => Number.NaN)
+    return detected > 0 ? Math.min(detected, bsize) : DEFAULT_BLOCK_BYTES
   }
 }

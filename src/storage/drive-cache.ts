@@ -15,7 +15,7 @@ export class DriveCache {
   }
 
   /** Resolves once the drive has persisted everything in its cache. Rejects with the underlying system error. */
-  async empty(): Promise<void> {
+  async flush(): Promise<void> {
     // LevelDB may replace this file later, but the old handle works just as well.
     this.#file ??= open(join(this.#location, 'CURRENT'), 'r')
     await (await this.#file).sync()

@@ -59,7 +59,7 @@ export function clusterToJoin({ clusterId, clusterName, members }: MembersRespon
 }
 
 /** The identity that a starting node expects its directory to have. */
-export interface IdentityExpected {
+export interface ExpectedIdentity {
   readonly nodeId: NodeId
   readonly clusterName: string
   /** The ids of the cluster's initial members, in any order. */
@@ -77,7 +77,7 @@ export function clusterIdOf(name: string, memberIds: readonly NodeId[]): Uint8Ar
 }
 
 /** A random incarnation, from 1 to 2^52 − 1. */
-export function drawIncarnation(): number {
+export function randomIncarnation(): number {
   const bytes = randomBytes(8)
   return (bytes.readUInt32LE(0) & 0xf_ffff) * 0x1_0000_0000 + bytes.readUInt32LE(4) || 1
 }
@@ -88,18 +88,18 @@ export function drawIncarnation(): number {
  * @param toJoin the cluster that the node joins. Default: it founds a new one with the expected members.
  */
 export function newIdentity(
-  { nodeId, clusterName, members }: IdentityExpected,
+  { nodeId, clusterName, members }: ExpectedIdentity,
   incarnation: number,
-  joins?: ClusterToJoin,
+  toJoin?: ClusterToJoin,
 ): Identity {
   const founded = { clusterName, clusterId: clusterIdOf(clusterName, members) }
-  const ids = joins === undefined ? members : membersOf(joins.configuration)
+  const ids = toJoin === undefined ? members : membersOf(toJoin.configuration)
   return Object.freeze({
     formatVersion: FORMAT_VERSION,
-    clusterName: (joins ?? founded).clusterName,
-    clusterId: (joins ?? founded).clusterId,
+    clusterName: (toJoin ?? founded).clusterName,
+    clusterId: (toJoin ?? founded).clusterId,
     members: Object.freeze(sorted(ids)),
-    joined: joins?.configuration,
+    joined: toJoin?.configuration,
     alone: false,
     nodeId,
     incarnation,
@@ -110,7 +110,7 @@ export function newIdentity(
  * Returns the identity with which a node continues as a new single-node cluster. The cluster id must be random, so
  * that the old members and the new cluster reject each other.
  */
-export function identityAlone(
+export function singleNodeIdentity(
   { formatVersion, clusterName, nodeId }: Identity,
   clusterId: Uint8Array,
   incarnation: number,
@@ -129,12 +129,12 @@ export function identityAlone(
 
 /** Writes the identity durably. */
 export async function writeIdentity(disk: Disk, identity: Identity): Promise<void> {
-  await disk.replaceFile(IDENTITY_FILE, encodeChecked(contentOf(identity)))
+  await disk.replaceFile(IDENTITY_FILE, encodeChecked(serializeIdentity(identity)))
 }
 
-function contentOf({ clusterId, joined, alone, ...plain }: Identity): object {
+function serializeIdentity({ clusterId, joined, alone, ...rest }: Identity): object {
   return {
-    ...plain,
+    ...rest,
     clusterId: Buffer.from(clusterId).toString('hex'),
     ...(joined && { joined: Buffer.from(configurationCodec.encode(joined)).toString('base64') }),
     ...(alone && { alone }),
@@ -150,7 +150,7 @@ export async function writeUnfinished(disk: Disk): Promise<void> {
  * Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written.
  */
 export async function writeFormerIdentity(disk: Disk, former: Identity): Promise<void> {
-  const content = { formatVersion: FORMAT_VERSION, former: contentOf(former) }
+  const content = { formatVersion: FORMAT_VERSION, former: serializeIdentity(former) }
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(content))
 }
 
@@ -164,7 +164,7 @@ export async function writeFormerIdentity(disk: Disk, former: Identity): Promise
  */
 export async function readIdentity(
   disk: Disk,
-  expected: IdentityExpected,
+  expected: ExpectedIdentity,
   format = FORMAT_VERSION,
 ): Promise<Identity | undefined> {
   const bytes = await disk.readFile(IDENTITY_FILE)
@@ -189,10 +189,10 @@ export async function inspectIdentity(disk: Disk, options = { former: false }): 
 /** Reads only the directory's format version. Returns undefined if the identity is missing or corrupt. */
 export async function directoryFormat(disk: Disk): Promise<number | undefined> {
   const bytes = await disk.readFile(IDENTITY_FILE)
-  return bytes && formatIn(decodeChecked(bytes))
+  return bytes && formatVersionOf(decodeChecked(bytes))
 }
 
-function formatIn(value: unknown): number | undefined {
+function formatVersionOf(value: unknown): number | undefined {
   const version = isObject(value) ? value['formatVersion'] : undefined
   return typeof version === 'number' ? version : undefined
 }
@@ -203,9 +203,9 @@ function decodeIdentity(
   { former, format = FORMAT_VERSION }: { readonly former: boolean; readonly format?: number },
 ): Identity {
   const value = decodeChecked(bytes)
-  const formatVersion = formatIn(value)
+  const formatVersion = formatVersionOf(value)
   if (formatVersion !== undefined && formatVersion !== format)
-    throw new WrongDirectoryError(otherFormat(disk.path, formatVersion))
+    throw new WrongDirectoryError(formatMismatchMessage(disk.path, formatVersion))
   if (isObject(value) && value['unfinished'] === true) {
     throw new WrongDirectoryError(
       `${disk.path} contains an unfinished restore. Delete the directory and restore the backup again.`,
@@ -217,22 +217,22 @@ function decodeIdentity(
       `${disk.path} was being turned into a new cluster, but that was interrupted. ` + 'Run `balsa recover --data DIR --force-new-cluster --yes` to finish it.',
     )
   }
-  const identity = identityOf(isFormer ? value['former'] : value)
+  const identity = parseIdentity(isFormer ? value['former'] : value)
   if (identity === undefined) {
     throw damaged(`The identity in ${disk.path} is corrupt (checksum mismatch)`)
   }
   return identity
 }
 
-function otherFormat(path: string, found: number): string {
-  const way =
+function formatMismatchMessage(path: string, found: number): string {
+  const advice =
     found === DIRECTORY_WITH_PACKS
       ? 'Start the node once with this version to migrate it'
       : `Use the version of Balsa that wrote it${found > FORMAT_VERSION ? ', or a newer one' : ''}`
-  return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${way}.`
+  return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${advice}.`
 }
 
-function assertExpected(path: string, found: Identity, expected: IdentityExpected): void {
+function assertExpected(path: string, found: Identity, expected: ExpectedIdentity): void {
   if (found.nodeId !== expected.nodeId) {
     throw new WrongDirectoryError(
       `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` + 'Start it with its original id, or give this node its own directory.',
@@ -247,7 +247,7 @@ function assertExpected(path: string, found: Identity, expected: IdentityExpecte
   }
 }
 
-function identityOf(value: unknown): Identity | undefined {
+function parseIdentity(value: unknown): Identity | undefined {
   if (!isObject(value)) return undefined
   const { formatVersion, clusterName, clusterId, members, joined, alone, nodeId, incarnation } = value
   if (typeof formatVersion !== 'number' || typeof incarnation !== 'number') return undefined

@@ -12,7 +12,7 @@ import { configurationIn } from '../wire/configuration.ts'
 import type { HeldChanges, HeldRecord } from '../wire/fast-writes.ts'
 import type { LogStore, OpenLogOptions, RecoveredLog } from './log/log-store.ts'
 import { assertChained, mergeWrites, positionOf } from './log/merge-writes.ts'
-import type { PresentRows } from '../kv/rows/row-directory.ts'
+import type { LiveRows } from '../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../kv/types.ts'
 import type { DatabaseIterator, DatabaseRange, DatabaseSnapshot } from './disk.ts'
 import { openSnapshot } from './snapshot/reading.ts'
@@ -25,7 +25,7 @@ export class MemoryLogStore implements LogStore {
   #boundary: LogPosition = LOG_START
   #entries: LogEntry[] = []
   #hardState: HardState = { currentTerm: 0, votedFor: undefined }
-  #cutTarget: LogPosition | undefined
+  #trimTarget: LogPosition | undefined
   #held: readonly HeldRecord[] = []
   #open = false
   #batchNumber = 1
@@ -39,8 +39,8 @@ export class MemoryLogStore implements LogStore {
     this.#open = true
     const entries = this.#entries
     let start = entries.length
-    let room = options.tailBytes
-    while (start > 0 && entries[start - 1]!.size <= room) room -= entries[--start]!.size
+    let remainingBytes = options.tailBytes
+    while (start > 0 && entries[start - 1]!.size <= remainingBytes) remainingBytes -= entries[--start]!.size
     const first = this.#boundary.index
     options.progress?.(entries.length, entries.length)
     return {
@@ -61,8 +61,8 @@ export class MemoryLogStore implements LogStore {
     this.#assertOpen()
     if (this.#appending) throw new BrokenInvariantError('Only one append may be in progress at a time')
     const { hardState, reset, entries } = mergeWrites(writes, this.#boundary.index, this.#lastIndex)
-    const nothing = entries.length === 0 && hardState === undefined && reset === undefined
-    if (nothing && this.#cutTarget === undefined && held === undefined) return
+    const isEmpty = entries.length === 0 && hardState === undefined && reset === undefined
+    if (isEmpty && this.#trimTarget === undefined && held === undefined) return
     const [first] = entries
     if (first !== undefined) assertChained(first, this.#positionAt(first.index - 1)!.checksum)
     this.#appending = true
@@ -71,10 +71,10 @@ export class MemoryLogStore implements LogStore {
     if (first !== undefined) this.#entries.length = first.index - 1 - this.#boundary.index
     for (const entry of entries) this.#entries.push(entry)
     this.#hardState = hardState ?? this.#hardState
-    if (held !== undefined) this.#hold(held)
+    if (held !== undefined) this.#updateHeld(held)
     if (reset !== undefined) this.#reset(reset)
-    else if (this.#cutTarget !== undefined) this.#cutBehind(this.#cutTarget)
-    this.#cutTarget = undefined
+    else if (this.#trimTarget !== undefined) this.#trimTo(this.#trimTarget)
+    this.#trimTarget = undefined
     this.#batchNumber++
     this.#appending = false
   }
@@ -88,11 +88,11 @@ export class MemoryLogStore implements LogStore {
     if (from < 1) throw new BrokenInvariantError(`Entry ${from} was requested, but log indexes start at 1`)
     const last = Math.min(upTo, this.#lastIndex)
     if (from > last || from <= this.#boundary.index) return { previous: LOG_START, entries: [] }
-    const wanted = this.#entries.slice(from - 1 - this.#boundary.index, last - this.#boundary.index)
+    const requested = this.#entries.slice(from - 1 - this.#boundary.index, last - this.#boundary.index)
     let end = 1
-    let bytes = wanted[0]!.size
-    while (end < wanted.length && bytes + wanted[end]!.size <= maxBytes) bytes += wanted[end++]!.size
-    return { previous: this.#positionAt(from - 1)!, entries: wanted.slice(0, end) }
+    let bytes = requested[0]!.size
+    while (end < requested.length && bytes + requested[end]!.size <= maxBytes) bytes += requested[end++]!.size
+    return { previous: this.#positionAt(from - 1)!, entries: requested.slice(0, end) }
   }
 
   get batchNumber(): number {
@@ -103,7 +103,7 @@ export class MemoryLogStore implements LogStore {
     return this.#entries.reduce((sum, { size }) => sum + size, 0)
   }
 
-  cutPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined {
+  trimPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined {
     let kept = 0
     for (let at = this.#entries.length - 1; at >= 0; at--) {
       const entry = this.#entries[at]!
@@ -113,12 +113,12 @@ export class MemoryLogStore implements LogStore {
     return undefined
   }
 
-  cut(upTo: LogPosition): void {
-    if (upTo.index > this.#boundary.index) this.#cutTarget = upTo
+  trim(upTo: LogPosition): void {
+    if (upTo.index > this.#boundary.index) this.#trimTarget = upTo
   }
 
-  get cutReady(): boolean {
-    return this.#cutTarget !== undefined
+  get trimReady(): boolean {
+    return this.#trimTarget !== undefined
   }
 
   async close(): Promise<void> {
@@ -129,12 +129,12 @@ export class MemoryLogStore implements LogStore {
     return this.#boundary.index + this.#entries.length
   }
 
-  #hold({ added, removed }: HeldChanges): void {
-    const staying = this.#held.filter(({ id }) => !removed.includes(id))
-    this.#held = added === undefined ? staying : [...staying, added]
+  #updateHeld({ added, removed }: HeldChanges): void {
+    const remaining = this.#held.filter(({ id }) => !removed.includes(id))
+    this.#held = added === undefined ? remaining : [...remaining, added]
   }
 
-  #cutBehind(boundary: LogPosition): void {
+  #trimTo(boundary: LogPosition): void {
     this.#entries = this.#entries.slice(Math.max(0, boundary.index - this.#boundary.index))
     this.#boundary = boundary
   }
@@ -146,7 +146,7 @@ export class MemoryLogStore implements LogStore {
       )
     }
     if (!keepSuffix) this.#entries = []
-    this.#cutBehind(boundary)
+    this.#trimTo(boundary)
     this.#stateDirectory = directory
   }
 
@@ -212,9 +212,9 @@ export class MemoryStateStore implements StateStore {
     }
   }
 
-  async snapshot(present: PresentRows): Promise<StateSnapshot | undefined> {
+  async snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined> {
     this.#assertOpen()
-    return openSnapshot(new RowsSnapshot(new Map(this.#values)), present)
+    return openSnapshot(new RowsSnapshot(new Map(this.#values)), liveRows)
   }
 
   async pause(): Promise<void> {}
@@ -242,8 +242,8 @@ class RowsSnapshot implements DatabaseSnapshot {
 
   /** Supports only what reading a snapshot needs: ascending order, starting from `gt` or `gte`. */
   iterator({ gt, gte }: DatabaseRange): DatabaseIterator {
-    const least = gt === undefined ? textOf(gte ?? new Uint8Array(0)) : `${textOf(gt)}\0`
-    const keys = [...this.#values.keys()].filter((key) => key >= least).sort()
+    const lowerBound = gt === undefined ? textOf(gte ?? new Uint8Array(0)) : `${textOf(gt)}\0`
+    const keys = [...this.#values.keys()].filter((key) => key >= lowerBound).sort()
     let position = 0
     return {
       nextv: async (count) => {

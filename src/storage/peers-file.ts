@@ -12,7 +12,7 @@ export const PEERS_FILE = 'peers'
 export class PeersFile {
   readonly #disk: Disk
   #incarnations: ReadonlyMap<NodeId, number>
-  #writing: Promise<void> = Promise.resolve()
+  #pendingWrite: Promise<void> = Promise.resolve()
 
   private constructor(disk: Disk, incarnations: Map<NodeId, number>) {
     this.#disk = disk
@@ -45,18 +45,18 @@ export class PeersFile {
   /** Resolves once the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
   async remember(id: NodeId, incarnation: number): Promise<void> {
     // Writes are serialized because they share a temporary file.
-    const written = this.#writing.then(async () => {
+    const written = this.#pendingWrite.then(async () => {
       if (this.#incarnations.get(id) === incarnation) return
       const next = new Map(this.#incarnations).set(id, incarnation)
       await this.#disk.replaceFile(PEERS_FILE, encodeChecked(Object.fromEntries(next)))
       this.#incarnations = next
     })
-    this.#writing = written.catch(() => undefined)
+    this.#pendingWrite = written.catch(() => undefined)
     return written
   }
 
   /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
-    await this.#writing
+    await this.#pendingWrite
   }
 }

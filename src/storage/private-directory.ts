@@ -2,17 +2,17 @@ import { mkdirSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 
 /** The mode for files that other users must not read because they contain password hashes. */
-export const PRIVATE_FILE = 0o600
+export const PRIVATE_FILE_MODE = 0o600
 
 /** File systems create this directory at their root. */
 export const LOST_AND_FOUND = 'lost+found'
 
 /** The name of a directory created by `recover --set-aside`, without its trailing number. */
-export const SET_ASIDE = 'damaged-'
+export const SET_ASIDE_PREFIX = 'damaged-'
 
-const PRIVATE_DIRECTORY = 0o700
+const PRIVATE_DIRECTORY_MODE = 0o700
 /** The permission bit that lets any user enter a directory. */
-const ENTERED_BY_ALL = 0o001
+const WORLD_EXECUTABLE = 0o001
 
 /**
  * Creates a directory that only its owner can access, and any missing parents with default permissions. An existing
@@ -23,7 +23,7 @@ export function makePrivateDirectory(path: string): string | undefined {
   const directory = resolve(path)
   const outermost = mkdirSync(dirname(directory), { recursive: true })
   try {
-    mkdirSync(directory, { mode: PRIVATE_DIRECTORY })
+    mkdirSync(directory, { mode: PRIVATE_DIRECTORY_MODE })
     return outermost ?? directory
   } catch (error) {
     if (statSync(directory, { throwIfNoEntry: false })?.isDirectory()) return undefined
@@ -35,15 +35,15 @@ export function makePrivateDirectory(path: string): string | undefined {
  * True if every user on this machine can read a directory, and this process runs as its owner and so could change
  * that.
  */
-export function isOpenToAll(path: string): boolean {
+export function isWorldAccessible(path: string): boolean {
   if (statSync(path).uid !== process.getuid?.()) return false
-  for (let at = resolve(path); ; at = dirname(at)) {
-    if ((statSync(at).mode & ENTERED_BY_ALL) === 0) return false
-    if (at === dirname(at)) return true
+  for (let current = resolve(path); ; current = dirname(current)) {
+    if ((statSync(current).mode & WORLD_EXECUTABLE) === 0) return false
+    if (current === dirname(current)) return true
   }
 }
 
 /** False for entries that an otherwise empty data directory may contain if it is a mount point. */
 export function countsAsData(name: string): boolean {
-  return name !== LOST_AND_FOUND && !new RegExp(`^${SET_ASIDE}\\d+$`).test(name)
+  return name !== LOST_AND_FOUND && !new RegExp(`^${SET_ASIDE_PREFIX}\\d+$`).test(name)
 }

@@ -4,24 +4,24 @@ import { decodeChecked, encodeChecked } from './checked-file.ts'
 import { damaged } from './disk-failure.ts'
 import type { Disk } from './disk.ts'
 
-const FILE = 'starts'
+const STARTS_FILE = 'starts'
 
 /**
  * How many of its own starts a directory remembers. The first start that differs distinguishes a copy from its
  * original, but only if a peer knows about that start. This must therefore exceed the number of times a node may
  * restart while a peer is offline.
  */
-const KEPT = 64
+const MAX_OWN_STARTS = 64
 
 /** The persistent records that distinguish the latest copy of a data directory from an older one. */
-export interface StartMemory {
+export interface StartStore {
   /**
    * Records a new start, with a random number that distinguishes it from all others. Once that is durable, resolves
    * to the directory's most recent starts, ending with this one. Rejects with DiskError or DiskFullError.
    *
    * @param logBatch the latest log batch on disk
    */
-  begin(logBatch: number): Promise<readonly Start[]>
+  recordStart(logBatch: number): Promise<readonly Start[]>
   /** The latest known start of each peer, with the latest known batch of its log. */
   readonly peers: ReadonlyMap<NodeId, Start>
   /** Records a peer's latest start, and resolves once it is durable. Rejects with DiskError or DiskFullError. */
@@ -50,24 +50,24 @@ interface Content {
   readonly leftBehind: readonly NodeId[]
 }
 
-const NOTHING: Content = Object.freeze({ own: [], peers: {}, leftBehind: [] })
+const EMPTY_CONTENT: Content = Object.freeze({ own: [], peers: {}, leftBehind: [] })
 
 /** Stores the starts of this node and its peers in a file in the data directory. */
-export class StartsFile implements StartMemory {
+export class StartsFile implements StartStore {
   readonly #disk: Disk
-  readonly #draw: () => number
+  readonly #random: () => number
   /** The content on disk. */
   #content: Content
   /** The content including changes that have not been written yet. */
-  #wanted: Content
-  #writing: Promise<void> = Promise.resolve()
+  #pendingContent: Content
+  #pendingWrite: Promise<void> = Promise.resolve()
   /** The next write, which has not started yet. It will include all changes made before it starts. */
-  #next: Promise<void> | undefined
+  #nextWrite: Promise<void> | undefined
 
-  private constructor(disk: Disk, draw: () => number, content: Content) {
+  private constructor(disk: Disk, random: () => number, content: Content) {
     this.#disk = disk
-    this.#draw = draw
-    this.#content = this.#wanted = content
+    this.#random = random
+    this.#content = this.#pendingContent = content
   }
 
   /**
@@ -76,13 +76,13 @@ export class StartsFile implements StartMemory {
    *
    * @param random generates the random number for each start
    */
-  static async open(disk: Disk, draw: () => number): Promise<StartsFile> {
-    const bytes = await disk.readFile(FILE)
-    const content = bytes === undefined ? NOTHING : decodeChecked(bytes)
+  static async open(disk: Disk, random: () => number): Promise<StartsFile> {
+    const bytes = await disk.readFile(STARTS_FILE)
+    const content = bytes === undefined ? EMPTY_CONTENT : decodeChecked(bytes)
     if (!isContent(content)) {
-      throw damaged(`The ${FILE} file in ${disk.path} is corrupt (checksum mismatch)`)
+      throw damaged(`The ${STARTS_FILE} file in ${disk.path} is corrupt (checksum mismatch)`)
     }
-    return new StartsFile(disk, draw, content)
+    return new StartsFile(disk, random, content)
   }
 
   /** Oldest first. */
@@ -102,26 +102,26 @@ export class StartsFile implements StartMemory {
     return this.#content.leftBehind
   }
 
-  async begin(logBatch: number): Promise<readonly Start[]> {
+  async recordStart(logBatch: number): Promise<readonly Start[]> {
     const count = (this.own.at(-1)?.count ?? 0) + 1
-    const own = [...this.own, { count, random: this.#draw(), logBatch }].slice(-KEPT)
+    const own = [...this.own, { count, random: this.#random(), logBatch }].slice(-MAX_OWN_STARTS)
     await this.#write((content) => ({ ...content, own }))
     return own
   }
 
   remember(id: NodeId, start: Start): Promise<void> {
-    return this.#changePeer(id, (starts) => {
-      const before = starts.filter(({ count }) => count !== start.count)
-      return [...before, start].slice(-2)
+    return this.#updatePeer(id, (starts) => {
+      const others = starts.filter(({ count }) => count !== start.count)
+      return [...others, start].slice(-2)
     })
   }
 
   forget(id: NodeId): Promise<void> {
-    return this.#changePeer(id, (starts) => starts.slice(0, -1))
+    return this.#updatePeer(id, (starts) => starts.slice(0, -1))
   }
 
   forgetAll(id: NodeId): Promise<void> {
-    return this.#changePeer(id, () => [])
+    return this.#updatePeer(id, () => [])
   }
 
   rememberLeftBehind(leftBehind: readonly NodeId[]): Promise<void> {
@@ -135,10 +135,10 @@ export class StartsFile implements StartMemory {
 
   /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
-    await this.#writing
+    await this.#pendingWrite
   }
 
-  #changePeer(id: NodeId, change: (starts: readonly Start[]) => readonly Start[]): Promise<void> {
+  #updatePeer(id: NodeId, change: (starts: readonly Start[]) => readonly Start[]): Promise<void> {
     return this.#write((content) => {
       const starts = change(Object.hasOwn(content.peers, id) ? content.peers[id]! : [])
       return { ...content, peers: { ...content.peers, [id]: starts } }
@@ -147,15 +147,15 @@ export class StartsFile implements StartMemory {
 
   /** Batches all changes made during a write into the next one, because peers often start at the same time. */
   #write(change: (content: Content) => Content): Promise<void> {
-    this.#wanted = change(this.#wanted)
-    this.#next ??= this.#writing.then(async () => {
-      this.#next = undefined
-      const next = this.#wanted
-      await this.#disk.replaceFile(FILE, encodeChecked(next))
+    this.#pendingContent = change(this.#pendingContent)
+    this.#nextWrite ??= this.#pendingWrite.then(async () => {
+      this.#nextWrite = undefined
+      const next = this.#pendingContent
+      await this.#disk.replaceFile(STARTS_FILE, encodeChecked(next))
       this.#content = next
     })
-    this.#writing = this.#next.catch(() => undefined)
-    return this.#next
+    this.#pendingWrite = this.#nextWrite.catch(() => undefined)
+    return this.#nextWrite
   }
 }
 

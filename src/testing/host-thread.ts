@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MessageChannel, Worker } from 'node:worker_threads'
 import { InvalidArgumentError, UnavailableError } from '../index.ts'
-import type { Command, Failure, Greeting, Plan } from './host.ts'
+import type { Command, Failure, HostInfo, HostOptions } from './host.ts'
 
 /** Always the built file, because the thread has none of the test runner's loaders. */
 const HOST = join(import.meta.dirname, '../../dist/testing/host.bundle.js')
@@ -14,35 +14,35 @@ const HOST = join(import.meta.dirname, '../../dist/testing/host.bundle.js')
  * progress.
  */
 export class HostThread {
-  readonly greeting: Promise<Greeting>
+  readonly info: Promise<HostInfo>
   readonly #ids: readonly string[]
   readonly #directory = mkdtempSync(join(tmpdir(), 'balsa-test-cluster-'))
   readonly #worker: Worker
   /** Rejects if the thread crashes. */
   readonly #exited: Promise<unknown>
 
-  constructor(ids: readonly string[], settings: Plan['settings']) {
-    const workerData: Plan = { ids, settings, directory: this.#directory }
+  constructor(ids: readonly string[], settings: HostOptions['settings']) {
+    const workerData: HostOptions = { ids, settings, directory: this.#directory }
     this.#ids = ids
     // For tests that never stop their cluster.
     process.once('exit', this.#removeData)
     this.#worker = new Worker(HOST, { workerData, execArgv: [] })
     this.#exited = once(this.#worker, 'exit')
-    this.greeting = once(this.#worker, 'message').then(([greeting]) => {
+    this.info = once(this.#worker, 'message').then(([info]) => {
       this.#worker.unref()
-      return greeting as Greeting
+      return info as HostInfo
     })
   }
 
   /** Starts or kills a node. Does nothing if the node is already in that state. */
   async run(action: Command['action'], id: string): Promise<void> {
-    const { port1: answers, port2: reply } = new MessageChannel()
+    const { port1: responses, port2: reply } = new MessageChannel()
     this.#worker.postMessage({ action, id, reply } satisfies Command, [reply])
-    const answer = new Promise<Failure | null>((resolve, reject) => {
-      answers.once('message', resolve)
+    const response = new Promise<Failure | null>((resolve, reject) => {
+      responses.once('message', resolve)
       this.#exited.catch(reject)
     })
-    const failure = await answer.finally(() => answers.close())
+    const failure = await response.finally(() => responses.close())
     if (failure?.isConfiguration) throw new InvalidArgumentError(failure.message)
     if (failure) throw new UnavailableError(`cannot ${action} ${id}: ${failure.message}`)
   }

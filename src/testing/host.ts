@@ -11,14 +11,14 @@ import { type RunningNode, startNode } from '../server/node.ts'
 import { Relay } from './relay.ts'
 
 /** The thread's `workerData`. */
-export interface Plan {
+export interface HostOptions {
   readonly ids: readonly string[]
   readonly directory: string
   readonly settings: Readonly<Record<string, string | number | boolean>>
 }
 
 /** The thread's first message, sent before any node is running. */
-export interface Greeting {
+export interface HostInfo {
   readonly endpoints: string[]
   readonly featureLevel: number
 }
@@ -46,7 +46,7 @@ interface Member {
   idle: Promise<void>
 }
 
-async function serve(parent: MessagePort, { ids, directory, settings }: Plan): Promise<void> {
+async function serve(parent: MessagePort, { ids, directory, settings }: HostOptions): Promise<void> {
   const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
   const { version } = JSON.parse(manifest) as { version: string }
   const members = new Map<string, Member>()
@@ -55,7 +55,7 @@ async function serve(parent: MessagePort, { ids, directory, settings }: Plan): P
 
   async function start(id: string, member: Member): Promise<void> {
     if (member.node !== undefined) return
-    const place = {
+    const managed = {
       id,
       data: join(directory, id),
       listen: '127.0.0.1:0',
@@ -64,12 +64,12 @@ async function serve(parent: MessagePort, { ids, directory, settings }: Plan): P
       peerAdvertise: member.peers.address,
       peers: Array.from(members, ([each, { peers }]) => `${each}=${peers.address}`).join(','),
     }
-    const taken = Object.keys(settings).find((key) => key in place || key === 'join' || /tls/i.test(key))
-    if (taken !== undefined)
+    const reserved = Object.keys(settings).find((key) => key in managed || key === 'join' || /tls/i.test(key))
+    if (reserved !== undefined)
       throw new ConfigurationError(
-        `a test cluster manages its own members, directories and addresses, and has no TLS: remove the setting ${taken}`,
+        `a test cluster manages its own members, directories and addresses, and has no TLS: remove the setting ${reserved}`,
       )
-    const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...place }, env: {} })
+    const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...managed }, env: {} })
     const logger = pino({ level: config.logLevel, base: { node: id } }, destination({ dest: 2, sync: true }))
     member.node = await startNode(config, { logger, version })
     member.clients.target = member.node.clientAddress
@@ -84,7 +84,7 @@ async function serve(parent: MessagePort, { ids, directory, settings }: Plan): P
       .then((failure) => reply.postMessage(failure))
   })
   const endpoints = Array.from(members.values(), ({ clients }) => clients.address)
-  parent.postMessage({ endpoints, featureLevel: NEWEST_LEVEL } satisfies Greeting)
+  parent.postMessage({ endpoints, featureLevel: NEWEST_LEVEL } satisfies HostInfo)
 }
 
 async function kill(member: Member): Promise<void> {
@@ -97,4 +97,4 @@ function failureOf(error: Error): Failure {
   return { message: error.message, isConfiguration: error instanceof ConfigurationError }
 }
 
-await serve(parentPort!, workerData as Plan)
+await serve(parentPort!, workerData as HostOptions)

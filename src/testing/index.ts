@@ -12,7 +12,7 @@ import {
   UnavailableError,
 } from '../index.ts'
 import { HostThread } from './host-thread.ts'
-import type { Greeting } from './host.ts'
+import type { HostInfo } from './host.ts'
 
 export interface TestClusterOptions {
   /** The number of nodes, from 1 to 7. At least three are needed to survive the loss of one. Default: 1. */
@@ -50,7 +50,7 @@ const OPTIONS = new Set<string>(['nodes', 'settings'] satisfies (keyof TestClust
 const MAX_NODES = 7
 const POLL_MS = 10
 /** How long to wait for a leader, in milliseconds. Generous, because test machines are often overloaded. */
-const PATIENCE_MS = 30_000
+const LEADER_TIMEOUT_MS = 30_000
 
 /**
  * Starts an empty cluster in this process, on free loopback ports and in a temporary directory. Resolves once all
@@ -69,7 +69,7 @@ export async function startTestCluster(options?: TestClusterOptions): Promise<Te
   const host = new HostThread(ids, settings)
   let cluster: Cluster | undefined
   try {
-    cluster = new Cluster(host, ids, await host.greeting)
+    cluster = new Cluster(host, ids, await host.info)
     await Promise.all(ids.map((id) => host.run('start', id)))
     await cluster.leader()
     return cluster
@@ -89,7 +89,7 @@ class Cluster implements TestCluster {
   readonly #observer: BalsaClient
   #stopped: Promise<void> | undefined
 
-  constructor(host: HostThread, ids: readonly string[], { endpoints, featureLevel }: Greeting) {
+  constructor(host: HostThread, ids: readonly string[], { endpoints, featureLevel }: HostInfo) {
     this.#host = host
     this.#featureLevel = featureLevel
     this.#running = new Set(ids)
@@ -111,7 +111,7 @@ class Cluster implements TestCluster {
   }
 
   async leader(): Promise<TestNode> {
-    const leader = await this.#settle()
+    const leader = await this.#waitForLeader()
     if (leader !== undefined) return leader
     const running = `${this.#running.size} of ${this.nodes.length} nodes running`
     throw new UnavailableError(`cannot elect a leader with ${running}: restart a node first`)
@@ -138,16 +138,16 @@ class Cluster implements TestCluster {
     this.#checkNotStopped()
     this.#running.add(id)
     await Promise.all([this.#host.run('kill', id), this.#host.run('start', id)])
-    await this.#settle()
+    await this.#waitForLeader()
   }
 
   /**
    * Waits until the running nodes are serving, and returns their leader. Returns undefined if they are not a
    * majority.
    */
-  async #settle(): Promise<TestNode | undefined> {
+  async #waitForLeader(): Promise<TestNode | undefined> {
     const clock = systemClock({ keepAlive: true })
-    const deadline = clock.now() + PATIENCE_MS
+    const deadline = clock.now() + LEADER_TIMEOUT_MS
     while (clock.now() < deadline) {
       this.#checkNotStopped()
       if (2 * this.#running.size <= this.nodes.length) return undefined
@@ -155,8 +155,8 @@ class Cluster implements TestCluster {
       if (leader !== undefined) return leader
       await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
     }
-    const advice = "start the cluster with settings: { logLevel: 'info' } to see why"
-    throw new TimeoutError(`the nodes did not agree on a leader within ${PATIENCE_MS} ms: ${advice}`)
+    const hint = "start the cluster with settings: { logLevel: 'info' } to see why"
+    throw new TimeoutError(`the nodes did not agree on a leader within ${LEADER_TIMEOUT_MS} ms: ${hint}`)
   }
 
   #agreedLeader(statuses: readonly NodeStatus[]): TestNode | undefined {

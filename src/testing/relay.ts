@@ -9,7 +9,7 @@ import { parseAddress } from '../config/address.ts'
 export class Relay {
   /** The address that the node is currently listening on. While undefined, connections are reset. */
   target: string | undefined
-  readonly #server = createServer({ noDelay: true }, (socket) => this.#passOn(socket))
+  readonly #server = createServer({ noDelay: true }, (socket) => this.#forward(socket))
 
   /** Listens until the thread exits. */
   static async open(): Promise<Relay> {
@@ -22,10 +22,10 @@ export class Relay {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`
   }
 
-  #passOn(caller: Socket): void {
-    if (this.target === undefined) return void caller.on('error', () => {}).resetAndDestroy()
+  #forward(socket: Socket): void {
+    if (this.target === undefined) return void socket.on('error', () => {}).resetAndDestroy()
     const node = connect({ ...parseAddress(this.target, 0), noDelay: true })
-    caller.on('error', () => node.destroy()).pipe(node)
-    node.on('error', () => caller.destroy()).pipe(caller)
+    socket.on('error', () => node.destroy()).pipe(node)
+    node.on('error', () => socket.destroy()).pipe(socket)
   }
 }

@@ -12,20 +12,20 @@ import {
   peerOf,
   findMismatch,
   helloTo,
-  helloToStranger,
+  helloToUntrusted,
   isNonMember,
-  type Expected,
+  type ExpectedPeer,
   type LocalIdentity,
 } from './hello.ts'
 
 /** Messages are batched into one frame up to about this many bytes. */
-const FULL_FRAME_BYTES = 4 * 1024 * 1024
+const TARGET_FRAME_BYTES = 4 * 1024 * 1024
 
 /** A stream with more unsent bytes than this is closed. */
 export const MAX_UNSENT_BYTES = 32 * 1024 * 1024
 
 /** The maximum number of reasons remembered per peer: one for each of its possible addresses. */
-const MOST_REASONS = 4
+const MAX_REASONS = 4
 
 /** The logger methods that a transport needs. Compatible with pino. */
 export interface TransportLogger {
@@ -48,14 +48,14 @@ export interface PeerStreamsOptions {
    * Called when a node that this node dials reports that it is up, at `address` unless that is empty. `hasRestarted`
    * means that the open stream to it belongs to a process that no longer exists.
    */
-  knocked(id: NodeId, anew: boolean, address: string): void
+  knocked(id: NodeId, hasRestarted: boolean, address: string): void
   /** Called when both sides have admitted each other. `address` is the peer's address, if known. */
-  met(id: NodeId, address: string | undefined): void
+  verified(id: NodeId, address: string | undefined): void
   /** Called when a stream to or from a peer has ended. `opened` is true if it had been open. */
   ended(
     stream: PeerStream,
     id: NodeId | undefined,
-    how: { readonly refused: boolean; readonly opened: boolean },
+    outcome: { readonly refused: boolean; readonly opened: boolean },
   ): void
 }
 
@@ -72,7 +72,7 @@ export class PeerStreams {
    */
   readonly #reported = new Map<NodeId, readonly string[]>()
   /** The last reason reported for any node outside the peer list. They share one field to keep memory bounded. */
-  #reportedStranger = ''
+  #lastUnknownReason = ''
   #closed = false
 
   constructor(options: PeerStreamsOptions) {
@@ -80,7 +80,7 @@ export class PeerStreams {
   }
 
   /** Starts a dialed or accepted stream. */
-  begin(expected: Expected, open: OpenStream): PeerStream {
+  startStream(expected: ExpectedPeer, open: OpenStream): PeerStream {
     const stream = new PeerStream(this, expected, open)
     this.#streams.add(stream)
     return stream
@@ -98,7 +98,7 @@ export class PeerStreams {
       let size = 0
       for (const message of rest) {
         if (message.to === to) size += sizeHint(message)
-        if (message.to === to && (size <= FULL_FRAME_BYTES || frame.length === 0)) frame.push(message)
+        if (message.to === to && (size <= TARGET_FRAME_BYTES || frame.length === 0)) frame.push(message)
         else later.push(message)
       }
       const stream = this.#open.get(to)
@@ -116,9 +116,9 @@ export class PeerStreams {
   }
 
   /** Closes every stream immediately. No events are reported afterward. */
-  close(lastWord?: Refusal): void {
+  close(finalRefusal?: Refusal): void {
     this.#closed = true
-    if (lastWord !== undefined) for (const stream of this.#open.values()) stream.refuse(lastWord)
+    if (finalRefusal !== undefined) for (const stream of this.#open.values()) stream.refuse(finalRefusal)
     for (const stream of this.#streams) stream.fail('closed')
     this.#streams.clear()
     this.#open.clear()
@@ -131,7 +131,7 @@ export class PeerStreams {
   }
 
   /** Closes the stream to a node that is no longer a member, or whose address has changed. */
-  part(id: NodeId): void {
+  disconnect(id: NodeId): void {
     const known = this.options.peers.has(id)
     const reason = known ? `${id} has a new address` : `${id} is no longer a member of the cluster`
     this.#open.get(id)?.refuse({ reason, verdict: known ? 'none' : 'notMember' })
@@ -149,11 +149,11 @@ export class PeerStreams {
 
   /** Both sides have admitted each other. */
   opened(stream: PeerStream, peer: Peer): void {
-    this.#forget(this.#admitting, stream)
+    this.#removeFrom(this.#admitting, stream)
     this.#open.get(peer.id)?.fail(`${peer.id} reconnected`)
     this.#open.set(peer.id, stream)
     this.#reported.delete(peer.id)
-    this.options.met(peer.id, stream.dialed ?? (peer.peerAddress || undefined))
+    this.options.verified(peer.id, stream.dialed ?? (peer.peerAddress || undefined))
     this.options.logger.info({ peer: peer.id, clientAddress: peer.clientAddress }, 'peer connected')
     this.options.handler.connected(peer)
     this.#announceTo(stream)
@@ -175,7 +175,7 @@ export class PeerStreams {
   /** A node that this node dials has reported that it is up. `address` is empty if it did not advertise one. */
   knocked(id: NodeId, starts: readonly Start[], address: string): void {
     const stream = this.#open.get(id)
-    if (stream === undefined || !stream.isWith(starts))
+    if (stream === undefined || !stream.isSameProcess(starts))
       this.options.knocked(id, stream !== undefined, address)
   }
 
@@ -186,8 +186,8 @@ export class PeerStreams {
   ended(stream: PeerStream, id: NodeId | undefined, reason: string | undefined, refused: boolean): void {
     const opened = id !== undefined && this.#open.get(id) === stream
     this.#streams.delete(stream)
-    this.#forget(this.#admitting, stream)
-    this.#forget(this.#open, stream)
+    this.#removeFrom(this.#admitting, stream)
+    this.#removeFrom(this.#open, stream)
     if (this.#closed || reason === undefined) return
     this.#report(id, reason, refused)
     this.options.ended(stream, id, { refused, opened })
@@ -198,7 +198,7 @@ export class PeerStreams {
     if (logBatch !== 0) stream.write(encodePeerFrame([], logBatch))
   }
 
-  #forget(streams: Map<NodeId, PeerStream>, stream: PeerStream): void {
+  #removeFrom(streams: Map<NodeId, PeerStream>, stream: PeerStream): void {
     for (const [id, other] of streams) if (other === stream) streams.delete(id)
   }
 
@@ -221,15 +221,15 @@ export class PeerStreams {
     const known = id !== undefined && peers.has(id)
     if (!known || this.#open.has(id)) {
       // This is an unknown node, or one impersonating a connected peer. Neither affects the open stream.
-      if (reason === this.#reportedStranger) return
-      this.#reportedStranger = reason
+      if (reason === this.#lastUnknownReason) return
+      this.#lastUnknownReason = reason
       logger.warn({ peer: id, reason }, 'connection refused')
       if (!known && id !== undefined) handler.disconnected(id, reason, refused)
       return
     }
     const reported = this.#reported.get(id) ?? []
     if (!reported.includes(reason)) {
-      this.#reported.set(id, [...reported, reason].slice(-MOST_REASONS))
+      this.#reported.set(id, [...reported, reason].slice(-MAX_REASONS))
       logger.warn({ peer: id, reason }, refused ? 'peer refused' : 'peer not connected')
       handler.disconnected(id, reason, refused)
     }
@@ -248,7 +248,7 @@ export type OpenStream = (listener: IncomingListener) => MessageStream
 type Stage = 'greeting' | 'admitting' | 'confirming' | 'open' | 'ended'
 
 /** True if `self` dials `peer`, rather than the other way around. */
-export function dials(self: NodeId, peer: NodeId): boolean {
+export function shouldDial(self: NodeId, peer: NodeId): boolean {
   return self < peer
 }
 
@@ -256,7 +256,7 @@ export function dials(self: NodeId, peer: NodeId): boolean {
  * A frame without messages. As the dialer's first frame after the Hellos, it means "I have admitted you". Later, from
  * either side, it means "your large frame is still arriving".
  */
-const EMPTY = new Uint8Array(0)
+const EMPTY_FRAME = new Uint8Array(0)
 
 /**
  * One stream between two nodes, from handshake to close.
@@ -275,15 +275,15 @@ export class PeerStream implements IncomingListener {
   readonly #streams: PeerStreams
   readonly #self: LocalIdentity
   readonly #handler: TransportHandler
-  readonly #expected: Expected
+  readonly #expected: ExpectedPeer
   readonly #stream: MessageStream
   /** Closes the stream if the handshake takes too long. */
-  readonly #limit: Timer
+  readonly #handshakeTimer: Timer
   #stage: Stage = 'greeting'
   #id: NodeId | undefined
   #peer: Peer | undefined
 
-  constructor(streams: PeerStreams, expected: Expected, open: OpenStream) {
+  constructor(streams: PeerStreams, expected: ExpectedPeer, open: OpenStream) {
     const { clock, handler, handshakeMs, self } = streams.options
     this.#streams = streams
     this.#self = self
@@ -293,7 +293,7 @@ export class PeerStream implements IncomingListener {
     if (isDialer) this.#id = expected.id
     this.#stream = open(this)
     const name = isDialer ? `${expected.id} at ${expected.address}` : 'a connecting node'
-    this.#limit = clock.after(handshakeMs, () =>
+    this.#handshakeTimer = clock.after(handshakeMs, () =>
       this.fail(`${name} did not complete the handshake within ${handshakeMs} ms`),
     )
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
@@ -305,7 +305,7 @@ export class PeerStream implements IncomingListener {
   }
 
   /** True if the other side is the process with this start history. */
-  isWith(starts: readonly Start[]): boolean {
+  isSameProcess(starts: readonly Start[]): boolean {
     return this.#peer?.starts.at(-1)?.random === starts.at(-1)?.random
   }
 
@@ -322,7 +322,7 @@ export class PeerStream implements IncomingListener {
 
   /** Notifies the peer that its frame is still arriving. The stream must be open. */
   writeKeepalive(): void {
-    this.#stream.send(EMPTY)
+    this.#stream.send(EMPTY_FRAME)
   }
 
   arriving(): void {
@@ -341,10 +341,10 @@ export class PeerStream implements IncomingListener {
     }
     const { hello } = frame
     if (hello !== undefined && hello.refusal !== '' && this.#id !== undefined) {
-      this.#refusedBy(hello)
+      this.#onRefusal(hello)
     } else if (this.#stage === 'greeting') {
       if (hello === undefined) this.fail(`${this.#name()} did not start with a Hello`)
-      else this.#greet(hello)
+      else this.#onHello(hello)
     } else if (this.#stage === 'confirming') {
       this.#open()
       this.#deliver(frame)
@@ -357,19 +357,19 @@ export class PeerStream implements IncomingListener {
 
   /** The dialer has closed its side. */
   ended(): void {
-    this.#broken('the peer closed the stream')
+    this.#onBroken('the peer closed the stream')
   }
 
   /** The other side or the network ended the stream. */
-  closed(why: StreamStatus | undefined): void {
-    if (this.#expected.role === 'acceptor') this.#broken(why?.details ?? 'the stream ended')
+  closed(streamStatus: StreamStatus | undefined): void {
+    if (this.#expected.role === 'acceptor') this.#onBroken(streamStatus?.details ?? 'the stream ended')
     else {
       const name = `${this.#expected.id} at ${this.#expected.address}`
-      this.#broken(why === undefined ? `${name} closed the stream` : `${name}: ${describe(why)}`)
+      this.#onBroken(streamStatus === undefined ? `${name} closed the stream` : `${name}: ${describe(streamStatus)}`)
     }
   }
 
-  #broken(reason: string): void {
+  #onBroken(reason: string): void {
     if (this.#stage === 'ended') return
     this.#stream.end()
     this.#end(reason, false)
@@ -384,7 +384,7 @@ export class PeerStream implements IncomingListener {
 
   /** Sends the refusal after everything already written, and ends the stream. The other side's id must be known. */
   refuse(refusal: Refusal): void {
-    this.#stream.send(encodeHello(helloToStranger(this.#self, this.#id!, refusal)))
+    this.#stream.send(encodeHello(helloToUntrusted(this.#self, this.#id!, refusal)))
     this.#stream.end()
     this.#end(refusal.reason, true)
   }
@@ -393,7 +393,7 @@ export class PeerStream implements IncomingListener {
     return this.#id ?? 'an unidentified peer'
   }
 
-  #greet(hello: Hello): void {
+  #onHello(hello: Hello): void {
     const mismatch = findMismatch(this.#self, hello, this.#expected, this.#stream.certified)
     // A dialer keeps the id of the node that it dialed, because that is the one it cannot reach.
     this.#id ??= hello.from
@@ -404,7 +404,7 @@ export class PeerStream implements IncomingListener {
       })
       return
     }
-    if ((this.#expected.role === 'dialer') !== dials(this.#self.id, hello.from)) {
+    if ((this.#expected.role === 'dialer') !== shouldDial(this.#self.id, hello.from)) {
       this.#knock(hello)
       return
     }
@@ -423,7 +423,7 @@ export class PeerStream implements IncomingListener {
       const reason = `${this.#self.id} refused ${this.#peer!.id}: ${refusal.reason}`
       this.refuse({ ...refusal, reason })
     } else if (this.#expected.role === 'dialer') {
-      this.#stream.send(EMPTY)
+      this.#stream.send(EMPTY_FRAME)
       this.#open()
     } else {
       this.#stage = 'confirming'
@@ -433,7 +433,7 @@ export class PeerStream implements IncomingListener {
 
   #open(): void {
     this.#stage = 'open'
-    this.#limit.cancel()
+    this.#handshakeTimer.cancel()
     this.#streams.opened(this, this.#peer!)
   }
 
@@ -451,25 +451,25 @@ export class PeerStream implements IncomingListener {
 
   #knock(hello: Hello): void {
     if (this.#expected.role === 'acceptor') {
-      this.#stream.send(encodeHello(helloToStranger(this.#self, hello.from)))
+      this.#stream.send(encodeHello(helloToUntrusted(this.#self, hello.from)))
       this.#streams.knocked(hello.from, hello.starts, hello.peerAddress)
     }
     this.#stream.end()
     this.#end(undefined, false)
   }
 
-  #refusedBy(hello: Hello): void {
+  #onRefusal(hello: Hello): void {
     // A dialed node is trusted to be the right one. A caller's identity is proven only once it is admitted.
     const known = this.#expected.role === 'dialer' || this.#stage === 'confirming' || this.#stage === 'open'
     const isCertified = this.#stream.certified?.includes(this.#id!) !== false
-    if (known && isCertified && hello.verdict !== 'none') this.#handler.judged(this.#id!, hello.verdict)
+    if (known && isCertified && hello.verdict !== 'none') this.#handler.onVerdict(this.#id!, hello.verdict)
     this.#stream.end()
     this.#end(hello.refusal, true)
   }
 
   #end(reason: string | undefined, refused: boolean): void {
     this.#stage = 'ended'
-    this.#limit.cancel()
+    this.#handshakeTimer.cancel()
     this.#streams.ended(this, this.#id, reason, refused)
   }
 }

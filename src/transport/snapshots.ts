@@ -7,7 +7,7 @@ import type {
   MessageStream,
   IncomingListener,
 } from '../rpc/message-stream.ts'
-import { type LocalIdentity, peerOf, findMismatch, helloTo, helloToStranger } from './hello.ts'
+import { type LocalIdentity, peerOf, findMismatch, helloTo, helloToUntrusted } from './hello.ts'
 import { throttle } from './throttle.ts'
 import {
   type SnapshotSource,
@@ -58,13 +58,13 @@ export class SnapshotStreams {
     if (address === undefined) return { done: Promise.resolve(false), cancel() {} }
     const sender = new SnapshotSender(this.#options, { id: to, address }, source)
     this.#senders.add(sender)
-    const over = (): void => void this.#senders.delete(sender)
-    sender.done.then(over, over)
+    const remove = (): void => void this.#senders.delete(sender)
+    sender.done.then(remove, remove)
     return sender
   }
 
   accept(stream: IncomingStream): void {
-    for (const acceptor of this.#acceptors) if (acceptor.over) this.#acceptors.delete(acceptor)
+    for (const acceptor of this.#acceptors) if (acceptor.isClosed) this.#acceptors.delete(acceptor)
     this.#acceptors.add(new SnapshotAcceptor(this.#options, stream))
   }
 
@@ -98,10 +98,10 @@ class SnapshotSender implements SnapshotTransfer {
   #resolve!: (delivered: boolean) => void
   #reject!: (error: unknown) => void
   #attempt: Attempt | undefined
-  #retry: Timer | undefined
-  #stall: Timer | undefined
+  #retryTimer: Timer | undefined
+  #stallTimer: Timer | undefined
   #chunks = 0
-  #over = false
+  #isDone = false
 
   constructor(options: SnapshotStreamsOptions, to: Receiver, source: SnapshotSource) {
     this.#options = options
@@ -111,7 +111,7 @@ class SnapshotSender implements SnapshotTransfer {
       this.#resolve = resolve
       this.#reject = reject
     })
-    this.#awaitProgress()
+    this.#resetStallTimer()
     this.#connect()
   }
 
@@ -124,7 +124,7 @@ class SnapshotSender implements SnapshotTransfer {
       progressed: (chunks) => {
         if (chunks <= this.#chunks) return
         this.#chunks = chunks
-        this.#awaitProgress()
+        this.#resetStallTimer()
       },
       ended: (delivered) => this.#end(delivered),
       failed: (error) => {
@@ -132,22 +132,22 @@ class SnapshotSender implements SnapshotTransfer {
         this.#end(false)
       },
       broken: () => {
-        if (this.#over) return
-        this.#retry = this.#options.clock.after(this.#options.backoffMs, () => this.#connect())
+        if (this.#isDone) return
+        this.#retryTimer = this.#options.clock.after(this.#options.backoffMs, () => this.#connect())
       },
     })
   }
 
-  #awaitProgress(): void {
-    this.#stall?.cancel()
-    this.#stall = this.#options.clock.after(this.#options.stallMs, () => this.#end(false))
+  #resetStallTimer(): void {
+    this.#stallTimer?.cancel()
+    this.#stallTimer = this.#options.clock.after(this.#options.stallMs, () => this.#end(false))
   }
 
   #end(delivered: boolean): void {
-    if (this.#over) return
-    this.#over = true
-    this.#stall?.cancel()
-    this.#retry?.cancel()
+    if (this.#isDone) return
+    this.#isDone = true
+    this.#stallTimer?.cancel()
+    this.#retryTimer?.cancel()
     this.#attempt?.close()
     this.#resolve(delivered)
   }
@@ -171,14 +171,14 @@ class Attempt implements MessageListener {
   readonly #source: SnapshotSource
   readonly #events: AttemptEvents
   readonly #stream: MessageStream
-  readonly #limit: Timer
+  readonly #handshakeTimer: Timer
   #stage: 'greeting' | 'admitting' | 'offered' | 'sending' | 'over' = 'greeting'
   /** The sizes of the unacknowledged chunks, in bytes. */
   readonly #unacknowledged: number[] = []
   #unacknowledgedBytes = 0
   #acknowledged = 0
   /** Resumes the sender when there is room in the window. */
-  #roomy: (() => void) | undefined
+  #onWindowOpen: (() => void) | undefined
 
   constructor(options: SnapshotStreamsOptions, to: Receiver, source: SnapshotSource, events: AttemptEvents) {
     const { self, clock, dial, handshakeMs, handler } = options
@@ -187,7 +187,7 @@ class Attempt implements MessageListener {
     this.#source = source
     this.#events = events
     this.#stream = dial(to.address, snapshotMethod.path, this)
-    this.#limit = clock.after(handshakeMs, () => this.#break())
+    this.#handshakeTimer = clock.after(handshakeMs, () => this.#fail())
     this.#write({ type: 'hello', hello: helloTo(self, to.id, handler.greeting()) })
   }
 
@@ -195,28 +195,28 @@ class Attempt implements MessageListener {
     if (this.#stage === 'over') return
     try {
       const frame = decodeSnapshotFrame(bytes)
-      if (frame.type === 'hello' && this.#stage === 'greeting') this.#greet(frame)
-      else if (frame.type === 'progress' && this.#stage === 'offered') this.#begin(frame.progress)
+      if (frame.type === 'hello' && this.#stage === 'greeting') this.#onHello(frame)
+      else if (frame.type === 'progress' && this.#stage === 'offered') this.#startSending(frame.progress)
       else if (frame.type === 'progress' && this.#stage === 'sending') this.#progress(frame.progress)
-      else this.#break()
+      else this.#fail()
     } catch {
-      this.#break()
+      this.#fail()
     }
   }
 
   closed(): void {
-    this.#break()
+    this.#fail()
   }
 
   close(): void {
     if (this.#stage === 'over') return
     this.#stage = 'over'
-    this.#limit.cancel()
-    this.#roomy?.()
+    this.#handshakeTimer.cancel()
+    this.#onWindowOpen?.()
     this.#stream.abort()
   }
 
-  #break(): void {
+  #fail(): void {
     if (this.#stage === 'over') return
     this.close()
     this.#events.broken()
@@ -226,7 +226,7 @@ class Attempt implements MessageListener {
     this.#stream.send(encodeSnapshotFrame(frame))
   }
 
-  #greet({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
+  #onHello({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
     const { self, handler } = this.#options
     const mismatch = findMismatch(self, hello, { role: 'dialer', ...this.#to }, this.#stream.certified)
     if (hello.refusal !== '' || mismatch !== undefined) {
@@ -242,15 +242,15 @@ class Attempt implements MessageListener {
           return
         }
         this.#stage = 'offered'
-        this.#limit.cancel()
+        this.#handshakeTimer.cancel()
         this.#write({ type: 'offer', offer: this.#source.offer })
       },
-      () => this.#break(),
+      () => this.#fail(),
     )
   }
 
-  #begin(progress: SnapshotProgress): void {
-    if (this.#isLast(progress)) return
+  #startSending(progress: SnapshotProgress): void {
+    if (this.#endIfFinal(progress)) return
     this.#stage = 'sending'
     this.#acknowledged = progress.chunks
     this.#send(progress.chunks).catch((error: unknown) => {
@@ -259,15 +259,15 @@ class Attempt implements MessageListener {
   }
 
   #progress(progress: SnapshotProgress): void {
-    if (this.#isLast(progress)) return
+    if (this.#endIfFinal(progress)) return
     for (; this.#acknowledged < progress.chunks; this.#acknowledged++) {
       this.#unacknowledgedBytes -= this.#unacknowledged.shift() ?? 0
     }
     this.#events.progressed(progress.chunks)
-    this.#roomy?.()
+    this.#onWindowOpen?.()
   }
 
-  #isLast({ done, failure }: SnapshotProgress): boolean {
+  #endIfFinal({ done, failure }: SnapshotProgress): boolean {
     if (!done && failure === '') return false
     this.#events.ended(done)
     return true
@@ -288,13 +288,13 @@ class Attempt implements MessageListener {
       if (last) return
       // Yield to the node's other work between chunks.
       await new Promise<void>((resolve) => this.#options.clock.soon(resolve))
-      while (this.#unacknowledgedBytes >= WINDOW_BYTES && !this.#isOver()) {
-        await new Promise<void>((resolve) => (this.#roomy = resolve))
+      while (this.#unacknowledgedBytes >= WINDOW_BYTES && !this.#isClosed()) {
+        await new Promise<void>((resolve) => (this.#onWindowOpen = resolve))
       }
     }
   }
 
-  #isOver(): boolean {
+  #isClosed(): boolean {
     return this.#stage === 'over'
   }
 }
@@ -311,7 +311,7 @@ class SnapshotAcceptor implements IncomingListener {
   readonly #stream: IncomingStream
   readonly #isKeepaliveDue: () => boolean
   /** Closes the connection if no offer arrives in time. */
-  readonly #limit: Timer
+  readonly #handshakeTimer: Timer
   #stage: 'greeting' | 'admitting' | 'waiting' | 'answering' | 'taking' | 'over' = 'greeting'
   #from = ''
   #sink: SnapshotSink | undefined
@@ -324,11 +324,11 @@ class SnapshotAcceptor implements IncomingListener {
     this.#options = options
     this.#stream = stream
     this.#isKeepaliveDue = throttle(clock, keepaliveMs)
-    this.#limit = clock.after(handshakeMs, () => this.close())
-    stream.hear(this)
+    this.#handshakeTimer = clock.after(handshakeMs, () => this.close())
+    stream.listen(this)
   }
 
-  get over(): boolean {
+  get isClosed(): boolean {
     return this.#stage === 'over'
   }
 
@@ -336,8 +336,8 @@ class SnapshotAcceptor implements IncomingListener {
     if (this.#stage === 'over') return
     try {
       const frame = decodeSnapshotFrame(bytes)
-      if (frame.type === 'hello' && this.#stage === 'greeting') this.#greet(frame)
-      else if (frame.type === 'offer' && this.#stage === 'waiting') this.#answer(frame.offer)
+      if (frame.type === 'hello' && this.#stage === 'greeting') this.#onHello(frame)
+      else if (frame.type === 'offer' && this.#stage === 'waiting') this.#onOffer(frame.offer)
       else if (frame.type === 'chunk' && this.#stage === 'taking') this.#enqueue(frame.chunk)
       else this.close()
     } catch {
@@ -371,7 +371,7 @@ class SnapshotAcceptor implements IncomingListener {
 
   #end(): void {
     this.#stage = 'over'
-    this.#limit.cancel()
+    this.#handshakeTimer.cancel()
     this.#queue = []
   }
 
@@ -379,7 +379,7 @@ class SnapshotAcceptor implements IncomingListener {
     if (this.#stage !== 'over') this.#stream.send(encodeSnapshotFrame(frame))
   }
 
-  #greet({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
+  #onHello({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
     const { handler, peers, self } = this.#options
     const mismatch = findMismatch(self, hello, { role: 'acceptor', peers }, this.#stream.certified)
     this.#from = hello.from
@@ -402,24 +402,24 @@ class SnapshotAcceptor implements IncomingListener {
   }
 
   #refuse(refusal: Refusal): void {
-    this.#write({ type: 'hello', hello: helloToStranger(this.#options.self, this.#from, refusal) })
+    this.#write({ type: 'hello', hello: helloToUntrusted(this.#options.self, this.#from, refusal) })
     this.#end()
     this.#stream.end()
   }
 
-  #answer(offer: SnapshotOffer): void {
+  #onOffer(offer: SnapshotOffer): void {
     this.#stage = 'answering'
-    this.#limit.cancel()
+    this.#handshakeTimer.cancel()
     this.#options.handler.snapshots.offered(this.#from, offer).then(
-      (answer) => {
+      (decision) => {
         if (this.#stage !== 'answering') return
-        if (answer.type === 'have') this.#last({ chunks: 0, done: true, failure: '' })
-        else if (answer.type === 'refuse') this.#last({ chunks: 0, done: false, failure: answer.reason })
+        if (decision.type === 'have') this.#sendFinal({ chunks: 0, done: true, failure: '' })
+        else if (decision.type === 'refuse') this.#sendFinal({ chunks: 0, done: false, failure: decision.reason })
         else {
           this.#stage = 'taking'
-          this.#sink = answer.sink
+          this.#sink = decision.sink
           this.#progress()
-          this.#take()
+          this.#drainQueue()
         }
       },
       () => this.close(),
@@ -430,11 +430,11 @@ class SnapshotAcceptor implements IncomingListener {
     this.#queue.push(chunk)
     this.#queuedBytes += chunk.length
     if (this.#queuedBytes > MAX_QUEUE_BYTES) this.close()
-    else this.#take()
+    else this.#drainQueue()
   }
 
   /** Passes chunks to the sink one at a time, and finishes the snapshot after the last. */
-  #take(): void {
+  #drainQueue(): void {
     if (this.#busy || this.#stage !== 'taking') return
     const sink = this.#sink!
     const chunk = this.#queue.shift()
@@ -446,15 +446,15 @@ class SnapshotAcceptor implements IncomingListener {
       () => {
         this.#busy = false
         if (chunk === undefined) {
-          this.#last({ chunks: sink.chunks, done: true, failure: '' })
+          this.#sendFinal({ chunks: sink.chunks, done: true, failure: '' })
           return
         }
         this.#progress()
-        this.#take()
+        this.#drainQueue()
       },
       (error: unknown) => {
         if (error instanceof TransferError && !error.resumable) {
-          this.#last({ chunks: 0, done: false, failure: error.message })
+          this.#sendFinal({ chunks: 0, done: false, failure: error.message })
         } else this.close()
       },
     )
@@ -464,7 +464,7 @@ class SnapshotAcceptor implements IncomingListener {
     this.#write({ type: 'progress', progress: { chunks: this.#sink!.chunks, done: false, failure: '' } })
   }
 
-  #last(progress: SnapshotProgress): void {
+  #sendFinal(progress: SnapshotProgress): void {
     this.#write({ type: 'progress', progress })
     if (this.#stage === 'over') return
     this.#end()

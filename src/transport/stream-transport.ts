@@ -6,7 +6,7 @@ import { status } from '../rpc/status.ts'
 import { connectMethod, snapshotMethod } from '../wire/services.ts'
 import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
 import {
-  dials,
+  shouldDial,
   type PeerStream,
   MAX_UNSENT_BYTES,
   PeerStreams,
@@ -54,7 +54,7 @@ export interface TransportOptions {
  * While a large frame is arriving, its sender gets this many keepalives per election timeout, matching the heartbeat
  * rate.
  */
-const KEEPALIVES = 10
+const KEEPALIVES_PER_TIMEOUT = 10
 
 /** The minimum handshake timeout, in milliseconds. It includes admission, which writes to disk. */
 const MIN_HANDSHAKE_MS = 500
@@ -67,8 +67,8 @@ export class StreamTransport implements Transport {
   readonly #addresses: AddressBook
   #peers: PeerStreams | undefined
   #snapshots: SnapshotStreams | undefined
-  #announcing: Timer | undefined
-  #knocking: Timer | undefined
+  #announceTimer: Timer | undefined
+  #knockTimer: Timer | undefined
 
   constructor(options: TransportOptions) {
     this.#options = Object.freeze({ ...options })
@@ -90,7 +90,7 @@ export class StreamTransport implements Transport {
       clock,
       handler,
       handshakeMs: Math.max(electionMs, MIN_HANDSHAKE_MS),
-      keepaliveMs: electionMs / KEEPALIVES,
+      keepaliveMs: electionMs / KEEPALIVES_PER_TIMEOUT,
     }
     this.#snapshots = new SnapshotStreams({
       ...shared,
@@ -102,40 +102,40 @@ export class StreamTransport implements Transport {
       ...shared,
       logger,
       maxUnsentBytes: maxUnsentBytes ?? MAX_UNSENT_BYTES,
-      knocked: (id, anew, address) => {
-        if (address !== '') this.#addresses.told(id, address)
+      knocked: (id, hasRestarted, address) => {
+        if (address !== '') this.#addresses.recordClaim(id, address)
         // If the peer's machine lost power, nobody has closed the old stream.
-        if (anew) this.#dialers.get(id)?.dial()
+        if (hasRestarted) this.#dialers.get(id)?.dial()
         else this.#dialers.get(id)?.wake()
       },
-      met: (id, address) => {
-        if (address !== undefined) this.#addresses.met(id, address)
+      verified: (id, address) => {
+        if (address !== undefined) this.#addresses.recordVerified(id, address)
       },
       ended: (stream, id, { refused, opened }) => {
         if (id === undefined) return
-        if (!opened && stream.dialed !== undefined) this.#addresses.missed(id)
+        if (!opened && stream.dialed !== undefined) this.#addresses.recordFailure(id)
         // A refusal needs an operator to fix something. But if there is another address to try, it may have come from
         // the wrong node.
-        const isLost = refused && this.#addresses.next(id) === stream.dialed
-        this.#dialers.get(id)?.ended(stream, isLost)
+        const needsOperator = refused && this.#addresses.next(id) === stream.dialed
+        this.#dialers.get(id)?.ended(stream, needsOperator)
       },
     })
-    for (const id of peers.keys()) this.#reach(this.#peers, id)
-    this.#announceSoon()
-    this.#knockSoon()
+    for (const id of peers.keys()) this.#connect(this.#peers, id)
+    this.#scheduleAnnounce()
+    this.#scheduleKnock()
   }
 
-  follow(peers: ReadonlyMap<NodeId, string>): void {
-    const { left, moved } = this.#addresses.follow(peers)
+  setPeers(peers: ReadonlyMap<NodeId, string>): void {
+    const { left, moved } = this.#addresses.update(peers)
     if (this.#peers === undefined) return
     for (const id of [...left, ...moved]) {
       this.#dialers.get(id)?.close()
       this.#dialers.delete(id)
     }
-    for (const id of left) this.#partSoon(id)
+    for (const id of left) this.#scheduleDisconnect(id)
     for (const id of moved) {
-      this.#peers.part(id)
-      this.#reach(this.#peers, id)
+      this.#peers.disconnect(id)
+      this.#connect(this.#peers, id)
     }
   }
 
@@ -143,16 +143,16 @@ export class StreamTransport implements Transport {
    * A removed node may have been the leader until now, and may still owe responses to requests that were forwarded to
    * it.
    */
-  #partSoon(id: NodeId): void {
+  #scheduleDisconnect(id: NodeId): void {
     const { clock, electionMs } = this.#options
     clock.after(electionMs, () => {
-      if (!this.#addresses.latest.has(id)) this.#peers?.part(id)
+      if (!this.#addresses.latest.has(id)) this.#peers?.disconnect(id)
     })
   }
 
   /** Connects to a peer, or prompts it to connect. */
-  #reach(peers: PeerStreams, id: NodeId): void {
-    if (!dials(this.#self.id, id)) {
+  #connect(peers: PeerStreams, id: NodeId): void {
+    if (!shouldDial(this.#self.id, id)) {
       // Knock, so that a peer that is backing off redials immediately.
       this.#dial(peers, id)
       return
@@ -177,16 +177,16 @@ export class StreamTransport implements Transport {
     return this.#snapshots!.send(to, source)
   }
 
-  async close(lastWord?: Refusal): Promise<void> {
-    this.#announcing?.cancel()
-    this.#knocking?.cancel()
+  async close(finalRefusal?: Refusal): Promise<void> {
+    this.#announceTimer?.cancel()
+    this.#knockTimer?.cancel()
     this.#snapshots?.close()
     this.#snapshots = undefined
     for (const dialer of this.#dialers.values()) dialer.close()
     this.#dialers.clear()
     const peers = this.#peers
     this.#peers = undefined
-    peers?.close(lastWord)
+    peers?.close(finalRefusal)
   }
 
   /** The handlers for incoming streams, by path. */
@@ -199,8 +199,8 @@ export class StreamTransport implements Transport {
 
   #accept(stream: IncomingStream): void {
     if (this.#peers === undefined) return this.#refuse(stream)
-    this.#peers.begin({ role: 'acceptor', peers: this.#addresses.latest }, (listener) => {
-      stream.hear(listener)
+    this.#peers.startStream({ role: 'acceptor', peers: this.#addresses.latest }, (listener) => {
+      stream.listen(listener)
       return stream
     })
   }
@@ -214,11 +214,11 @@ export class StreamTransport implements Transport {
     stream.fail({ code: status.UNAVAILABLE, details: `${this.#self.id} is starting or stopping` })
   }
 
-  #announceSoon(): void {
+  #scheduleAnnounce(): void {
     const { clock, electionMs } = this.#options
-    this.#announcing = clock.after(electionMs, () => {
+    this.#announceTimer = clock.after(electionMs, () => {
       this.#peers?.announce()
-      this.#announceSoon()
+      this.#scheduleAnnounce()
     })
   }
 
@@ -226,12 +226,12 @@ export class StreamTransport implements Transport {
    * Periodically knocks on peers that should have dialed this node but have not. A peer that was down when this node
    * moved keeps dialing its old address.
    */
-  #knockSoon(): void {
-    this.#knocking = this.#options.clock.after(this.#refusedBackoffMs, () => {
+  #scheduleKnock(): void {
+    this.#knockTimer = this.#options.clock.after(this.#refusedBackoffMs, () => {
       const peers = this.#peers!
       for (const id of this.#addresses.latest.keys())
-        if (!dials(this.#self.id, id) && !peers.isOpen(id)) this.#dial(peers, id)
-      this.#knockSoon()
+        if (!shouldDial(this.#self.id, id) && !peers.isOpen(id)) this.#dial(peers, id)
+      this.#scheduleKnock()
     })
   }
 
@@ -241,7 +241,7 @@ export class StreamTransport implements Transport {
 
   #dial(peers: PeerStreams, id: NodeId): PeerStream {
     const address = this.#addresses.next(id)
-    return peers.begin({ role: 'dialer', id, address }, (listener) =>
+    return peers.startStream({ role: 'dialer', id, address }, (listener) =>
       this.#options.dial(address, connectMethod.path, listener),
     )
   }
@@ -259,7 +259,7 @@ export interface DialerOptions {
   dial(): PeerStream
 }
 
-const FIRST_BACKOFF_MS = 10
+const INITIAL_BACKOFF_MS = 10
 
 /** Maintains one stream to one peer. There is never more than one attempt or one timer. */
 export class Dialer {
@@ -304,10 +304,10 @@ export class Dialer {
     this.#failures = lasted > maxBackoffMs && !refused ? 0 : this.#failures + 1
     const backoff = refused
       ? refusedBackoffMs
-      : Math.min(maxBackoffMs, FIRST_BACKOFF_MS * 2 ** Math.min(this.#failures, 16))
+      : Math.min(maxBackoffMs, INITIAL_BACKOFF_MS * 2 ** Math.min(this.#failures, 16))
     const pause = backoff * (0.5 + random() / 2)
     // The time spent on a failed attempt counts toward the backoff.
-    const wait = this.#knocked ? 0 : Math.max(refused ? pause : pause - lasted, FIRST_BACKOFF_MS / 2)
+    const wait = this.#knocked ? 0 : Math.max(refused ? pause : pause - lasted, INITIAL_BACKOFF_MS / 2)
     this.#timer = clock.after(wait, () => this.dial())
   }
 
@@ -329,27 +329,27 @@ export class AddressBook {
   #recorded: ReadonlyMap<NodeId, string> = new Map()
   readonly #settings: ReadonlyMap<NodeId, string>
   /** Addresses that members reported when they knocked, pending verification. */
-  readonly #given = new Map<NodeId, string>()
+  readonly #claimed = new Map<NodeId, string>()
   /** Failed attempts since the last address update. */
   readonly #failures = new Map<NodeId, number>()
 
   /** @param settings the addresses that this node was started with */
   constructor(recorded: ReadonlyMap<NodeId, string>, settings: ReadonlyMap<NodeId, string>) {
     this.#settings = settings
-    this.follow(recorded)
+    this.update(recorded)
   }
 
   /**
    * Updates the members and their recorded addresses. Returns the members that have left, and those that have joined
    * or moved away from their last verified address.
    */
-  follow(recorded: ReadonlyMap<NodeId, string>): { readonly left: NodeId[]; readonly moved: NodeId[] } {
+  update(recorded: ReadonlyMap<NodeId, string>): { readonly left: NodeId[]; readonly moved: NodeId[] } {
     const left = [...this.latest.keys()].filter((id) => !recorded.has(id))
     const moved = [...recorded].filter(
       ([id, address]) => this.#recorded.get(id) !== address && this.latest.get(id) !== address,
     )
     this.#recorded = recorded
-    for (const id of left) for (const known of [this.latest, this.#given, this.#failures]) known.delete(id)
+    for (const id of left) for (const known of [this.latest, this.#claimed, this.#failures]) known.delete(id)
     for (const [id, address] of moved) {
       this.latest.set(id, address)
       this.#failures.delete(id)
@@ -359,26 +359,26 @@ export class AddressBook {
 
   /** The address for the next attempt to reach a member. */
   next(id: NodeId): string {
-    const known = [this.#given, this.latest, this.#recorded, this.#settings].map((from) => from.get(id))
+    const known = [this.#claimed, this.latest, this.#recorded, this.#settings].map((from) => from.get(id))
     const all = [...new Set(known.filter((address) => address !== undefined && address !== ''))]
     return all[(this.#failures.get(id) ?? 0) % all.length] ?? ''
   }
 
   /** Records a failed attempt to reach the member. */
-  missed(id: NodeId): void {
+  recordFailure(id: NodeId): void {
     this.#failures.set(id, (this.#failures.get(id) ?? 0) + 1)
   }
 
   /** Records an address reported by a node that claims to be this member. */
-  told(id: NodeId, address: string): void {
-    this.#given.set(id, address)
+  recordClaim(id: NodeId, address: string): void {
+    this.#claimed.set(id, address)
     this.#failures.delete(id)
   }
 
   /** Records that the member has proven its identity at this address. */
-  met(id: NodeId, address: string): void {
+  recordVerified(id: NodeId, address: string): void {
     this.latest.set(id, address)
-    this.#given.delete(id)
+    this.#claimed.delete(id)
     this.#failures.delete(id)
   }
 }

@@ -5,11 +5,11 @@ import type { Clock } from '../clock.ts'
  *
  * @param intervalMs the minimum time between actions, in milliseconds
  */
-export function throttle(clock: Clock, everyMs: number): () => boolean {
+export function throttle(clock: Clock, intervalMs: number): () => boolean {
   let last = -Infinity
   return () => {
     const now = clock.now()
-    if (now - last < everyMs) return false
+    if (now - last < intervalMs) return false
     last = now
     return true
   }

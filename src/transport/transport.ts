@@ -55,7 +55,7 @@ export interface TransportHandler {
    */
   admit(peer: Peer): Promise<Refusal | undefined>
   /** Called when a verified peer has refused this node. `verdict` is the consequence beyond their connection. */
-  judged(by: NodeId, verdict: Verdict): void
+  onVerdict(by: NodeId, verdict: Verdict): void
   /** Receives the snapshots that peers send on separate connections. */
   readonly snapshots: SnapshotReceiver
   /**
@@ -95,14 +95,14 @@ export interface Transport {
    * Sets the other members and their addresses after a membership change. Opens streams to new members, and closes
    * those to removed ones.
    */
-  follow(peers: ReadonlyMap<NodeId, string>): void
+  setPeers(peers: ReadonlyMap<NodeId, string>): void
   /**
    * Sends a snapshot to a peer on a separate connection. Call this only between `start` and `close`; closing aborts
    * the transfer.
    */
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer
   /** @param finalRefusal an optional refusal to send to every connected peer before closing */
-  close(lastWord?: Refusal): Promise<void>
+  close(finalRefusal?: Refusal): Promise<void>
 }
 
 /** The transport's view of a snapshot to send: chunks of bytes, numbered from 1. */
@@ -140,14 +140,14 @@ export interface SnapshotSink {
 }
 
 /** The response to an offer: accept the snapshot, report that it is not needed, or refuse it with a reason. */
-export type SnapshotAnswer =
+export type SnapshotDecision =
   | { readonly type: 'take'; readonly sink: SnapshotSink }
   | { readonly type: 'have' }
   | { readonly type: 'refuse'; readonly reason: string }
 
 /** Decides whether to accept the snapshots that peers offer. */
 export interface SnapshotReceiver {
-  offered(from: NodeId, offer: SnapshotOffer): Promise<SnapshotAnswer>
+  offered(from: NodeId, offer: SnapshotOffer): Promise<SnapshotDecision>
 }
 
 /** A chunk or snapshot could not be accepted. */

@@ -3,21 +3,21 @@ import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/watch.t
 import type { ErrorDetail } from '../wire/error-detail.ts'
 
 /** The format of the messages sent to a watcher. Watchers with the same events and format share one message. */
-export interface NewsForm<Message> {
+export interface EventFormat<Message> {
   /** Uniquely identifies the format. */
   readonly name: string
   /**
    * If true, a watch that starts right after a compaction gets no previous values for its first revision: to etcd
    * clients, those are part of the compacted history. Balsa clients can still read them. Default: false.
    */
-  readonly beginsAnew?: boolean
-  begin(): NewsDraft<Message>
+  readonly omitsCompactedPrevious?: boolean
+  createBuilder(): MessageBuilder<Message>
   /** Returns the final message of a failed watch. */
-  farewell(error: ErrorDetail): Message
+  errorMessage(error: ErrorDetail): Message
 }
 
 /** A message under construction. */
-export interface NewsDraft<Message> {
+export interface MessageBuilder<Message> {
   /** Adds an event, which is only valid during this call. Returns the message size so far, in bytes. */
   add(event: WatchEvent): number
   /** @param revision the revision up to which everything has been sent, including this message */
@@ -25,7 +25,7 @@ export interface NewsDraft<Message> {
 }
 
 /** Encoded WatchResponse messages. */
-export const ENCODED_NEWS: NewsForm<Uint8Array> = Object.freeze({
+export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
   name: 'balsa',
   begin() {
     const writer = new Writer(0)
@@ -46,36 +46,36 @@ export const ENCODED_NEWS: NewsForm<Uint8Array> = Object.freeze({
 /**
  * A message is sent once it reaches this size. gRPC clients accept 4 MiB by default, and a single event can be 3 MiB.
  */
-const MESSAGE_BYTES = 768 * 1024
+const TARGET_MESSAGE_BYTES = 768 * 1024
 
 /** Batches events into messages, for watchers with the same range and format. */
-export class News<Message> {
-  readonly #form: NewsForm<Message>
-  #draft: NewsDraft<Message>
+export class EventBatch<Message> {
+  readonly #format: EventFormat<Message>
+  #builder: MessageBuilder<Message>
   #messages: Message[] = []
 
-  constructor(form: NewsForm<Message>) {
-    this.#form = form
-    this.#draft = form.begin()
+  constructor(format: EventFormat<Message>) {
+    this.#format = format
+    this.#builder = format.createBuilder()
   }
 
   /** Adds an event. Events must be added in revision order. */
   add(event: WatchEvent): void {
     // More changes from this revision may follow.
-    if (this.#draft.add(event) >= MESSAGE_BYTES) this.#cut(event.entry.modRevision - 1)
+    if (this.#builder.add(event) >= TARGET_MESSAGE_BYTES) this.#flush(event.entry.modRevision - 1)
   }
 
   /** Returns the messages with all events since the last call. They are complete up to `revision`. */
   take(revision: number): readonly Message[] {
-    this.#cut(revision)
+    this.#flush(revision)
     const messages = this.#messages
     this.#messages = []
     return messages
   }
 
-  #cut(revision: number): void {
-    this.#messages.push(this.#draft.finish(revision))
-    this.#draft = this.#form.begin()
+  #flush(revision: number): void {
+    this.#messages.push(this.#builder.finish(revision))
+    this.#builder = this.#format.createBuilder()
   }
 }
 
@@ -83,10 +83,10 @@ export class News<Message> {
  * Returns a function that builds, once per format, a progress message: nothing has changed up to `revision`. It also
  * shows that the node is alive.
  */
-export function progress(revision: number): (form: NewsForm<unknown>) => unknown {
-  const messages = new Map<NewsForm<unknown>, unknown>()
-  return (form) => {
-    if (!messages.has(form)) messages.set(form, form.begin().finish(revision))
-    return messages.get(form)
+export function progressMessageFor(revision: number): (format: EventFormat<unknown>) => unknown {
+  const messages = new Map<EventFormat<unknown>, unknown>()
+  return (format) => {
+    if (!messages.has(format)) messages.set(format, format.createBuilder().finish(revision))
+    return messages.get(format)
   }
 }

@@ -1,46 +1,46 @@
 import type { KeyRange } from '../wire/range.ts'
 
 /** Anything that covers a key range. */
-export interface Interest {
+export interface HasRange {
   readonly range: KeyRange
 }
 
 /** Sorts after every key, because keys are byte strings. */
 const NO_END = '\u0100'
 
-interface Node<Each> {
-  readonly each: Each
+interface Node<Item> {
+  readonly each: Item
   readonly from: string
   readonly to: string
   /** A unique pseudorandom number. It also orders ranges with the same start. */
   readonly priority: number
   /** The largest `to` in this subtree. */
   maxTo: string
-  left: Tree<Each>
-  right: Tree<Each>
+  left: Tree<Item>
+  right: Tree<Item>
 }
 
-type Tree<Each> = Node<Each> | undefined
+type Tree<Item> = Node<Item> | undefined
 
 /**
  * Finds the ranges that contain a key. The tree is balanced as a treap, so insertion, removal and each match take
  * logarithmic time.
  */
-export class Interests<Each extends Interest> {
-  #root: Tree<Each>
+export class IntervalTree<Item extends HasRange> {
+  #root: Tree<Item>
   /** The state of a xorshift generator, which does not repeat within 2^32 steps. */
   #random = 0x2545f491
 
   /** Returns a handle for `remove`. */
-  add(each: Each): number {
+  add(item: Item): number {
     this.#random ^= this.#random << 13
     this.#random ^= this.#random >>> 17
     this.#random ^= this.#random << 5
     const priority = this.#random
-    const from = keyOf(each.range.from)
-    const to = each.range.to === undefined ? NO_END : keyOf(each.range.to)
+    const from = keyOf(item.range.from)
+    const to = item.range.to === undefined ? NO_END : keyOf(item.range.to)
     this.#root = insert(this.#root, {
-      each,
+      each: item,
       from,
       to,
       priority,
@@ -52,8 +52,8 @@ export class Interests<Each extends Interest> {
   }
 
   /** @param handle the value returned by `add` */
-  remove(each: Each, handle: number): void {
-    this.#root = remove(this.#root, keyOf(each.range.from), handle)
+  remove(item: Item, handle: number): void {
+    this.#root = remove(this.#root, keyOf(item.range.from), handle)
   }
 
   /**
@@ -74,8 +74,8 @@ export class Interests<Each extends Interest> {
    * Calls `onMatch` for each range that contains the key.
    * @param key a string from `keyOf`
    */
-  find(key: string, found: (each: Each) => void): void {
-    find(this.#root, key, found)
+  find(key: string, onMatch: (item: Item) => void): void {
+    find(this.#root, key, onMatch)
   }
 }
 
@@ -84,24 +84,24 @@ export function keyOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
 }
 
-function find<Each>(tree: Tree<Each>, key: string, found: (each: Each) => void): void {
+function find<Item>(tree: Tree<Item>, key: string, onMatch: (item: Item) => void): void {
   for (let node = tree; node !== undefined && key < node.maxTo; node = node.right) {
-    find(node.left, key, found)
+    find(node.left, key, onMatch)
     if (node.from > key) return
-    if (key < node.to) found(node.each)
+    if (key < node.to) onMatch(node.each)
   }
 }
 
-function isBefore<Each>(from: string, priority: number, node: Node<Each>): boolean {
-  return from === node.from ? mixed(priority) < mixed(node.priority) : from < node.from
+function isBefore<Item>(from: string, priority: number, node: Node<Item>): boolean {
+  return from === node.from ? scramble(priority) < scramble(node.priority) : from < node.from
 }
 
 /** Ordering equal starts by the raw priority would degrade the tree into a list. */
-function mixed(priority: number): number {
+function scramble(priority: number): number {
   return Math.imul(priority, 0x9e3779b1)
 }
 
-function updated<Each>(node: Node<Each>): Node<Each> {
+function updateMaxTo<Item>(node: Node<Item>): Node<Item> {
   const { left, right } = node
   node.maxTo = node.to
   if (left !== undefined && left.maxTo > node.maxTo) node.maxTo = left.maxTo
@@ -109,7 +109,7 @@ function updated<Each>(node: Node<Each>): Node<Each> {
   return node
 }
 
-function insert<Each>(tree: Tree<Each>, node: Node<Each>): Node<Each> {
+function insert<Item>(tree: Tree<Item>, node: Node<Item>): Node<Item> {
   if (tree === undefined) return node
   const [side, other] = isBefore(node.from, node.priority, tree) ? LEFT_FIRST : RIGHT_FIRST
   const child = insert(tree[side], node)
@@ -119,27 +119,27 @@ function insert<Each>(tree: Tree<Each>, node: Node<Each>): Node<Each> {
     return tree
   }
   tree[side] = child[other]
-  child[other] = updated(tree)
-  return updated(child)
+  child[other] = updateMaxTo(tree)
+  return updateMaxTo(child)
 }
 
 const LEFT_FIRST = Object.freeze(['left', 'right'] as const)
 const RIGHT_FIRST = Object.freeze(['right', 'left'] as const)
 
-function remove<Each>(tree: Tree<Each>, from: string, priority: number): Tree<Each> {
+function remove<Item>(tree: Tree<Item>, from: string, priority: number): Tree<Item> {
   if (tree === undefined) return undefined
-  if (tree.priority === priority) return joined(tree.left, tree.right)
+  if (tree.priority === priority) return merge(tree.left, tree.right)
   if (isBefore(from, priority, tree)) tree.left = remove(tree.left, from, priority)
   else tree.right = remove(tree.right, from, priority)
-  return updated(tree)
+  return updateMaxTo(tree)
 }
 
-function joined<Each>(left: Tree<Each>, right: Tree<Each>): Tree<Each> {
+function merge<Item>(left: Tree<Item>, right: Tree<Item>): Tree<Item> {
   if (left === undefined || right === undefined) return left ?? right
   if (left.priority > right.priority) {
-    left.right = joined(left.right, right)
-    return updated(left)
+    left.right = merge(left.right, right)
+    return updateMaxTo(left)
   }
-  right.left = joined(left, right.left)
-  return updated(right)
+  right.left = merge(left, right.left)
+  return updateMaxTo(right)
 }

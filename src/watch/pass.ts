@@ -1,30 +1,30 @@
 import { entryOf, leaseOf } from '../kv/rows/change.ts'
-import type { ChangeRead, StateMachine, TakeChange } from '../kv/types.ts'
+import type { ChangeRead, StateMachine, ChangeCallback } from '../kv/types.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import type { WatchEvent, WatchRequest } from '../wire/watch.ts'
-import { News, type NewsForm } from './events.ts'
-import { Interests, keyOf } from './interests.ts'
+import { EventBatch, type EventFormat } from './events.ts'
+import { IntervalTree, keyOf } from './interests.ts'
 import type { Steps } from './task.ts'
 
 /**
  * A watch's position in the change history: the revision of the next change, and how many of that revision's changes
  * have already been sent.
  */
-export interface WatchPlace {
+export interface WatchPosition {
   readonly next: number
-  readonly shown: number
+  readonly offset: number
 }
 
 /** Negative if the first position comes before the second, and 0 if they are equal. */
-export function comparePlaces(one: WatchPlace, other: WatchPlace): number {
-  return one.next - other.next || one.shown - other.shown
+export function comparePositions(a: WatchPosition, b: WatchPosition): number {
+  return a.next - b.next || a.offset - b.offset
 }
 
 /** The parts of a watcher that a pass needs. */
-export interface Member {
+export interface PassMember {
   readonly request: WatchRequest
-  readonly form: NewsForm<unknown>
+  readonly format: EventFormat<unknown>
 }
 
 /**
@@ -33,7 +33,7 @@ export interface Member {
 export type Deliver<Watcher> = (
   watcher: Watcher,
   messages: readonly unknown[],
-  from: WatchPlace,
+  from: WatchPosition,
   upTo: number,
 ) => void
 
@@ -50,7 +50,7 @@ export interface StepLimits {
 interface Group<Watcher> {
   readonly range: KeyRange
   readonly previous: boolean
-  readonly form: NewsForm<unknown>
+  readonly format: EventFormat<unknown>
   /** Maps each watcher to the number of steps that had started when it joined. */
   readonly watchers: Map<Watcher, number>
   handle: number
@@ -75,25 +75,25 @@ interface Selection {
 /**
  * Watchers at the same position in the history. Each change is read once for all of them, regardless of their ranges.
  */
-export class Pass<Watcher extends Member> {
+export class Pass<Watcher extends PassMember> {
   /** The position of the next change to read. Watchers can join here at any time. */
-  place: WatchPlace
+  position: WatchPosition
   /** Everything up to this revision has been sent to all watchers. */
   sentUpTo: number
   size = 0
   /** The number of changes read, whether or not they matched. */
   changesRead = 0
   readonly #groups = new Map<string, Group<Watcher>>()
-  readonly #plain = new Interests<Group<Watcher>>()
-  readonly #withPrevious = new Interests<Group<Watcher>>()
+  readonly #withoutPrevious = new IntervalTree<Group<Watcher>>()
+  readonly #withPrevious = new IntervalTree<Group<Watcher>>()
   /** Groups that may have received part of a revision. They must be notified when it is complete. */
   #unfinished: Set<Group<Watcher>> | undefined
   #reader: { readonly machine: StateMachine; readonly cursor: ChangeRead } | undefined
   #steps = 0
 
-  constructor(place: WatchPlace) {
-    this.place = place
-    this.sentUpTo = place.next - 1
+  constructor(position: WatchPosition) {
+    this.position = position
+    this.sentUpTo = position.next - 1
   }
 
   *watchers(): Generator<Watcher> {
@@ -101,40 +101,40 @@ export class Pass<Watcher extends Member> {
   }
 
   join(watcher: Watcher): void {
-    const name = nameOf(watcher)
-    let group = this.#groups.get(name)
+    const groupKey = groupKeyOf(watcher)
+    let group = this.#groups.get(groupKey)
     if (group === undefined) {
-      const { request, form } = watcher
+      const { request, format } = watcher
       const { previous } = request
-      group = { range: request, previous, form, watchers: new Map(), handle: 0, selection: undefined }
-      group.handle = (previous ? this.#withPrevious : this.#plain).add(group)
-      this.#groups.set(name, group)
+      group = { range: request, previous, format, watchers: new Map(), handle: 0, selection: undefined }
+      group.handle = (previous ? this.#withPrevious : this.#withoutPrevious).add(group)
+      this.#groups.set(groupKey, group)
     }
     group.watchers.set(watcher, this.#steps)
-    if (this.place.shown > 0) (this.#unfinished ??= new Set()).add(group)
+    if (this.position.offset > 0) (this.#unfinished ??= new Set()).add(group)
     this.size++
   }
 
   leave(watcher: Watcher): void {
-    const name = nameOf(watcher)
-    const group = this.#groups.get(name)!
+    const groupKey = groupKeyOf(watcher)
+    const group = this.#groups.get(groupKey)!
     group.watchers.delete(watcher)
     this.size--
     if (group.watchers.size > 0) return
-    this.#groups.delete(name)
-    ;(group.previous ? this.#withPrevious : this.#plain).remove(group, group.handle)
+    this.#groups.delete(groupKey)
+    ;(group.previous ? this.#withPrevious : this.#withoutPrevious).remove(group, group.handle)
     this.#unfinished?.delete(group)
   }
 
   /** True if the pass has been reading this state machine. */
-  reads(machine: StateMachine): boolean {
+  isReading(machine: StateMachine): boolean {
     return this.#reader?.machine === machine
   }
 
   /** Returns the cursor for the current position, which must not have been compacted. */
   seek(machine: StateMachine): ChangeRead {
     if (this.#reader?.machine !== machine)
-      this.#reader = { machine, cursor: machine.changesFrom(this.place.next, this.place.shown)! }
+      this.#reader = { machine, cursor: machine.changesFrom(this.position.next, this.position.offset)! }
     return this.#reader.cursor
   }
 
@@ -143,10 +143,10 @@ export class Pass<Watcher extends Member> {
    * join and leave during a step, but no other step may start. Throws DamagedDataError.
    */
   *step(machine: StateMachine, limits: StepLimits, deliver: Deliver<Watcher>): Steps {
-    const from = this.place
+    const from = this.position
     const events = this.#read(machine, limits)
     const step = ++this.#steps
-    const upTo = this.place.next - 1
+    const upTo = this.position.next - 1
     const none = selectionOf(undefined, undefined)
     const touched: Group<Watcher>[] = []
     const select = (group: Group<Watcher>, selection: Selection): void => {
@@ -155,27 +155,27 @@ export class Pass<Watcher extends Member> {
       group.selection = selection
       selection.groups++
     }
-    if (this.place.next > from.next) {
+    if (this.position.next > from.next) {
       for (const group of this.#unfinished ?? []) select(group, none)
       this.#unfinished = undefined
     }
     for (const [key, event] of events) {
       let matches = 0
-      const found = (group: Group<Watcher>): void => {
+      const onMatch = (group: Group<Watcher>): void => {
         const before = group.selection ?? none
         if (before.longer?.event !== event) before.longer = selectionOf(event, before)
         select(group, before.longer)
         matches++
       }
-      this.#plain.find(key, found)
-      this.#withPrevious.find(key, found)
+      this.#withoutPrevious.find(key, onMatch)
+      this.#withPrevious.find(key, onMatch)
       yield matches > 100 || undefined
     }
     for (const group of touched) {
       const selection = group.selection!
       group.selection = undefined
-      if (this.place.shown > 0) (this.#unfinished ??= new Set()).add(group)
-      const kind = `${group.previous} ${group.form.name}`
+      if (this.position.offset > 0) (this.#unfinished ??= new Set()).add(group)
+      const kind = `${group.previous} ${group.format.name}`
       let messages = selection.messages?.get(kind)
       if (messages === undefined) {
         messages = yield* encode(selection, group, upTo, limits.first)
@@ -193,39 +193,39 @@ export class Pass<Watcher extends Member> {
   /** Returns copies of the next changes that match any group, with their keys. */
   #read(machine: StateMachine, { maxBytes, before }: StepLimits): [string, WatchEvent][] {
     const events: [string, WatchEvent][] = []
-    const take: TakeChange = (change, place) => {
+    const take: ChangeCallback = (change, position) => {
       this.changesRead++
       const entry = entryOf(change)
       const key = keyOf(entry.key)
       const wantsPrevious = this.#withPrevious.has(key)
-      if (!wantsPrevious && !this.#plain.has(key)) return
-      const [own, lease] = [copyOf(entry), leaseOf(change)]
-      const old = wantsPrevious ? machine.replacedAt(place) : undefined
+      if (!wantsPrevious && !this.#withoutPrevious.has(key)) return
+      const [copy, lease] = [copyOf(entry), leaseOf(change)]
+      const old = wantsPrevious ? machine.replacedAt(position) : undefined
       const previous = old?.value === undefined ? undefined : copyOf(entryOf(old))
-      events.push([key, { entry: own, previous, lease }])
+      events.push([key, { entry: copy, previous, lease }])
     }
     const cursor = this.seek(machine)
     cursor.advance(maxBytes, take, before)
-    this.place = { next: cursor.next, shown: cursor.shown }
+    this.position = { next: cursor.next, offset: cursor.delivered }
     return events
   }
 }
 
 function* encode(
   selection: Selection,
-  { form, previous }: Group<unknown>,
+  { format, previous }: Group<unknown>,
   upTo: number,
   first: number | undefined,
 ): Generator<true | void, readonly unknown[], void> {
   const events: WatchEvent[] = []
   for (let at = selection; at.event !== undefined; at = at.before!) events.push(at.event)
-  const news = new News(form)
+  const batch = new EventBatch(format)
   for (const event of events.reverse()) {
-    const isTold = previous && !(form.beginsAnew === true && event.entry.modRevision === first)
-    news.add(isTold || event.previous === undefined ? event : { ...event, previous: undefined })
+    const includesPrevious = previous && !(format.omitsCompactedPrevious === true && event.entry.modRevision === first)
+    batch.add(includesPrevious || event.previous === undefined ? event : { ...event, previous: undefined })
     yield
   }
-  return news.take(upTo)
+  return batch.take(upTo)
 }
 
 function selectionOf(event: WatchEvent | undefined, before: Selection | undefined): Selection {
@@ -237,6 +237,6 @@ function copyOf(entry: KeyEntry): KeyEntry {
 }
 
 /** Identifies a watcher's group. */
-function nameOf({ request: { from, to, previous }, form }: Member): string {
-  return [form.name, previous, from.length, to?.length, keyOf(from), to && keyOf(to)].join(' ')
+function groupKeyOf({ request: { from, to, previous }, format }: PassMember): string {
+  return [format.name, previous, from.length, to?.length, keyOf(from), to && keyOf(to)].join(' ')
 }

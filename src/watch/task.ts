@@ -15,15 +15,15 @@ export type Steps = Generator<true | typeof NEXT_TURN | void, void, void>
 export class Task {
   readonly #clock: Clock
   readonly #job: () => Steps
-  readonly #failed: (error: unknown) => void
+  readonly #onError: (error: unknown) => void
   #steps: Steps | undefined
-  #isWanted = false
+  #shouldRerun = false
 
   /** @param onError called if the job throws. The task never runs again. */
-  constructor(clock: Clock, job: () => Steps, failed: (error: unknown) => void) {
+  constructor(clock: Clock, job: () => Steps, onError: (error: unknown) => void) {
     this.#clock = clock
     this.#job = job
-    this.#failed = failed
+    this.#onError = onError
   }
 
   /** True from the start of the job until it finishes. */
@@ -42,27 +42,27 @@ export class Task {
   }
 
   #start(): boolean {
-    this.#isWanted = this.isRunning
+    this.#shouldRerun = this.isRunning
     this.#steps ??= this.#job()
-    return !this.#isWanted
+    return !this.#shouldRerun
   }
 
   readonly #turn = (): void => {
-    const began = this.#clock.now()
+    const startedAt = this.#clock.now()
     try {
       for (let count = 1; ; count++) {
         const { done, value } = this.#steps!.next()
         if (done === true) {
           this.#steps = undefined
-          if (!this.#isWanted) return
+          if (!this.#shouldRerun) return
           this.#start()
         }
         if (value === NEXT_TURN) return this.#clock.soon(this.#turn)
         const mustCheck = value === true || count % STEPS_PER_CHECK === 0
-        if (mustCheck && this.#clock.now() - began >= TURN_MS) return this.#clock.soon(this.#turn)
+        if (mustCheck && this.#clock.now() - startedAt >= TURN_MS) return this.#clock.soon(this.#turn)
       }
     } catch (error) {
-      this.#failed(error)
+      this.#onError(error)
     }
   }
 }

@@ -1,12 +1,12 @@
 import type { Clock, Timer } from '../clock.ts'
-import { notInherited } from '../kv/history/past.ts'
+import { notInheritedMessage } from '../kv/history/past.ts'
 import type { StateMachine } from '../kv/types.ts'
-import type { Rights } from '../kv/rights.ts'
+import type { AccessControl } from '../kv/rights.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
-import { ENCODED_NEWS, type NewsForm, progress } from './events.ts'
-import { comparePlaces, type Deliver, type Member, Pass, type WatchPlace } from './pass.ts'
+import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor } from './events.ts'
+import { comparePositions, type Deliver, type PassMember, Pass, type WatchPosition } from './pass.ts'
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 
@@ -18,7 +18,7 @@ const CATCH_UP_STEP_BYTES = 256 * 1024
 /** The interval between progress messages to an idle watcher, in milliseconds. */
 export const PROGRESS_MS = 2000
 
-export interface WatchesParts {
+export interface WatchesDeps {
   /** The current state machine. Installing a snapshot replaces it. */
   readonly state: { readonly machine: StateMachine }
   readonly clock: Clock
@@ -48,19 +48,19 @@ export interface WatchSink<Message = Uint8Array> {
   end(): void
 }
 
-interface Watcher extends Member {
+interface Watcher extends PassMember {
   readonly sink: WatchSink<unknown>
   /** Undefined until it is assigned to a pass, and while its client is not reading. */
   pass: Pass<Watcher> | undefined
   /** The position of the next change to send, while it is not in a pass. */
-  from: WatchPlace
+  from: WatchPosition
   /** The revision reported in its last message; -1 before the first. */
   told: number
   /** True if it has had no events since the last round of progress messages. */
-  isQuiet: boolean
+  isIdle: boolean
   isClosed: boolean
   /** The access control state that it was last checked against. */
-  rights: Rights | undefined
+  rights: AccessControl | undefined
 }
 
 /** A service's handle on a watch. */
@@ -83,7 +83,7 @@ export interface OpenWatch {
  * events, so it cannot overtake them.
  */
 export class Watches {
-  readonly #parts: WatchesParts
+  readonly #deps: WatchesDeps
   readonly #quota: WatchQuota
   readonly #open = new Set<Watcher>()
   /**
@@ -99,19 +99,19 @@ export class Watches {
   #credit = 0
   #otherSteps = 0
   #timer: Timer | undefined
-  #rights: Rights
+  #accessControl: AccessControl
 
-  constructor(parts: WatchesParts) {
-    this.#parts = parts
-    this.#quota = new WatchQuota(parts.maxWatches ?? Infinity)
-    this.#rights = parts.state.machine.rights
-    const task = (job: () => Steps): Task => new Task(parts.clock, job, (error) => parts.failed(error))
+  constructor(deps: WatchesDeps) {
+    this.#deps = deps
+    this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
+    this.#accessControl = deps.state.machine.rights
+    const task = (job: () => Steps): Task => new Task(deps.clock, job, (error) => deps.failed(error))
     this.#tasks = {
-      live: task(() => this.#tellLive()),
+      live: task(() => this.#deliverLive()),
       catchUp: task(() => this.#catchUp()),
       move: task(() => this.#move()),
-      access: task(() => this.#checkRights()),
-      progress: task(() => this.#tellProgress()),
+      access: task(() => this.#recheckAccess()),
+      progress: task(() => this.#sendProgress()),
     }
   }
 
@@ -130,27 +130,27 @@ export class Watches {
    * @param format default: encoded WatchResponse messages
    */
   open(request: WatchRequest, sink: WatchSink): OpenWatch
-  open<Message>(request: WatchRequest, sink: WatchSink<Message>, form: NewsForm<Message>): OpenWatch
-  open(request: WatchRequest, sink: WatchSink<unknown>, form: NewsForm<unknown> = ENCODED_NEWS): OpenWatch {
-    const { machine } = this.#parts.state
+  open<Message>(request: WatchRequest, sink: WatchSink<Message>, format: EventFormat<Message>): OpenWatch
+  open(request: WatchRequest, sink: WatchSink<unknown>, format: EventFormat<unknown> = WATCH_RESPONSE_FORMAT): OpenWatch {
+    const { machine } = this.#deps.state
     const next = request.revision === 0 ? machine.revision + 1 : request.revision
     const watcher: Watcher = {
       request,
-      form,
+      format,
       sink,
       pass: undefined,
-      from: { next, shown: 0 },
+      from: { next, offset: 0 },
       told: -1,
-      isQuiet: true,
+      isIdle: true,
       isClosed: false,
       rights: undefined,
     }
     this.#open.add(watcher)
     this.#quota.count(sink.connection, request, 1)
-    if (!this.#parts.mayServe()) this.#end(watcher)
-    else if (this.#mayHear(watcher)) this.#resume(watcher)
-    this.#timer ??= this.#parts.clock.after(PROGRESS_MS, this.#tick)
-    const { state } = this.#parts
+    if (!this.#deps.mayServe()) this.#end(watcher)
+    else if (this.#checkAccess(watcher)) this.#resume(watcher)
+    this.#timer ??= this.#deps.clock.after(PROGRESS_MS, this.#tick)
+    const { state } = this.#deps
     const live = (): Pass<Watcher> | undefined => this.#live
     return {
       get isLive() {
@@ -158,15 +158,15 @@ export class Watches {
         return !isClosed && pass !== undefined && pass === live() && pass.sentUpTo >= state.machine.revision
       },
       drained: () => this.#drained(watcher),
-      close: () => this.#forget(watcher),
+      close: () => this.#remove(watcher),
     }
   }
 
   /** Called after entries are applied. */
   applied(): void {
-    const { rights } = this.#parts.state.machine
-    if (rights !== this.#rights) {
-      this.#rights = rights
+    const { rights } = this.#deps.state.machine
+    if (rights !== this.#accessControl) {
+      this.#accessControl = rights
       this.#tasks.access.run()
     }
     if (this.#live !== undefined) this.#tasks.live.run()
@@ -187,10 +187,10 @@ export class Watches {
   // ---- individual watchers ----
 
   readonly #deliver: Deliver<Watcher> = (watcher, messages, from, upTo) => {
-    if (!this.#mayHear(watcher)) return
+    if (!this.#checkAccess(watcher)) return
     if (watcher.sink.congested) return this.#stall(watcher, from)
     watcher.told = upTo
-    watcher.isQuiet = false
+    watcher.isIdle = false
     for (const message of messages) watcher.sink.send(message)
   }
 
@@ -199,20 +199,20 @@ export class Watches {
    * anonymous watch that predates access control ends without an error, so that its client can reconnect with
    * credentials.
    */
-  #mayHear(watcher: Watcher): boolean {
-    const { rights } = this.#parts.state.machine
+  #checkAccess(watcher: Watcher): boolean {
+    const { rights } = this.#deps.state.machine
     if (watcher.isClosed || watcher.rights === rights) return !watcher.isClosed
-    const { request, sink, form } = watcher
+    const { request, sink, format } = watcher
     const isNew = watcher.rights === undefined
     watcher.rights = rights
     const refusal = rights.refusalOf(sink.user, { read: [request], write: [] })
     if (refusal === undefined) return true
-    if (isNew || sink.user !== undefined) sink.send(form.farewell(refusal))
+    if (isNew || sink.user !== undefined) sink.send(format.errorMessage(refusal))
     this.#end(watcher)
     return false
   }
 
-  #stall(watcher: Watcher, from: WatchPlace): void {
+  #stall(watcher: Watcher, from: WatchPosition): void {
     this.#transfer(watcher, undefined)
     watcher.from = from
   }
@@ -228,10 +228,10 @@ export class Watches {
 
   #end(watcher: Watcher): void {
     watcher.sink.end()
-    this.#forget(watcher)
+    this.#remove(watcher)
   }
 
-  #forget(watcher: Watcher): void {
+  #remove(watcher: Watcher): void {
     if (watcher.isClosed) return
     watcher.isClosed = true
     this.#open.delete(watcher)
@@ -254,18 +254,18 @@ export class Watches {
     for (const watcher of this.#moving) {
       this.#moving.delete(watcher)
       if (watcher.isClosed) this.#transfer(watcher, undefined)
-      else if (watcher.pass === undefined) this.#place(watcher)
+      else if (watcher.pass === undefined) this.#assignPass(watcher)
       yield
     }
   }
 
-  #place(watcher: Watcher): void {
+  #assignPass(watcher: Watcher): void {
     const { from } = watcher
     if (
-      comparePlaces(from, this.#head) === 0 &&
-      lostChanges(from.next, this.#parts.state.machine) === undefined
+      comparePositions(from, this.#head) === 0 &&
+      lostChanges(from.next, this.#deps.state.machine) === undefined
     )
-      return this.#goLive(watcher, progress(from.next - 1))
+      return this.#goLive(watcher, progressMessageFor(from.next - 1))
     this.#transfer(watcher, this.#passAt(from) ?? this.#addPass(new Pass(from)))
     this.#wakePasses()
   }
@@ -273,36 +273,36 @@ export class Watches {
   // ---- the live pass ----
 
   /** The position at which a watcher can become live. */
-  get #head(): WatchPlace {
-    return this.#live?.place ?? { next: this.#parts.state.machine.revision + 1, shown: 0 }
+  get #head(): WatchPosition {
+    return this.#live?.position ?? { next: this.#deps.state.machine.revision + 1, offset: 0 }
   }
 
   /** Moves a watcher that has reached the head to the live pass, and sends it a progress message if needed. */
-  #goLive(watcher: Watcher, messageIn: (form: NewsForm<unknown>) => unknown): void {
+  #goLive(watcher: Watcher, progressMessage: (format: EventFormat<unknown>) => unknown): void {
     const head = this.#head
     if (this.#live === undefined) {
       this.#live = new Pass(head)
       // Seek now, because the next entries may both make changes and compact them.
-      this.#live.seek(this.#parts.state.machine)
+      this.#live.seek(this.#deps.state.machine)
     }
     this.#transfer(watcher, this.#live)
-    if (watcher.told < head.next - 1) this.#deliver(watcher, [messageIn(watcher.form)], head, head.next - 1)
+    if (watcher.told < head.next - 1) this.#deliver(watcher, [progressMessage(watcher.format)], head, head.next - 1)
   }
 
-  *#tellLive(): Steps {
+  *#deliverLive(): Steps {
     for (let isLate = false; this.#live !== undefined; isLate = true) {
       const live = this.#live
-      const { machine } = this.#parts.state
-      const { next } = live.place
+      const { machine } = this.#deps.state
+      const { next } = live.position
       // The remaining changes may have been compacted, or even deleted, since an earlier turn. A standby's new copy
       // also skips changes.
       const mayBeLost = isLate || next <= machine.mirroring.sparseUpTo
-      if (!live.reads(machine) || (mayBeLost && next <= machine.compactedRevision)) {
+      if (!live.isReading(machine) || (mayBeLost && next <= machine.compactedRevision)) {
         this.#live = undefined
         this.#addPass(live)
       } else if (next <= machine.revision) {
         yield* live.step(machine, { maxBytes: LIVE_STEP_BYTES }, this.#deliver)
-        if (live.place.next > this.#parts.state.machine.revision) continue
+        if (live.position.next > this.#deps.state.machine.revision) continue
         this.#wakePasses()
         yield NEXT_TURN
       } else break
@@ -314,14 +314,14 @@ export class Watches {
 
   #wakePasses(): void {
     const first = this.#passes[0]
-    if (first !== undefined && comparePlaces(first.place, this.#head) <= 0) this.#tasks.catchUp.schedule()
+    if (first !== undefined && comparePositions(first.position, this.#head) <= 0) this.#tasks.catchUp.schedule()
   }
 
   *#catchUp(): Steps {
     for (let pass = this.#nextPass(); pass !== undefined; pass = this.#nextPass()) {
-      const isRearmost = pass === this.#passes[0]
+      const isFurthestBehind = pass === this.#passes[0]
       this.#removePass(pass)
-      const other = this.#passAt(pass.place)
+      const other = this.#passAt(pass.position)
       if (other !== undefined) {
         this.#removePass(other)
         const [small, large] = pass.size < other.size ? [pass, other] : [other, pass]
@@ -331,7 +331,7 @@ export class Watches {
       const { changesRead } = pass
       yield* this.#advance(pass)
       const cost = Math.max(1, pass.changesRead - changesRead)
-      this.#credit = isRearmost ? Math.min(this.#credit, 0) + cost : this.#credit - cost
+      this.#credit = isFurthestBehind ? Math.min(this.#credit, 0) + cost : this.#credit - cost
       if (pass.size > 0) this.#addPass(pass)
       yield true
     }
@@ -343,8 +343,8 @@ export class Watches {
    * and each pass in rotation.
    */
   #nextPass(): Pass<Watcher> | undefined {
-    const { next, shown } = this.#head
-    const ready = this.#indexOf({ next, shown: shown + 1 })
+    const { next, offset } = this.#head
+    const ready = this.#indexOf({ next, offset: offset + 1 })
     if (ready === 0) return undefined
     if (this.#credit <= 0) return this.#passes[0]
     const step = this.#otherSteps++
@@ -353,75 +353,75 @@ export class Watches {
 
   /** Takes one step, and makes the watchers live if they have reached the head. */
   *#advance(pass: Pass<Watcher>): Steps {
-    const { machine } = this.#parts.state
-    const { next } = pass.place
+    const { machine } = this.#deps.state
+    const { next } = pass.position
     const lost = lostChanges(next, machine)
     if (lost !== undefined) {
       for (const watcher of pass.watchers()) {
-        if (this.#mayHear(watcher)) {
-          watcher.sink.send(watcher.form.farewell(lost))
+        if (this.#checkAccess(watcher)) {
+          watcher.sink.send(watcher.format.errorMessage(lost))
           this.#end(watcher)
         }
         yield this.#transfer(watcher, undefined)
       }
       return
     }
-    if (comparePlaces(pass.place, this.#head) < 0) {
-      const ahead = this.#passes[this.#indexOf({ next: next + 1, shown: 0 })]
+    if (comparePositions(pass.position, this.#head) < 0) {
+      const ahead = this.#passes[this.#indexOf({ next: next + 1, offset: 0 })]
       const before = Math.min(
-        ahead?.place.next ?? Infinity,
+        ahead?.position.next ?? Infinity,
         this.#tasks.live.isRunning ? this.#head.next : Infinity,
       )
       const first = machine.compactedRevision > 0 ? machine.compactedRevision + 1 : 0
       yield* pass.step(machine, { maxBytes: CATCH_UP_STEP_BYTES, before, first }, this.#deliver)
     }
-    const messageIn = progress(pass.place.next - 1)
+    const progressMessage = progressMessageFor(pass.position.next - 1)
     for (const watcher of pass.watchers()) {
       // The head can move at every yield.
-      if (comparePlaces(pass.place, this.#head) !== 0) return
-      yield this.#goLive(watcher, messageIn)
+      if (comparePositions(pass.position, this.#head) !== 0) return
+      yield this.#goLive(watcher, progressMessage)
     }
   }
 
   /** The index of the first pass at or after a position. */
-  #indexOf(place: WatchPlace): number {
+  #indexOf(position: WatchPosition): number {
     let [low, high] = [0, this.#passes.length]
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (comparePlaces(this.#passes[middle]!.place, place) < 0) low = middle + 1
+      if (comparePositions(this.#passes[middle]!.position, position) < 0) low = middle + 1
       else high = middle
     }
     return low
   }
 
-  #passAt(place: WatchPlace): Pass<Watcher> | undefined {
-    const pass = this.#passes[this.#indexOf(place)]
-    return pass !== undefined && comparePlaces(pass.place, place) === 0 ? pass : undefined
+  #passAt(position: WatchPosition): Pass<Watcher> | undefined {
+    const pass = this.#passes[this.#indexOf(position)]
+    return pass !== undefined && comparePositions(pass.position, position) === 0 ? pass : undefined
   }
 
   #addPass(pass: Pass<Watcher>): Pass<Watcher> {
-    this.#passes.splice(this.#indexOf(pass.place), 0, pass)
+    this.#passes.splice(this.#indexOf(pass.position), 0, pass)
     return pass
   }
 
   #removePass(pass: Pass<Watcher>): void {
     const passes = this.#passes
-    for (let at = this.#indexOf(pass.place); passes[at]?.place.next === pass.place.next; at++)
+    for (let at = this.#indexOf(pass.position); passes[at]?.position.next === pass.position.next; at++)
       if (passes[at] === pass) return void passes.splice(at, 1)
   }
 
   // ---- sweeps over all watchers ----
 
   /** Ends the watches that have lost their permission. Until the sweep reaches a watch, `#deliver` checks it. */
-  *#checkRights(): Steps {
-    for (const watcher of this.#open) yield void this.#mayHear(watcher)
+  *#recheckAccess(): Steps {
+    for (const watcher of this.#open) yield void this.#checkAccess(watcher)
   }
 
   readonly #tick = (): void => {
     this.#timer = undefined
-    if (!this.#parts.mayServe()) this.close()
+    if (!this.#deps.mayServe()) this.close()
     if (this.#open.size === 0) return
-    this.#timer = this.#parts.clock.after(PROGRESS_MS, this.#tick)
+    this.#timer = this.#deps.clock.after(PROGRESS_MS, this.#tick)
     this.#tasks.progress.run()
   };
 
@@ -429,17 +429,17 @@ export class Watches {
    * Sends progress messages to idle watchers. A node without a leader sends none, so that clients move to another
    * node.
    */
-  *#tellProgress(): Steps {
-    let last = { revision: 0, messageIn: progress(0) }
+  *#sendProgress(): Steps {
+    let last = { revision: 0, messageIn: progressMessageFor(0) }
     for (const watcher of this.#open) {
-      const { pass, sink, isQuiet } = watcher
+      const { pass, sink, isIdle } = watcher
       // The client may always have other responses queued. That must not stall a watch forever.
       if (pass === undefined) this.#drained(watcher)
-      else if (this.#parts.isCurrent() && this.#mayHear(watcher)) {
-        watcher.isQuiet = true
-        const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#parts.state.machine.revision))
-        if (revision !== last.revision) last = { revision, messageIn: progress(revision) }
-        if (isQuiet && !sink.congested) sink.send(last.messageIn(watcher.form))
+      else if (this.#deps.isCurrent() && this.#checkAccess(watcher)) {
+        watcher.isIdle = true
+        const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#deps.state.machine.revision))
+        if (revision !== last.revision) last = { revision, messageIn: progressMessageFor(revision) }
+        if (isIdle && !sink.congested) sink.send(last.messageIn(watcher.format))
       }
       yield
     }
@@ -463,6 +463,6 @@ function lostChanges(next: number, { compactedRevision, lineage }: StateMachine)
   if (!isCompacted && isInherited) return undefined
   const oldestRevision = lineage.beyondGap(isCompacted ? compactedRevision + 1 : next)
   const compacted = `revision ${next} has been compacted: the oldest revision that can be watched is ${oldestRevision}`
-  const message = isInherited ? compacted : notInherited(next, oldestRevision)
+  const message = isInherited ? compacted : notInheritedMessage(next, oldestRevision)
   return { ...refusal('COMPACTED', message), oldestRevision }
 }

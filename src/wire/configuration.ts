@@ -3,13 +3,13 @@ import {
   type Configuration,
   type ConfigurationCodec,
   type Contact,
-  type PlacedConfiguration,
+  type IndexedConfiguration,
 } from '../raft/configuration.ts'
 import { EntryKind, type LogEntry, type NodeId } from '../raft/types.ts'
 import { bool, converted, list, message, string, uint } from './codec.ts'
 
 /** The configuration of an entry; undefined if the entry is of another kind. Throws a WireError if its data is invalid. */
-export function configurationIn(entry: LogEntry): PlacedConfiguration | undefined {
+export function configurationIn(entry: LogEntry): IndexedConfiguration | undefined {
   if (entry.kind !== EntryKind.Configuration) return undefined
   return { index: entry.index, configuration: configurationCodec.decode(entry.data) }
 }
@@ -58,7 +58,7 @@ function toMembers(configuration: Configuration): Members {
 }
 
 function fromMembers({ members, autoLeave }: Members): Configuration {
-  const idsOf = (chosen: (member: Member) => boolean): NodeId[] => members.filter(chosen).map(({ id }) => id)
+  const idsOf = (predicate: (member: Member) => boolean): NodeId[] => members.filter(predicate).map(({ id }) => id)
   return {
     voters: idsOf(({ voter }) => voter),
     outgoing: idsOf(({ outgoing }) => outgoing),

@@ -32,7 +32,7 @@ import {
   unlessZero,
 } from './codec.ts'
 import { WireError } from './protobuf.ts'
-import { reasonInWords } from './reason-in-words.ts'
+import { reasonFromMessage } from './reason-in-words.ts'
 
 /**
  * An error as sent on the wire (message ErrorDetail of kv.proto). Refusals are created in this form and keep it
@@ -138,14 +138,14 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
 )
 
 function detailOf(encoded: EncodedDetail): ErrorDetail {
-  const { message, notExecuted, leader, lasting, oldestRevision, reason: given } = encoded
+  const { message, notExecuted, leader, lasting, oldestRevision, reason: sentReason } = encoded
   const code = CODES[encoded.code - 1]
   if (code === undefined) {
-    const words = `the server returned unknown error code ${encoded.code}`
-    const text = message === '' ? words : `${words}: ${message}`
+    const summary = `the server returned unknown error code ${encoded.code}`
+    const text = message === '' ? summary : `${summary}: ${message}`
     return { code: 'UNAVAILABLE', message: text, notExecuted, leader }
   }
-  const reason = given === undefined ? reasonInWords(code, message) : isReason(given) ? given : undefined
+  const reason = sentReason === undefined ? reasonFromMessage(code, message) : isReason(sentReason) ? sentReason : undefined
   return {
     code,
     message,

@@ -3,7 +3,7 @@ import {
   list,
   message,
   type MessageType,
-  oneWordOf,
+  stringEnum,
   optional,
   ownBytes,
   string,
@@ -92,7 +92,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   refusal: [9, string],
   starts: [10, list(start, 'starts')],
   inMajority: [11, bool],
-  verdict: [12, oneWordOf(['none', 'olderCopy', 'leftBehind', 'withdrawn', 'notMember'], () => 'none')],
+  verdict: [12, stringEnum(['none', 'olderCopy', 'leftBehind', 'withdrawn', 'notMember'], () => 'none')],
   isNew: [13, bool],
   peerAddress: [14, string],
   featureLevel: [15, uint],
@@ -104,6 +104,6 @@ export const hello: MessageType<Hello> = message<Hello>({
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })
 
 /** Encodes the first frame of a peer stream. */
-export function encodeHello(given: Hello): Uint8Array {
-  return firstFrame.encode({ hello: given })
+export function encodeHello(value: Hello): Uint8Array {
+  return firstFrame.encode({ hello: value })
 }

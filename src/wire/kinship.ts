@@ -12,11 +12,11 @@ export function kinshipOf(other: ClusterIds, known: ClusterIds): Kinship {
   if (isSame(other.clusterId, known.clusterId)) {
     // After a failback under the old name, the new cluster has its own id among its ancestors.
     if (known.identity === undefined)
-      return descent(other, known) > descent(known, known) ? 'successor' : 'same'
+      return descentEvidence(other, known) > descentEvidence(known, known) ? 'successor' : 'same'
     if (other.identity === undefined) return 'unconfirmed'
     if (isSame(other.identity, known.identity)) return 'same'
   }
-  const evidence = descent(other, known) - descent(known, other)
+  const evidence = descentEvidence(other, known) - descentEvidence(known, other)
   return evidence > 0 ? 'successor' : evidence < 0 ? 'ancestor' : 'unrelated'
 }
 
@@ -30,7 +30,7 @@ export function mayBeSame(one: ClusterRef, other: ClusterRef): boolean {
  * The strength of the evidence that one cluster succeeds another: 2 by identity, 1 by id if an identity is unknown, 0
  * for none.
  */
-function descent(cluster: ClusterIds, { clusterId, identity }: ClusterRef): number {
+function descentEvidence(cluster: ClusterIds, { clusterId, identity }: ClusterRef): number {
   let evidence = 0
   for (const ancestor of ancestorsOf(cluster)) {
     if (!isSame(ancestor.clusterId, clusterId)) continue

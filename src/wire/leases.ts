@@ -12,14 +12,14 @@ import {
 import { type Reader, varintSize, WireError, WireType, type Writer } from './protobuf.ts'
 
 /** The maximum lease id. Clients can choose ids, and etcd's are positive signed 64-bit integers. */
-export const LARGEST_LEASE = 2n ** 63n - 1n
+export const MAX_LEASE_ID = 2n ** 63n - 1n
 const TOO_LARGE = 'a lease id must be at most 2^63 - 1'
 
 /** Renewals of leases with at least this TTL, in milliseconds, go through the log. */
 export const LONG_LEASE_MS = 5 * 60_000
 
 /** The page size for listing leases. A page takes the leader a few milliseconds. */
-const PAGE_LEASES = 2000
+const LEASES_PER_PAGE = 2000
 
 /** The low bits of an id are written as four bytes, so that the rest fits in a number without needing a bigint. */
 const LOW_BITS = 28n
@@ -43,7 +43,7 @@ function writeLeaseId(writer: Writer, id: bigint): void {
   const high = Number(id >> LOW_BITS)
   const low = Number(id & BigInt(LOW - 1))
   if (high === 0) return writer.varint(low)
-  if (id > LARGEST_LEASE) throw new WireError(TOO_LARGE)
+  if (id > MAX_LEASE_ID) throw new WireError(TOO_LARGE)
   const lowBytes = [low, low >>> 7, low >>> 14, low >>> 21].map((bits) => (bits & 0x7f) | 0x80)
   writer.raw(Uint8Array.from(lowBytes))
   writer.varint(high)
@@ -128,7 +128,7 @@ export async function* leasePages(
   request: (query: LeaseQuery) => Promise<LeasePage | undefined>,
 ): AsyncIterable<readonly LeaseStatus[]> {
   for (let after = 0n; ;) {
-    const page = await request({ leases: [], keys: false, renew: false, limit: PAGE_LEASES, after })
+    const page = await request({ leases: [], keys: false, renew: false, limit: LEASES_PER_PAGE, after })
     // If a node of an older release has become leader in the meantime, it lists from the beginning.
     const leases = page?.leases?.filter(({ id = 0n }) => id > after) ?? []
     yield leases

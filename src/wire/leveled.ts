@@ -1,4 +1,4 @@
-import { type Fields, type FieldType, message, type MessageType, type OneOf, oneWordOf } from './codec.ts'
+import { type Fields, type FieldType, message, type MessageType, type OneOf, stringEnum } from './codec.ts'
 import { Level } from './feature-level.ts'
 
 /**
@@ -77,12 +77,12 @@ export function leveledOneOf<V extends { readonly type: string }>(
 }
 
 /** Describes an enum in the log. Its values are numbered from 0, in the order of `levels`. */
-export function leveledEnum<Word extends string>(
-  levels: Readonly<Record<NoInfer<Word>, Level>>,
+export function leveledEnum<Name extends string>(
+  levels: Readonly<Record<NoInfer<Name>, Level>>,
   unknown: (number: number) => never,
-): FieldType<Word> {
-  const words = Object.keys(levels) as Word[]
-  return Object.freeze({ ...oneWordOf(words, unknown), levelOf: (word: Word) => levels[word] })
+): FieldType<Name> {
+  const names = Object.keys(levels) as Name[]
+  return Object.freeze({ ...stringEnum(names, unknown), levelOf: (name: Name) => levels[name] })
 }
 
 /** Adds levels to fields that are also used outside the log. */

@@ -28,16 +28,16 @@ export interface QueuePage<Entry> {
 export async function findNeighbors<Entry extends { readonly createRevision: number }>(
   token: number,
   read: (query: QueueQuery) => Promise<QueuePage<Entry>>,
-  isPlace: (entry: Entry) => boolean,
+  isWaiter: (entry: Entry) => boolean,
 ): Promise<{ own: Entry[]; before: Entry | undefined; revision: number }> {
   let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN }
   for (let span = FIRST_SPAN; ; span *= 8) {
     const { entries, revision } = await read(query)
-    const places = entries.filter(isPlace).sort((a, b) => a.createRevision - b.createRevision)
-    const before = places.findLast(({ createRevision }) => createRevision < token)
-    const isCut = query.limit > 0 && entries.length >= query.limit
-    if (!isCut && (before !== undefined || query.minCreateRevision === 0))
-      return { own: places.filter(({ createRevision }) => createRevision === token), before, revision }
+    const waiters = entries.filter(isWaiter).sort((a, b) => a.createRevision - b.createRevision)
+    const before = waiters.findLast(({ createRevision }) => createRevision < token)
+    const isTruncated = query.limit > 0 && entries.length >= query.limit
+    if (!isTruncated && (before !== undefined || query.minCreateRevision === 0))
+      return { own: waiters.filter(({ createRevision }) => createRevision === token), before, revision }
     query = { minCreateRevision: Math.max(0, token - span), maxCreateRevision: token, limit: 0 }
   }
 }

@@ -24,9 +24,9 @@ export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uin
   for (const message of messages) size += sizeHint(message)
   const writer = new Writer(size)
   for (const message of messages) {
-    const begun = writer.begin(2)
+    const start = writer.begin(2)
     writeMessage(writer, message)
-    writer.end(begun)
+    writer.end(start)
   }
   writer.optionalUint(3, logBatch)
   return writer.finish()
@@ -345,7 +345,7 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
 }
 
 /** The maximum share of a buffer retained by entries that may be other data. */
-const REST = 1 / 4
+const MAX_WASTE_RATIO = 1 / 4
 
 /**
  * Returns the bytes in a buffer that holds little else, because entries keep their whole buffer in memory. A large
@@ -353,7 +353,7 @@ const REST = 1 / 4
  */
 function ownBytes(runs: readonly Uint8Array[]): Uint8Array {
   const [run] = runs
-  if (runs.length === 1 && run!.length >= run!.buffer.byteLength * (1 - REST)) return run!
+  if (runs.length === 1 && run!.length >= run!.buffer.byteLength * (1 - MAX_WASTE_RATIO)) return run!
   const copy = Buffer.allocUnsafeSlow(runs.reduce((sum, run) => sum + run.length, 0))
   let position = 0
   for (const run of runs) {

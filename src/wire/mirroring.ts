@@ -14,7 +14,7 @@ import { Level } from './feature-level.ts'
 import { leaseId } from './leases.ts'
 import { leveled, type LeveledFields, leveledOneOf } from './leveled.ts'
 import {
-  anyNumber,
+  noItemLimit,
   type RecordedLease,
   recordedLease,
   type RevisionRecord,
@@ -35,7 +35,7 @@ export interface ArchiveSettings {
 /**
  * Names the directory of a new archive. The random suffix separates clusters that were founded with the same name.
  */
-export function newArchiveFolder(clusterName: string, nowMs: number, random: Uint8Array): string {
+export function newArchiveDirName(clusterName: string, nowMs: number, random: Uint8Array): string {
   const day = new Date(nowMs).toISOString().slice(0, 10)
   return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${Buffer.from(random).toString('hex')}`
 }
@@ -57,7 +57,7 @@ export interface FollowSettings {
 }
 
 /** The state of a standby. */
-export interface Following extends FollowSettings {
+export interface StandbyState extends FollowSettings {
   /** Set while a copy is incomplete: the store has every key whose last change was at or before this revision. */
   readonly copyingAfter: number | undefined
   /** Why the standby has stopped accepting changes, until an operator runs `follow` again. */
@@ -79,7 +79,7 @@ export interface EventRange {
 /** The replicated state for copying the store, either to an archive or from another cluster. */
 export interface Mirroring {
   readonly archive: ArchiveSettings | undefined
-  readonly following: Following | undefined
+  readonly following: StandbyState | undefined
   /** Revisions up to this one may have no changes, because the source's changes were outside the prefix. */
   readonly sparseUpTo: number
   readonly events: EventRange
@@ -157,7 +157,7 @@ export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
   following: [
     2,
     optional(
-      leveled<Following>({
+      leveled<StandbyState>({
         ...FOLLOW,
         copyingAfter: [4, optional(uint), First],
         stopped: [8, optional(string), Identity],
@@ -184,7 +184,7 @@ const setArchive = leveled<MirroringChangeOf<'setArchive'>>({
 
 const replay = leveled<MirroringChangeOf<'replay'>>({
   type: 'replay',
-  records: [1, list(revisionRecord, 'records', anyNumber), First],
+  records: [1, list(revisionRecord, 'records', noItemLimit), First],
 })
 
 const follow = leveled<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
@@ -192,9 +192,9 @@ const follow = leveled<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW 
 const copy = leveled<MirroringChangeOf<'copy'>>({
   type: 'copy',
   revision: [1, uint, First],
-  entries: [2, list(entry, 'entries', anyNumber), First],
-  leases: [3, list(recordedLease, 'leases', anyNumber), First],
-  deleted: [4, list(bytes, 'keys', anyNumber), First],
+  entries: [2, list(entry, 'entries', noItemLimit), First],
+  leases: [3, list(recordedLease, 'leases', noItemLimit), First],
+  deleted: [4, list(bytes, 'keys', noItemLimit), First],
   isLast: [5, bool, First],
 })
 

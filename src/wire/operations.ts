@@ -32,7 +32,7 @@ export type Operation =
   | TransactionOperation
   | GrantLeaseOperation
   | RevokeLeaseOperation
-  | RightsOperation
+  | AccessControlOperation
 
 // ---- keys ----
 
@@ -164,7 +164,7 @@ export const REVOKE_LEASE: LeveledFields<RevokeLeaseOperation> = {
 }
 
 /** Changes users and roles. */
-interface RightsOperation extends RightsChange {
+interface AccessControlOperation extends RightsChange {
   readonly type: 'rights'
 }
 
@@ -343,8 +343,8 @@ const steps = leveledOneOf<Step | PutWithTtlStep>(
 
 const step = converted<Step | PutWithTtlStep, Step>(
   { ...union(steps), levelOf: steps.levelOf },
-  (given) => (given.type === 'put' && given.ttlMs ? { ...given, type: 'putWithTtl' } : given),
-  (found) => (found.type === 'putWithTtl' ? { ...found, type: 'put' } : found),
+  (value) => (value.type === 'put' && value.ttlMs ? { ...value, type: 'putWithTtl' } : value),
+  (decoded) => (decoded.type === 'putWithTtl' ? { ...decoded, type: 'put' } : decoded),
 )
 
 const TRANSACTION: LeveledFields<Transaction> = {
@@ -356,15 +356,15 @@ const TRANSACTION: LeveledFields<Transaction> = {
 export const transaction: MessageType<Transaction> = depthLimited(leveled<Transaction>(TRANSACTION))
 
 /** The maximum nesting depth of transactions. */
-export const MOST_LEVELS = 8
-export const TOO_MANY_LEVELS = `transactions can be nested at most ${MOST_LEVELS} levels deep`
+export const MAX_NESTING_DEPTH = 8
+export const NESTED_TOO_DEEPLY = `transactions can be nested at most ${MAX_NESTING_DEPTH} levels deep`
 
 /** The nesting depth of the transaction being decoded. */
 let depth = 0
 
 function depthLimited<T extends Transaction>(type: MessageType<T>): MessageType<T> {
   const readFrom: typeof type.readFrom = (reader) => {
-    if (depth === MOST_LEVELS) throw new WireError(TOO_MANY_LEVELS)
+    if (depth === MAX_NESTING_DEPTH) throw new WireError(NESTED_TOO_DEEPLY)
     depth++
     try {
       return type.readFrom(reader)
@@ -430,7 +430,7 @@ export const OPERATION = leveledOneOf<Operation>(
     ],
     grantLease: [10, leveled<GrantLeaseOperation>(GRANT_LEASE), First],
     revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
-    rights: [12, leveled<RightsOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
+    rights: [12, leveled<AccessControlOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
   },
   { once: 'an operation', needed: 'a command has a missing or unknown operation' },
 )

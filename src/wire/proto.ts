@@ -31,13 +31,13 @@ export function loadProtos(): PackageDefinition {
 }
 
 /** A method whose request has no fields. */
-type Question<Response> = MethodDefinition<object, Response>
+type ParameterlessMethod<Response> = MethodDefinition<object, Response>
 
 /** The methods of the Cluster service that are described by grpc-js. */
 export interface ClusterMethods {
-  readonly Status: Question<StatusResponse>
-  readonly Backup: Question<BackupResponse>
-  readonly StateDigests: Question<StateDigestsResponse>
+  readonly Status: ParameterlessMethod<StatusResponse>
+  readonly Backup: ParameterlessMethod<BackupResponse>
+  readonly StateDigests: ParameterlessMethod<StateDigestsResponse>
 }
 
 /** Returns those methods, with codecs from proto-loader. */

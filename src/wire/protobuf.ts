@@ -47,10 +47,10 @@ export function optionalUintSize(value: number): number {
 export const NO_BYTES: Buffer = Buffer.alloc(0)
 
 /** Strings up to this many bytes are faster to convert here than through Node. */
-const SHORT_TEXT = 24
+const MAX_SHORT_TEXT_BYTES = 24
 
 /** The minimum size of a buffer after growing. */
-const SMALLEST = 256
+const MIN_BUFFER_BYTES = 256
 
 /**
  * The maximum number of items in one field of a received message, because tiny items take far more memory than their
@@ -97,10 +97,10 @@ export class Writer {
     return this.#buffer.subarray(start, this.#position)
   }
 
-  reserve(more: number): void {
-    const needed = this.#position + more
+  reserve(extraBytes: number): void {
+    const needed = this.#position + extraBytes
     if (needed <= this.#buffer.length) return
-    const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2, SMALLEST))
+    const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2, MIN_BUFFER_BYTES))
     this.#buffer.copy(grown, 0, 0, this.#position)
     this.#buffer = grown
   }
@@ -168,7 +168,7 @@ export class Writer {
   /** Writes short ASCII strings, such as node ids and addresses, without a copy. */
   string(field: number, value: string): void {
     const { length } = value
-    let isShortAscii = length <= SHORT_TEXT
+    let isShortAscii = length <= MAX_SHORT_TEXT_BYTES
     for (let i = 0; isShortAscii && i < length; i++) isShortAscii = value.charCodeAt(i) < 0x80
     if (!isShortAscii) return this.bytes(field, Buffer.from(value, 'utf8'))
     this.uint(field, length, WireType.Bytes)
@@ -219,17 +219,17 @@ export class Writer {
     return this.#position
   }
 
-  end(begun: number): void {
-    const length = this.#position - begun
+  end(start: number): void {
+    const length = this.#position - start
     if (length < 0x80) {
-      this.#buffer[begun - 1] = length
+      this.#buffer[start - 1] = length
       return
     }
     const extra = varintSize(length) - 1
     this.reserve(extra)
-    this.#buffer.copyWithin(begun + extra, begun, this.#position)
+    this.#buffer.copyWithin(start + extra, start, this.#position)
     const end = this.#position + extra
-    this.#position = begun - 1
+    this.#position = start - 1
     this.varint(length)
     this.#position = end
   }
@@ -331,7 +331,7 @@ export class Reader {
     for (let i = 0; isLikely && i < length; i++)
       isLikely = buffer[start + i] === likely.charCodeAt(i) && buffer[start + i]! < 0x80
     if (isLikely) return likely
-    const text = length <= SHORT_TEXT ? shortText(buffer, start, this.position) : undefined
+    const text = length <= MAX_SHORT_TEXT_BYTES ? shortText(buffer, start, this.position) : undefined
     return text ?? buffer.toString('utf8', start, this.position)
   }
 

@@ -41,7 +41,7 @@ export interface RangeQuery extends KeyRange {
 }
 
 /** The fields of a read response other than its entries. */
-export interface RangeRest {
+export interface ReadExtras {
   /** There are more entries after the last one. */
   readonly more: boolean
   /** The number of keys in the whole range; 0 unless requested. */

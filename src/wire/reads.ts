@@ -9,7 +9,7 @@ import {
   message,
   messageOf,
   type MessageType,
-  oneWordOf,
+  stringEnum,
   optional,
   uint,
   unlessZero,
@@ -33,7 +33,7 @@ import {
   WireError,
   Writer,
 } from './protobuf.ts'
-import { rangeQuery, type RangeQuery, type RangeRest } from './range.ts'
+import { rangeQuery, type RangeQuery, type ReadExtras } from './range.ts'
 import { type RightsTable, rightsTable } from './rights.ts'
 import type { KeyEntry } from './types.ts'
 
@@ -70,18 +70,18 @@ export function tooManyItems(items: string): string {
 }
 
 /** Throws a WireError if a request with `count` items is full. */
-export function assertFew(count: number, items: string): void {
+export function assertRequestRoom(count: number, items: string): void {
   if (count >= MAX_REQUEST_ITEMS) throw new WireError(tooManyItems(items))
 }
 
 /** The error message for a response larger than `maxBytes`. */
-export function answerTooLarge(maxBytes: number): string {
+export function responseTooLarge(maxBytes: number): string {
   return `the response would exceed ${maxBytes} bytes: request fewer keys at a time`
 }
 
 /** The error message for a revision that does not exist yet. */
-export function futureRevision(asked: number, revision: number): string {
-  return `revision ${asked} is in the future: the store is at revision ${revision}`
+export function futureRevision(requested: number, revision: number): string {
+  return `revision ${requested} is in the future: the store is at revision ${revision}`
 }
 
 /** The size of a read of these keys in bytes, as counted against the limits. */
@@ -90,7 +90,7 @@ export function readRequestSize(keys: readonly Uint8Array[]): number {
 }
 
 /** In wire order (enum Consistency of kv.proto). */
-const consistency = oneWordOf<Consistency>(['linearizable', 'stale', 'lease'], (number) => {
+const consistency = stringEnum<Consistency>(['linearizable', 'stale', 'lease'], (number) => {
   throw new WireError(`unknown consistency level ${number}`)
 })
 
@@ -106,7 +106,7 @@ const readContext: FieldType<undefined> = mapped(
 
 /** The fields of a read: a superset of those of GetRequest, GetManyRequest and RangeRequest. */
 export const READ_REQUEST: Fields<ReadRequest & { readonly readContext?: undefined }> = Object.freeze({
-  keys: [1, list(bytes, 'keys', assertFew)],
+  keys: [1, list(bytes, 'keys', assertRequestRoom)],
   consistency: [2, consistency],
   revision: [3, uint],
   readContext: [4, readContext],
@@ -143,21 +143,21 @@ export function assertOneKind<Read extends ReadRequest>(read: Read): Read {
 export type FoundEntries = readonly (KeyEntry | undefined)[] | EncodedEntries
 
 /** The response to a read, to be encoded. */
-export interface ReadAnswer {
+export interface ReadResponse {
   /** The revision of the store that was read. */
   readonly revision: number
   readonly entries: FoundEntries
   /** For a read of a range or of leases. Undefined if there are no more entries, no count and no leases. */
-  readonly rest?: RangeRest | undefined
+  readonly rest?: ReadExtras | undefined
 }
 
 /** The decoded response to a read. */
-export interface ReadResult extends ReadAnswer {
+export interface ReadResult extends ReadResponse {
   readonly entries: readonly (KeyEntry | undefined)[]
 }
 
 /** The size of a read response in bytes, without tag and length. */
-export function readResultSize(revision: number, entries: FoundEntries, rest?: RangeRest): number {
+export function readResultSize(revision: number, entries: FoundEntries, rest?: ReadExtras): number {
   let size = optionalUintSize(revision)
   if (entries instanceof EncodedEntries) size += entries.size
   else for (const entry of entries) size += bytesFieldSize(foundSize(entry))
@@ -168,13 +168,13 @@ export function readResultSize(revision: number, entries: FoundEntries, rest?: R
 }
 
 /** An upper bound on the framing around a response: tags, lengths and the request id. */
-export const ANSWER_OVERHEAD_BYTES = 32
+export const RESPONSE_OVERHEAD_BYTES = 32
 
 /**
  * Adds up the size of a response key by key, so that a read can stop as soon as it gets too large. The response for a
  * single key always fits, because no smaller request could fetch it.
  */
-export class AnswerSize {
+export class ResponseSize {
   readonly #maxBytes: number
   #bytes: number
   #keys = 0
@@ -184,7 +184,7 @@ export class AnswerSize {
    * @param maxBytes the maximum response size in bytes, including its framing
    */
   constructor(revision: number, maxBytes: number) {
-    this.#bytes = optionalUintSize(revision) + ANSWER_OVERHEAD_BYTES
+    this.#bytes = optionalUintSize(revision) + RESPONSE_OVERHEAD_BYTES
     this.#maxBytes = maxBytes
   }
 
@@ -207,10 +207,10 @@ export function writeReadResult(
   writer: Writer,
   revision: number,
   entries: FoundEntries,
-  rest?: RangeRest,
+  rest?: ReadExtras,
 ): void {
   writer.optionalUint(1, revision)
-  if (entries instanceof EncodedEntries) for (const piece of entries.pieces) writer.raw(piece)
+  if (entries instanceof EncodedEntries) for (const chunk of entries.chunks) writer.raw(chunk)
   else
     for (const entry of entries) {
       writer.head(2, foundSize(entry))
@@ -253,12 +253,12 @@ function readReadResult(reader: Reader): ReadResult {
 }
 
 /** Parses another node's response to a range read, leaving its entries encoded. Throws a WireError. */
-export function encodedRead(bytes: Uint8Array): ReadAnswer {
+export function encodedRead(bytes: Uint8Array): ReadResponse {
   const reader = new Reader(bytes)
   let [revision, count, length] = [0, 0, 0]
   let more = false
   // Adjacent entries form one chunk.
-  const pieces: Buffer[] = []
+  const chunks: Buffer[] = []
   let [from, to] = [0, 0]
   for (let start = 0, tag = reader.tag(); tag !== 0; start = reader.position, tag = reader.tag()) {
     if (tag === 0x08) revision = reader.uint()
@@ -267,14 +267,14 @@ export function encodedRead(bytes: Uint8Array): ReadAnswer {
     else reader.skip(tag)
     if (tag !== 0x12) continue
     if (start !== to) {
-      pieces.push(reader.buffer.subarray(from, to))
+      chunks.push(reader.buffer.subarray(from, to))
       from = start
     }
     to = reader.position
     length++
   }
-  pieces.push(reader.buffer.subarray(from, to))
-  return { revision, entries: EncodedEntries.of(pieces, length), rest: { more, count } }
+  chunks.push(reader.buffer.subarray(from, to))
+  return { revision, entries: EncodedEntries.of(chunks, length), rest: { more, count } }
 }
 
 /** The codec for a read response. It can also encode a ReadResponse whose entries are already encoded. */
@@ -317,8 +317,8 @@ export function keyEntrySize(entry: KeyEntry): number {
  * Memory is allocated in chunks, each four times the size of the last, within these bounds. A larger entry gets its
  * own chunk.
  */
-const LEAST_CHUNK = 1024
-const MOST_CHUNK = 64 * 1024
+const MIN_CHUNK_BYTES = 1024
+const MAX_CHUNK_BYTES = 64 * 1024
 
 /**
  * The entries of a response, encoded as they are found: repeated FoundEntry, as field 2. A range can have thousands,
@@ -338,10 +338,10 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   }
 
   /** @param chunks whole entries, as encoded by another node */
-  static of(pieces: readonly Buffer[], length: number): EncodedEntries {
+  static of(chunks: readonly Buffer[], length: number): EncodedEntries {
     const entries = new EncodedEntries(0)
-    entries.#full.push(...pieces)
-    entries.#size = pieces.reduce((size, piece) => size + piece.length, 0)
+    entries.#full.push(...chunks)
+    entries.#size = chunks.reduce((size, chunk) => size + chunk.length, 0)
     entries.#length = length
     return entries
   }
@@ -357,7 +357,7 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   }
 
   /** Their bytes, in chunks. */
-  get pieces(): readonly Uint8Array[] {
+  get chunks(): readonly Uint8Array[] {
     return [...this.#full, this.#chunk.subarray(0, this.#end)]
   }
 
@@ -415,8 +415,8 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   #roomFor(size: number): Buffer {
     if (this.#end + size > this.#chunk.length) {
       if (this.#end > 0) this.#full.push(this.#chunk.subarray(0, this.#end))
-      const wanted = Math.min(MOST_CHUNK, 4 * this.#chunk.length)
-      this.#chunk = Buffer.allocUnsafeSlow(Math.max(size, LEAST_CHUNK, wanted))
+      const nextSize = Math.min(MAX_CHUNK_BYTES, 4 * this.#chunk.length)
+      this.#chunk = Buffer.allocUnsafeSlow(Math.max(size, MIN_CHUNK_BYTES, nextSize))
       this.#end = 0
     }
     return this.#chunk
@@ -424,8 +424,8 @@ export class EncodedEntries implements Iterable<KeyEntry> {
 
   /** Decodes the entries. Keys and values are views. */
   *[Symbol.iterator](): Iterator<KeyEntry> {
-    for (const piece of this.pieces) {
-      const reader = new Reader(piece)
+    for (const chunk of this.chunks) {
+      const reader = new Reader(chunk)
       while (reader.tag() !== 0) {
         const found = reader.nested()
         found.tag()

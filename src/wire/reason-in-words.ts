@@ -9,7 +9,7 @@ import type { ErrorCode, ErrorReason } from '../errors.ts'
  * to etcd clients. These phrases must therefore stay in the messages as long as upgrading from that release is
  * supported. All other wording may change.
  */
-const WORDS: Readonly<
+const LEGACY_PATTERNS: Readonly<
   Partial<Record<ErrorCode, readonly (readonly [pattern: RegExp, reason: ErrorReason])[]>>
 > = Object.freeze({
   INVALID_ARGUMENT: [
@@ -36,6 +36,6 @@ const WORDS: Readonly<
 })
 
 /** Infers the reason for an error that was sent without one. Undefined if the code is sufficient. */
-export function reasonInWords(code: ErrorCode, message: string): ErrorReason | undefined {
-  return WORDS[code]?.find(([words]) => words.test(message))?.[1]
+export function reasonFromMessage(code: ErrorCode, message: string): ErrorReason | undefined {
+  return LEGACY_PATTERNS[code]?.find(([pattern]) => pattern.test(message))?.[1]
 }

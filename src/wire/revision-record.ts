@@ -92,18 +92,18 @@ export const recordedLease: MessageType<RecordedLease> = message<RecordedLease>(
 })
 
 /** Only nodes create records, so the limit on items per request does not apply. */
-export function anyNumber(): void {}
+export function noItemLimit(): void {}
 
 /** The codec for a record. Keys and values are decoded as views. */
 export const revisionRecord: MessageType<RevisionRecord> = message<RevisionRecord>({
   revision: [1, uint],
   timeMs: [2, unlessZero(uint)],
   user: [3, optional(string)],
-  changes: [4, list(change, 'changes', anyNumber)],
+  changes: [4, list(change, 'changes', noItemLimit)],
   offset: [5, uint],
   more: [6, bool],
-  leases: [7, list(recordedLease, 'leases', anyNumber)],
-  endedLeases: [8, list(leaseId, 'leases', anyNumber)],
+  leases: [7, list(recordedLease, 'leases', noItemLimit)],
+  endedLeases: [8, list(leaseId, 'leases', noItemLimit)],
   rights: [9, optional(bytes)],
   sequence: [10, unlessZero(uint)],
   promotedTo: [11, unlessZero(uint)],

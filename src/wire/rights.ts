@@ -99,7 +99,7 @@ const HASH_BYTES = 32
  */
 export async function hashPassword(password: string, seed?: Uint8Array): Promise<Uint8Array> {
   const salt = seed?.subarray(0, SALT_BYTES) ?? randomBytes(SALT_BYTES)
-  const hash = await derived(password, salt, COST, BLOCK_SIZE)
+  const hash = await deriveKey(password, salt, COST, BLOCK_SIZE)
   return Buffer.concat([Buffer.of(COST, BLOCK_SIZE), salt, hash])
 }
 
@@ -107,19 +107,19 @@ export async function hashPassword(password: string, seed?: Uint8Array): Promise
  * True if the bytes are a well-formed password hash. Nothing else may be stored: users send the hashes of their own
  * passwords, and verifying one with a high cost would exhaust memory.
  */
-export function isHashed(bytes: Uint8Array): boolean {
+export function isPasswordHash(bytes: Uint8Array): boolean {
   return bytes.length === 2 + SALT_BYTES + HASH_BYTES && bytes[0] === COST && bytes[1] === BLOCK_SIZE
 }
 
 /** Resolves to true if the password matches the hash. */
-export async function isPassword(password: string, hashed: Uint8Array): Promise<boolean> {
-  if (!isHashed(hashed)) return false
+export async function verifyPassword(password: string, hashed: Uint8Array): Promise<boolean> {
+  if (!isPasswordHash(hashed)) return false
   const salt = hashed.subarray(2, 2 + SALT_BYTES)
-  const hash = await derived(password, salt, hashed[0]!, hashed[1]!)
+  const hash = await deriveKey(password, salt, hashed[0]!, hashed[1]!)
   return timingSafeEqual(hash, hashed.subarray(2 + SALT_BYTES))
 }
 
-function derived(password: string, salt: Uint8Array, cost: number, blockSize: number): Promise<Buffer> {
+function deriveKey(password: string, salt: Uint8Array, cost: number, blockSize: number): Promise<Buffer> {
   const options = { N: 2 ** cost, r: blockSize, p: 1, maxmem: 256 * blockSize * 2 ** cost }
   return new Promise((resolve, reject) => {
     scrypt(password, salt, HASH_BYTES, options, (error, hash) => (error ? reject(error) : resolve(hash)))

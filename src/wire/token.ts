@@ -9,7 +9,7 @@ const PURPOSE = 'balsa token 1'
 const TOKEN = /^([\w-]+)\.(\d{1,12})(\+?)\.[\w-]{43}$/
 
 /** The minimum lifetime of a renewable token after it was issued or last used, in milliseconds. */
-export const RENEWED_MS = 65 * 60_000
+export const RENEWABLE_TOKEN_TTL_MS = 65 * 60_000
 
 /** The leading bits of a token's lease id, and the number of bits that follow them. */
 const LEASE_PREFIX = 0x7ba15an
@@ -33,16 +33,16 @@ export interface TokenUser {
  * @param isRenewable the token stays valid as long as its lease exists. Nodes below the feature level `EtcdRules`
  *   refuse such tokens.
  */
-export function tokenFor(name: string, stored: Uint8Array, expiresAtMs: number, isRenewed = false): string {
+export function tokenFor(name: string, passwordHash: Uint8Array, expiresAtMs: number, isRenewable = false): string {
   // A key derived from an empty hash would not be secret.
-  if (stored.length === 0) throw new RangeError('cannot issue a token for a user without a password')
-  const end = `${Math.floor(expiresAtMs / 1000)}${isRenewed ? '+' : ''}`
-  const signed = `${Buffer.from(name).toString('base64url')}.${end}`
-  return `${signed}.${signature(signed, stored).toString('base64url')}`
+  if (passwordHash.length === 0) throw new RangeError('cannot issue a token for a user without a password')
+  const expiry = `${Math.floor(expiresAtMs / 1000)}${isRenewable ? '+' : ''}`
+  const signed = `${Buffer.from(name).toString('base64url')}.${expiry}`
+  return `${signed}.${signature(signed, passwordHash).toString('base64url')}`
 }
 
-function signature(text: string, stored: Uint8Array): Buffer {
-  const key = createHmac('sha256', stored).update(PURPOSE).digest()
+function signature(text: string, passwordHash: Uint8Array): Buffer {
+  const key = createHmac('sha256', passwordHash).update(PURPOSE).digest()
   return createHmac('sha256', key).update(text).digest()
 }
 
@@ -50,15 +50,15 @@ function signature(text: string, stored: Uint8Array): Buffer {
  * The lease that keeps a token alive. It cannot be derived from the token alone, so the holder cannot revive an
  * expired token.
  */
-function leaseOf(token: string, stored: Uint8Array): bigint {
-  const secret = signature(`lease of ${token}`, stored).readBigUInt64BE()
+function leaseOf(token: string, passwordHash: Uint8Array): bigint {
+  const secret = signature(`lease of ${token}`, passwordHash).readBigUInt64BE()
   return (LEASE_PREFIX << LEASE_BITS) | BigInt.asUintN(Number(LEASE_BITS), secret)
 }
 
 /**
  * True if a lease keeps a token alive. Such leases are not listed, because anyone who knows the id can revoke one.
  */
-export function isOfToken(lease: bigint): boolean {
+export function isTokenLease(lease: bigint): boolean {
   return lease >> LEASE_BITS === LEASE_PREFIX
 }
 
@@ -69,22 +69,22 @@ export function isOfToken(lease: bigint): boolean {
  *   password
  * @param hasLease returns whether a lease exists. By default, none does.
  */
-export function userOfToken(
+export function verifyToken(
   token: string,
-  storedOf: (name: string) => Uint8Array | undefined,
+  passwordHashOf: (name: string) => Uint8Array | undefined,
   nowMs: number,
   hasLease: (id: bigint) => boolean = () => false,
 ): TokenUser | 'expired' | 'wrong' {
   const [, encodedName, seconds, plus] = TOKEN.exec(token) ?? []
   if (encodedName === undefined) return 'wrong'
   const name = Buffer.from(encodedName, 'base64url').toString()
-  const stored = storedOf(name)
-  if (stored === undefined || stored.length === 0) return 'wrong'
+  const passwordHash = passwordHashOf(name)
+  if (passwordHash === undefined || passwordHash.length === 0) return 'wrong'
   const expiresAtMs = Number(seconds) * 1000
   // Compare the whole token, which has only one valid encoding.
-  const [given, right] = [Buffer.from(token), Buffer.from(tokenFor(name, stored, expiresAtMs, plus === '+'))]
-  if (given.length !== right.length || !timingSafeEqual(given, right)) return 'wrong'
-  const lease = plus === '+' ? leaseOf(token, stored) : undefined
+  const [actual, expected] = [Buffer.from(token), Buffer.from(tokenFor(name, passwordHash, expiresAtMs, plus === '+'))]
+  if (actual.length !== expected.length || !timingSafeEqual(actual, expected)) return 'wrong'
+  const lease = plus === '+' ? leaseOf(token, passwordHash) : undefined
   const isValid = nowMs < expiresAtMs || (lease !== undefined && hasLease(lease))
   return isValid ? { name, expiresAtMs, ...(lease !== undefined && { lease }) } : 'expired'
 }

@@ -11,8 +11,8 @@ const TRACEPARENT = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/
 const TRACESTATE = /^[ -~]{1,512}$/
 
 /** Returns the valid part of a context, if any. The rest is dropped, because tracing must never fail a request. */
-export function validTrace(given: unknown): TraceContext | undefined {
-  const { traceparent, tracestate } = Object(given) as Record<string, unknown>
+export function validTrace(value: unknown): TraceContext | undefined {
+  const { traceparent, tracestate } = Object(value) as Record<string, unknown>
   if (typeof traceparent !== 'string' || !TRACEPARENT.test(traceparent)) return undefined
   const hasState = typeof tracestate === 'string' && TRACESTATE.test(tracestate)
   return hasState ? { traceparent, tracestate } : { traceparent }

@@ -13,10 +13,10 @@ import {
 } from './codec.ts'
 import { type ErrorDetail, invalid } from './error-detail.ts'
 import type { KeyRange } from './range.ts'
-import { keyEntry, type ReadAnswer, readResult, type ReadResult } from './reads.ts'
+import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
 import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
 
-export { MOST_LEVELS, TOO_MANY_LEVELS, transaction } from './operations.ts'
+export { MAX_NESTING_DEPTH as MOST_LEVELS, NESTED_TOO_DEEPLY as TOO_MANY_LEVELS, transaction } from './operations.ts'
 
 /** The result of an executed step. */
 export type StepResult<Range = ReadResult> =
@@ -30,7 +30,7 @@ export type StepResult<Range = ReadResult> =
     }
 
 /** A result to be encoded. */
-export type StepAnswer = StepResult<ReadAnswer>
+export type StepResponse = StepResult<ReadResponse>
 
 // ---- results ----
 
@@ -75,10 +75,10 @@ const stepResults = message<{ readonly results: readonly StepResult[] }>({
  * most nodes never do.
  */
 export class StepResults implements Encodable {
-  readonly steps: readonly StepAnswer[]
+  readonly steps: readonly StepResponse[]
   #bytes: Uint8Array | undefined
 
-  constructor(steps: readonly StepAnswer[]) {
+  constructor(steps: readonly StepResponse[]) {
     this.steps = steps
   }
 
@@ -91,7 +91,7 @@ export class StepResults implements Encodable {
  * Returns the results of a transaction's steps. Results from another process or a session are decoded, with keys and
  * values as views. Throws a WireError.
  */
-export function stepResultsOf(results: Encodable | undefined): readonly StepAnswer[] {
+export function stepResultsOf(results: Encodable | undefined): readonly StepResponse[] {
   if (results instanceof StepResults) return results.steps
   return results === undefined ? [] : stepResults.decode(results.bytes).results
 }
@@ -117,42 +117,42 @@ interface Writes {
  * it is valid.
  */
 export function transactionProblem(transaction: Transaction): ErrorDetail | undefined {
-  if (isPlain(transaction.then) && isPlain(transaction.otherwise)) return undefined
+  if (isTrivial(transaction.then) && isTrivial(transaction.otherwise)) return undefined
   try {
     writesOf(transaction)
     return undefined
   } catch (error) {
-    if (error instanceof Fault) return invalid(error.message)
+    if (error instanceof InvalidTransactionError) return invalid(error.message)
     throw error
   }
 }
 
 /** True for a branch with at most one simple step. This is the common case, and is always valid. */
-function isPlain(steps: readonly Step[]): boolean {
+function isTrivial(steps: readonly Step[]): boolean {
   const step = steps[0]
   if (step === undefined) return true
   return steps.length === 1 && step.type !== 'transaction' && !(step.type === 'range' && step.changes)
 }
 
-class Fault extends Error {}
+class InvalidTransactionError extends Error {}
 
-function changedTwice(key: string): Fault {
-  return new Fault(`the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`)
+function changedTwice(key: string): InvalidTransactionError {
+  return new InvalidTransactionError(`the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`)
 }
 
 /** Only one of `then` and `otherwise` runs, so a key needs to be unique only within each branch. */
 function writesOf({ then, otherwise }: Transaction): Writes {
-  const [one, other] = [together(then), together(otherwise)]
+  const [one, other] = [branchWrites(then), branchWrites(otherwise)]
   return { puts: [...one.puts, ...other.puts], deletes: [...one.deletes, ...other.deletes] }
 }
 
-function together(steps: readonly Step[]): Writes {
+function branchWrites(steps: readonly Step[]): Writes {
   /** Each key that is put, with the step that puts it. */
   const putBy = new Map<string, Step>()
   const deletes: [KeyRange, Step][] = []
   for (const step of steps) {
     if (step.type === 'range') {
-      if (step.changes) throw new Fault('a transaction cannot read the history of a key')
+      if (step.changes) throw new InvalidTransactionError('a transaction cannot read the history of a key')
       continue
     }
     if (step.type === 'delete') {
@@ -166,7 +166,7 @@ function together(steps: readonly Step[]): Writes {
     }
     for (const range of writes.deletes) deletes.push([range, step])
   }
-  if (deletes.length > 0) assertApart([...putBy].sort(byKey), deletes)
+  if (deletes.length > 0) assertDisjoint([...putBy].sort(byKey), deletes)
   return { puts: [...putBy.keys()], deletes: deletes.map(([range]) => range) }
 }
 
@@ -174,13 +174,13 @@ function together(steps: readonly Step[]): Writes {
  * Throws an InvalidTransactionError if a step deletes a key that another step puts. Conflicts within a nested step
  * are checked separately.
  */
-function assertApart(puts: readonly [string, Step][], deletes: readonly [KeyRange, Step][]): void {
+function assertDisjoint(puts: readonly [string, Step][], deletes: readonly [KeyRange, Step][]): void {
   /** For each put, the index of the next put from a different step. */
   const nextOther = puts.map(() => puts.length)
   for (let at = puts.length - 1; at >= 0; at--)
     nextOther[at] = puts[at + 1]?.[1] === puts[at]![1] ? nextOther[at + 1]! : at + 1
   for (const [{ from, to }, step] of deletes) {
-    let at = firstFrom(puts, keyString(from))
+    let at = lowerBound(puts, keyString(from))
     if (puts[at]?.[1] === step) at = nextOther[at]!
     const key = puts[at]?.[0]
     if (key !== undefined && (to === undefined || key < keyString(to))) throw changedTwice(key)
@@ -192,7 +192,7 @@ function byKey([a]: [string, Step], [b]: [string, Step]): number {
 }
 
 /** The index of the first name at or after `from` in a sorted list. */
-export function firstFrom(
+export function lowerBound(
   sorted: readonly (readonly [name: string, ...rest: unknown[]])[],
   from: string,
 ): number {

@@ -3,20 +3,20 @@ import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { JournalFile } from '../../src/archive/writer/journal-file.ts'
-import { Journal, type JournalParts } from '../../src/archive/writer/journal.ts'
+import { Journal, type JournalDeps } from '../../src/archive/writer/journal.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { encodeTimeStamp } from '../../src/wire/command.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 /** A follower's journal, backed by a store that only counts. */
-function journalWith(parts: Partial<JournalParts> = {}) {
+function journalWith(parts: Partial<JournalDeps> = {}) {
   const state = { revision: 0, applied: { index: 0 }, events: {}, rights: { table: { users: [] } } }
   const machine = state as unknown as StateMachine
   let nowMs = 0
   const journal = new Journal(machine, {
     now: () => nowMs,
-    leads: () => false,
+    isLeaderIn: () => false,
     replayEnd: 0,
     save() {},
     ...parts,
@@ -54,7 +54,7 @@ describe("the archive journal", () => {
   })
 
   it("frees space by rounding times up within their second, then by dropping them", () => {
-    const { journal, put } = journalWith({ leads: () => true, mostBytes: 2400 })
+    const { journal, put } = journalWith({ isLeaderIn: () => true, maxBytes: 2400 })
     for (let i = 1; i <= 100; i++) put(100 * i)
     assert.deepEqual([journal.noteOf(1)!.timeMs, journal.lostUpTo], [1000, -1])
     for (let i = 101; i <= 1000; i++) put(100 * i)

@@ -10,9 +10,9 @@ export const STORE_CONTRACT: Readonly<Record<string, (store: ObjectStore) => Pro
   async 'stores, lists and deletes objects of any name'(store) {
     const folder = `a b+c&'ü%41#`
     const name = `${folder}/007`
-    assert.deepEqual([await store.folders(), await store.list(folder)], [[], []])
+    assert.deepEqual([await store.directories(), await store.list(folder)], [[], []])
     await store.put(name, [Buffer.from('one'), Buffer.from('two')])
-    assert.deepEqual([await store.folders(), await store.list('')], [[folder], []])
+    assert.deepEqual([await store.directories(), await store.list('')], [[folder], []])
     assert.deepEqual(await store.list(folder), [{ name, bytes: 6 }])
     assert.equal(String(await buffer(store.get(name))), 'onetwo')
     await store.delete(name)

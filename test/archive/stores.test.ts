@@ -47,7 +47,7 @@ describe("a directory as an object store", () => {
       deposed.abort()
       await assert.rejects(read, { name: 'AbortError' })
     }
-    const later = (await openStore(folder)).folders()
+    const later = (await openStore(folder)).directories()
     await (await openStore(temporaryFolder())).put('elsewhere', [])
 
     const writer = openSync(join(folder, 'pipe'), 'r+')
@@ -104,7 +104,7 @@ describe('S3 as an object store', () => {
   })
 
   it("gives up on an unresponsive server, and when aborted", async (t) => {
-    await refused((await storeAt(t, () => {}, { silenceMs: 5 })).list(''), 'UNAVAILABLE', /no activity for 5 ms/)
+    await refused((await storeAt(t, () => {}, { idleTimeoutMs: 5 })).list(''), 'UNAVAILABLE', /no activity for 5 ms/)
     const stop = new AbortController()
     await refused(
       (await storeAt(t, () => stop.abort(), { signal: stop.signal })).list(''),
@@ -168,7 +168,7 @@ describe('S3 as an object store', () => {
         'after an empty page': page(false, object('path/e&amp;f+%C3%A4')),
       })
       assert.deepEqual(await namesIn(store), ["a'b", 'e&f ä'])
-      assert.deepEqual(await store.folders(), ["c'd"])
+      assert.deepEqual(await store.directories(), ["c'd"])
     })
 
     it('continues with markers if the store gives no token, whether or not it encodes keys', async (t) => {
@@ -179,7 +179,7 @@ describe('S3 as an object store', () => {
           'a+b c/4/': page(false, object(`${path}/5`), folder(`${path}/4/`)),
         }
         const store = await storeWith(t, pages, 's3://bucket/a+b c')
-        assert.deepEqual([await namesIn(store), await store.folders()], [['1', '3', '5'], ['4']])
+        assert.deepEqual([await namesIn(store), await store.directories()], [['1', '3', '5'], ['4']])
       }
     })
 

@@ -8,7 +8,7 @@ import { MissingObjectError, type ObjectStore } from '../../src/archive/stores/o
 import { isBaseDue, mergeSegments, prune } from '../../src/archive/upkeep.ts'
 import { DamagedDataError } from '../../src/errors.ts'
 import { Level } from '../../src/kv/feature-level.ts'
-import { EMPTY, encodeMeta } from '../../src/kv/layout.ts'
+import { EMPTY_META, encodeMeta } from '../../src/kv/layout.ts'
 import { BackupEncoder, type BackupFileHead } from '../../src/storage/backup/format.ts'
 import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
@@ -22,7 +22,7 @@ const timeOf = (revision: number): number => revision * 10_000
 function archiveIn(objects = new Map<string, Buffer>(), step = (): unknown => undefined): Archive {
   const store: ObjectStore = {
     location: 'memory',
-    folders: () => Promise.resolve([]),
+    directories: () => Promise.resolve([]),
     async put(name, content) {
       const pieces: Uint8Array[] = []
       for await (const piece of content) pieces.push(piece)
@@ -66,7 +66,7 @@ function write(archive: Archive, first: number, last: number, records = history(
 
 function writeBase(archive: Archive, revision: number, eventCount = 0): Promise<void> {
   const mirroring = { ...NO_MIRRORING, events: { ...NO_MIRRORING.events, count: eventCount } }
-  const meta = Buffer.from(encodeMeta({ ...EMPTY, featureLevel: Level.Identity, mirroring })).toString(
+  const meta = Buffer.from(encodeMeta({ ...EMPTY_META, featureLevel: Level.Identity, mirroring })).toString(
     'base64',
   )
   const encoder = new BackupEncoder()

@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Archive } from '../../src/archive/archive.ts'
 import { spansOf } from '../../src/archive/catalog.ts'
-import { inTurn } from '../../src/archive/stores/file-calls.ts'
+import { runQueued } from '../../src/archive/stores/file-calls.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
 import { archiveOf } from '../../src/overview.ts'
 import { BalsaClient } from '../../src/client/client.ts'
-import { ask } from '../../src/client/unary-call.ts'
+import { unaryCall } from '../../src/client/unary-call.ts'
 import { isLocalCall } from '../../src/rpc/caller-headers.ts'
 import type { ArchiveStatus } from '../../src/wire/archive.ts'
 import type { RevisionRecord } from '../../src/wire/revision-record.ts'
@@ -186,7 +186,7 @@ describe("archiving on a single node", () => {
   it("reports a hung target, even though no call fails", async () => {
     await run('log-level', 'error')
     let release = (): void => {}
-    const hanging = inTurn(target.path, () => new Promise<void>((resolve) => (release = resolve)))
+    const hanging = runQueued(target.path, () => new Promise<void>((resolve) => (release = resolve)))
     await put('hung')
     try {
       await until('the log to tell', () => log.some((line) => line.includes('archiving is falling behind')))
@@ -230,7 +230,7 @@ describe("archiving on a single node", () => {
     truncateSync(paths.at(-1)!, 40)
     // Segments are read when they are merged, once their minute is over.
     const aged = paths.map((path) => path.replace(/-\d{13}-/, '-1700000000000-'))
-    await inTurn(target.path, async () => paths.forEach((path, i) => renameSync(path, aged[i]!)))
+    await runQueued(target.path, async () => paths.forEach((path, i) => renameSync(path, aged[i]!)))
     await until(
       'a new base',
       async () => (await archive.catalog()).bases.at(-1)!.revision === segments.at(-1)!.last,
@@ -263,7 +263,7 @@ describe("archiving in a cluster", () => {
     const target = new Target()
     const request = { location: target.path, lagMs: 100, keepMs: 0 }
     for (const address of addresses) {
-      const asked = ask(address, setArchiveMethod, request, 30_000, {
+      const asked = unaryCall(address, setArchiveMethod, request, 30_000, {
         headers: { origin: 'http://localhost' },
       })
       await assert.rejects(asked, { code: 'PERMISSION_DENIED' })
@@ -272,7 +272,7 @@ describe("archiving in a cluster", () => {
       Number((await until('a leader', async () => (await client.status()).leader ?? undefined)).slice(1)) - 1
     // On a busy machine, an election may interrupt this.
     await until('the start', async () =>
-      ask(addresses[((await leader()) + 1) % 3]!, setArchiveMethod, request, 30_000).catch(() => false),
+      unaryCall(addresses[((await leader()) + 1) % 3]!, setArchiveMethod, request, 30_000).catch(() => false),
     )
     await caughtUp(client)
     target.become('away')

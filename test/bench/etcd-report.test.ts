@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { silence } from '../../bench/silence.ts'
+import { longestGap } from '../../bench/silence.ts'
 import type { Run } from '../../bench/etcd/pairs.ts'
-import { ratiosOf, ratioTable, runTable, silenceTable, throughputPlot } from '../../bench/etcd/report.ts'
+import { ratiosOf, ratioTable, runTable, downtimeTable, throughputPlot } from '../../bench/etcd/report.ts'
 
 function run(pair: number, system: string, load: Run['load'], opsPerSecond: number): Run {
   return {
@@ -66,25 +66,25 @@ describe("downtime", () => {
   const ack = (ended: number) => ({ began: ended - 1, ended })
 
   it("is the longest gap in responses that ended after the kill", () => {
-    assert.equal(silence([ack(10), ack(400), ack(420), ack(1700), ack(1710)], 425), 1280)
+    assert.equal(longestGap([ack(10), ack(400), ack(420), ack(1700), ack(1710)], 425), 1280)
   })
 
   it("is not shortened by responses in flight at the kill", () => {
-    assert.equal(silence([ack(420), ack(426), ack(1700)], 425), 1274)
+    assert.equal(longestGap([ack(420), ack(426), ack(1700)], 425), 1274)
   })
 
   it("does not depend on the order in which responses are recorded", () => {
-    assert.equal(silence([ack(1700), ack(420)], 425), 1280)
+    assert.equal(longestGap([ack(1700), ack(420)], 425), 1280)
   })
 
   it("requires responses before and after the kill", () => {
-    assert.throws(() => silence([], 425), RangeError)
-    assert.throws(() => silence([ack(500)], 425), RangeError)
-    assert.throws(() => silence([ack(400)], 425), RangeError)
+    assert.throws(() => longestGap([], 425), RangeError)
+    assert.throws(() => longestGap([ack(500)], 425), RangeError)
+    assert.throws(() => longestGap([ack(400)], 425), RangeError)
   })
 
   it('is printed for each system that was measured', () => {
-    const table = silenceTable('kill', { etcd: [], balsa: [1500, 1600, 1400] })
+    const table = downtimeTable('kill', { etcd: [], balsa: [1500, 1600, 1400] })
     assert.match(table, /balsa.*1,500.*1,600.*1,400.*1,600.*3/)
     assert.doesNotMatch(table, /etcd/)
   })

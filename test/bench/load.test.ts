@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Timeline } from '../../bench/availability.ts'
-import { count, resultOf, type Timed } from '../../bench/load.ts'
+import { count, resultOf, type CallTimer } from '../../bench/load.ts'
 
 /** A clock that advances by one millisecond on every read. */
 function ticking(): () => number {
@@ -25,7 +25,7 @@ describe('a closed loop', () => {
   })
 
   it("counts the calls within an operation separately", async () => {
-    const run = (timed: Timed) => timed('read', () => timed('write', () => Promise.resolve()))
+    const run = (timed: CallTimer) => timed('read', () => timed('write', () => Promise.resolve()))
     const options = { op: 'both', inFlight: 1, warmUpMs: 0, measureMs: 20, run, now: ticking() }
     const counted = await count(options)
     const { p50, calls } = resultOf(options, [counted, counted])
@@ -49,7 +49,7 @@ describe("the timeline", () => {
     timeline.count(999.9, true)
     timeline.count(1000, false)
     timeline.count(2000, true)
-    timeline.note(1500, 'leader killed')
+    timeline.addEvent(1500, 'leader killed')
     assert.deepEqual(timeline.rows(), [
       { second: 1, acknowledged: 2, errors: 0 },
       { second: 2, acknowledged: 0, errors: 1, event: 'leader killed' },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { installation } from '../../bench/etcd/preconditions.ts'
+import { installInstructions } from '../../bench/etcd/preconditions.ts'
 import { selfTimes } from '../../bench/profile/top.ts'
 
 function node(id: number, functionName: string, url = '', lineNumber = 0) {
@@ -34,8 +34,8 @@ describe('self times', () => {
 
 describe("a missing tool", () => {
   it("is reported with the command that installs it", () => {
-    assert.match(installation(['etcd', 'h2load']), /^ {2}sudo apt-get install etcd-server nghttp2-client$/m)
-    assert.match(installation(['h2load']), /^ {2}sudo apt-get install nghttp2-client$/m)
-    assert.doesNotMatch(installation(['h2load']), /service/)
+    assert.match(installInstructions(['etcd', 'h2load']), /^ {2}sudo apt-get install etcd-server nghttp2-client$/m)
+    assert.match(installInstructions(['h2load']), /^ {2}sudo apt-get install nghttp2-client$/m)
+    assert.doesNotMatch(installInstructions(['h2load']), /service/)
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { percentileOf, readable, spreadOf } from '../../bench/statistics.ts'
+import { percentileOf, formatNumber, spreadOf } from '../../bench/statistics.ts'
 
 describe('the spread', () => {
   it("uses the middle value, or the mean of the two middle values", () => {
@@ -24,6 +24,6 @@ describe('a percentile', () => {
 
 describe("a formatted number", () => {
   it("has at least three digits", () => {
-    assert.deepEqual([12345.6, 123.4, 12.34, 1.234].map(readable), ['12,346', '123', '12.3', '1.23'])
+    assert.deepEqual([12345.6, 123.4, 12.34, 1.234].map(formatNumber), ['12,346', '123', '12.3', '1.23'])
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Timed } from '../../bench/load.ts'
+import type { CallTimer } from '../../bench/load.ts'
 import { workloadOf, type Op } from '../../bench/workload.ts'
 import { Entry } from '../../src/index.ts'
 
@@ -8,7 +8,7 @@ type Store = Parameters<typeof workloadOf>[1]
 
 /** An in-memory store that records its calls, such as `put key-1`. */
 class FakeStore implements Store {
-  readonly asked: string[] = []
+  readonly calls: string[] = []
   readonly #entries = new Map<string, Entry>()
   #revision = 0
   /** If set, reads do not see writes. */
@@ -19,7 +19,7 @@ class FakeStore implements Store {
     value: Uint8Array | string,
     options?: { fast?: boolean; timeoutMs?: number | undefined },
   ): Promise<{ revision: number }> {
-    this.asked.push(`${options?.fast ? 'fast ' : ''}put ${key.toString()}`)
+    this.calls.push(`${options?.fast ? 'fast ' : ''}put ${key.toString()}`)
     const revision = ++this.#revision
     const bytes = { key: Buffer.from(key), value: Buffer.from(value) }
     const entry = new Entry({
@@ -34,18 +34,18 @@ class FakeStore implements Store {
   }
 
   get(key: Uint8Array | string, options?: { consistency?: string | undefined }): Promise<Entry | undefined> {
-    this.asked.push(`get ${key.toString()}${options?.consistency ? ` ${options.consistency}` : ''}`)
+    this.calls.push(`get ${key.toString()}${options?.consistency ? ` ${options.consistency}` : ''}`)
     return Promise.resolve(this.#entries.get(key.toString()))
   }
 
   async *scan(...[range, options]: Parameters<Store['scan']>): AsyncGenerator<Entry> {
     assert.ok('from' in range)
-    this.asked.push(`scan from ${String(range.from)}, ${options?.limit}`)
+    this.calls.push(`scan from ${String(range.from)}, ${options?.limit}`)
     yield* await Promise.resolve(this.#entries.values())
   }
 
   count(): Promise<number> {
-    this.asked.push('count')
+    this.calls.push('count')
     return Promise.resolve(this.#entries.size)
   }
 }
@@ -63,7 +63,7 @@ describe('a workload', () => {
     await workload('get', store, [0.4]).run()
     await workload('lease-get', store, [0.4]).run()
     await workload('stale-get', store, [0.4]).run()
-    assert.deepEqual(store.asked, ['put key-1', 'get key-0', 'get key-0 lease', 'get key-0 stale'])
+    assert.deepEqual(store.calls, ['put key-1', 'get key-0', 'get key-0 lease', 'get key-0 stale'])
     assert.deepEqual(put.writes, { begun: 1, acknowledged: 1 })
   })
 
@@ -72,7 +72,7 @@ describe('a workload', () => {
     const mixed = workload('mixed', store, [0.29, 0.6, 0.3, 0.4])
     await mixed.run()
     await mixed.run()
-    assert.deepEqual(store.asked, ['put key-1', 'get key-0'])
+    assert.deepEqual(store.calls, ['put key-1', 'get key-0'])
     assert.deepEqual(mixed.writes, { begun: 1, acknowledged: 1 })
   })
 
@@ -81,18 +81,18 @@ describe('a workload', () => {
     const recent = workload('recent', store, [0.29, 0.6, 0.3, 0.4])
     await recent.run()
     await recent.run()
-    assert.deepEqual(store.asked, ['put key-1', 'get key-1', 'get key-0'])
+    assert.deepEqual(store.calls, ['put key-1', 'get key-1', 'get key-0'])
   })
 
   it("uses fast writes, and times the calls separately", async () => {
     const store = new FakeStore()
     const timed: string[] = []
-    const time: Timed = (name, call) => (timed.push(name), call())
+    const time: CallTimer = (name, call) => (timed.push(name), call())
     await workload('fast-put', store, [0.6]).run(time)
     const recent = workload('fast-recent', store, [0.29, 0.6, 0.3, 0.4])
     await recent.run(time)
     await recent.run(time)
-    assert.deepEqual(store.asked, ['fast put key-1', 'fast put key-1', 'get key-1', 'get key-0'])
+    assert.deepEqual(store.calls, ['fast put key-1', 'fast put key-1', 'get key-1', 'get key-0'])
     assert.deepEqual(timed, ['put', 'get of the new key', 'get of any key'])
     assert.deepEqual(recent.writes, { begun: 1, acknowledged: 1 })
   })
@@ -106,7 +106,7 @@ describe('a workload', () => {
     await workload('put', store, [0.4]).run()
     await workload('scan', store, []).run()
     await workload('count', store, []).run()
-    assert.deepEqual(store.asked.slice(1), [
+    assert.deepEqual(store.calls.slice(1), [
       ...['scan from key-1, 1000', 'scan from , undefined', 'count', 'put key-0'],
       ...['scan from , undefined', 'count'],
     ])

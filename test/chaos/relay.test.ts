@@ -4,7 +4,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { describe, it } from 'node:test'
 import { FaultsError, NO_LINK_FAULTS, Relay, type LinkFaults } from '../../src/tools/chaos/index.ts'
 import { listenForFaults } from '../../src/tools/chaos/relay/control.ts'
-import { Line } from '../../src/tools/chaos/relay/relay.ts'
+import { Link } from '../../src/tools/chaos/relay/relay.ts'
 import { linkState } from '../../src/tools/chaos/relay/link-faults.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
@@ -231,7 +231,7 @@ describe('the relay', () => {
 describe("a one-way link between two nodes", () => {
   it("is shared round-robin by its connections, and buffers no more than its queue size", () => {
     const clock = new ManualClock({ realTurns: true })
-    const line = new Line(clock, () => 8) // 1000 bytes per millisecond
+    const line = new Link(clock, () => 8) // 1000 bytes per millisecond
     const sender = (left: number) => {
       const passed: number[] = []
       return {

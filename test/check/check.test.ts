@@ -9,8 +9,8 @@ import {
 } from '../../src/tools/check/models/register.ts'
 import { Search } from '../../src/tools/check/search.ts'
 import type { Operation } from '../../src/tools/check/types.ts'
-import { Chance, op } from './support/builder.ts'
-import { kvWorkload, really, registerWorkload } from './support/generate.ts'
+import { Rng, op } from './support/builder.ts'
+import { kvWorkload, linearizableHistory, registerWorkload } from './support/generate.ts'
 import { kvMachine, registerMachine, type Machine } from './support/oracle.ts'
 
 type Register = Operation<RegisterInput, RegisterOutput>
@@ -97,9 +97,9 @@ describe('check', () => {
   })
 
   it("finds a window when the full search is too expensive", () => {
-    const chance = new Chance(301)
+    const chance = new Rng(301)
     const workload = registerWorkload(registerMachine)
-    const history = really(workload, chance, 300, 5)
+    const history = linearizableHistory(workload, chance, 300, 5)
     const target = history[Math.floor(history.length * 0.9)]!
     const wrong = { ...target, output: workload.spoil(chance, target.input, target.output!) }
     const spoiled = history.map((operation) => (operation === target ? wrong : operation))
@@ -111,7 +111,7 @@ describe('check', () => {
 
   it("checks long store histories quickly", () => {
     const machine = kvMachine(3) as Machine<unknown, never, never>
-    const history = really(kvWorkload(machine), new Chance(7), 3000, 8, 0.01)
+    const history = linearizableHistory(kvWorkload(machine), new Rng(7), 3000, 8, 0.01)
     const result = check(history, kvModel)
     assert.equal(result.verdict, 'linearizable')
     assert.ok(result.steps < 1_000_000, `${result.steps} steps`)

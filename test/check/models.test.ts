@@ -16,13 +16,13 @@ type Kv = Operation<KvInput, KvOutput>
 type Append = Operation<AppendInput, AppendOutput>
 type Span = readonly [number, number]
 
-const read = (who: number, span: Span, value: number | null): Register =>
-  op(who, span, { op: 'read' }, { value })
-const write = (who: number, span: Span, value: number): Register => op(who, span, { op: 'write', value }, {})
-const lost = (who: number, call: number, value: number): Register =>
-  op<RegisterInput, RegisterOutput>(who, [call, Infinity], { op: 'write', value }, undefined)
-const swap = (who: number, span: Span, expected: number, value: number, succeeded: boolean): Register =>
-  op(who, span, { op: 'cas', expected, value }, { succeeded })
+const read = (client: number, span: Span, value: number | null): Register =>
+  op(client, span, { op: 'read' }, { value })
+const write = (client: number, span: Span, value: number): Register => op(client, span, { op: 'write', value }, {})
+const lost = (client: number, call: number, value: number): Register =>
+  op<RegisterInput, RegisterOutput>(client, [call, Infinity], { op: 'write', value }, undefined)
+const swap = (client: number, span: Span, expected: number, value: number, succeeded: boolean): Register =>
+  op(client, span, { op: 'cas', expected, value }, { succeeded })
 
 /** Name, whether it is linearizable, operations. */
 type Table<T> = readonly (readonly [string, boolean, readonly T[]])[]
@@ -90,14 +90,14 @@ const entry = (value: string, modRevision: number, createRevision = modRevision,
   createRevision,
   version,
 })
-const put = (who: number, span: Span, value: string, revision?: number, key?: string): Kv =>
-  op(who, span, { op: 'put', value }, revision === undefined ? undefined : { revision }, key)
-const get = (who: number, span: Span, seen: KvEntry | null, revision?: number, key?: string): Kv =>
-  op(who, span, { op: 'get' }, { entry: seen, ...(revision === undefined ? {} : { revision }) }, key)
-const remove = (who: number, span: Span, deleted: boolean, revision: number): Kv =>
-  op(who, span, { op: 'delete' }, { deleted, revision })
-const cas = (who: number, span: Span, input: Omit<KvInput & { op: 'cas' }, 'op'>, output: KvOutput): Kv =>
-  op(who, span, { op: 'cas', ...input }, output)
+const put = (client: number, span: Span, value: string, revision?: number, key?: string): Kv =>
+  op(client, span, { op: 'put', value }, revision === undefined ? undefined : { revision }, key)
+const get = (client: number, span: Span, seen: KvEntry | null, revision?: number, key?: string): Kv =>
+  op(client, span, { op: 'get' }, { entry: seen, ...(revision === undefined ? {} : { revision }) }, key)
+const remove = (client: number, span: Span, deleted: boolean, revision: number): Kv =>
+  op(client, span, { op: 'delete' }, { deleted, revision })
+const cas = (client: number, span: Span, input: Omit<KvInput & { op: 'cas' }, 'op'>, output: KvOutput): Kv =>
+  op(client, span, { op: 'cas', ...input }, output)
 
 const KV: Table<Kv> = [
   ['a put and a get', true, [put(1, [0, 1], 'a', 1), get(1, [2, 3], entry('a', 1), 1)]],
@@ -238,9 +238,9 @@ const KV: Table<Kv> = [
   ],
 ]
 
-const text = (who: number, span: Span, kind: 'put' | 'append', value: string): Append =>
-  op(who, span, { op: kind, value }, {})
-const show = (who: number, span: Span, value: string): Append => op(who, span, { op: 'get' }, { value })
+const text = (client: number, span: Span, kind: 'put' | 'append', value: string): Append =>
+  op(client, span, { op: kind, value }, {})
+const show = (client: number, span: Span, value: string): Append => op(client, span, { op: 'get' }, { value })
 
 const APPEND: Table<Append> = [
   [

@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { check } from '../../src/tools/check/check.ts'
-import { startOf } from '../../src/tools/check/explain.ts'
+import { startStateOf } from '../../src/tools/check/explain.ts'
 import { appendModel } from '../../src/tools/check/models/append.ts'
 import { kvModel } from '../../src/tools/check/models/kv.ts'
 import { registerModel } from '../../src/tools/check/models/register.ts'
 import { Search } from '../../src/tools/check/search.ts'
 import type { Model, Operation } from '../../src/tools/check/types.ts'
-import { Chance } from './support/builder.ts'
+import { Rng } from './support/builder.ts'
 import {
   appendWorkload,
   kvWorkload,
-  really,
+  linearizableHistory,
   registerWorkload,
-  spoiled,
+  corrupted,
   type Workload,
 } from './support/generate.ts'
 import { appendMachine, bruteForce, kvMachine, registerMachine, type Machine } from './support/oracle.ts'
@@ -38,7 +38,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
   describe(`random histories for model ${model.name}`, () => {
     it("are linearizable if they come from a real execution", () => {
       for (let seed = 1; seed <= 60; seed++) {
-        const history = really(workload, new Chance(seed), 150, 5)
+        const history = linearizableHistory(workload, new Rng(seed), 150, 5)
         assert.equal(check(history, model).verdict, 'linearizable', `seed ${seed}`)
       }
     })
@@ -46,9 +46,9 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
     it("get the same verdict as brute force", () => {
       const verdicts = { linearizable: 0, violation: 0, undecided: 0 }
       for (let seed = 1; seed <= SMALL_HISTORIES; seed++) {
-        const chance = new Chance(seed)
-        const real = really(workload, chance, 2 + chance.below(6), 3)
-        const history = seed % 4 === 0 ? real : spoiled(workload, chance, real)
+        const chance = new Rng(seed)
+        const real = linearizableHistory(workload, chance, 2 + chance.below(6), 3)
+        const history = seed % 4 === 0 ? real : corrupted(workload, chance, real)
         const { verdict } = check(history, model)
         const expected = bruteForce(workload.machine, history) ? 'linearizable' : 'violation'
         assert.equal(verdict, expected, `seed ${seed}: ${JSON.stringify(history, null, 1)}`)
@@ -62,8 +62,8 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
     it("yield minimal windows: illegal, but legal if any one operation had not happened", () => {
       let windows = 0
       for (let seed = 1; seed <= 300; seed++) {
-        const chance = new Chance(seed)
-        const history = spoiled(workload, chance, really(workload, chance, 40, 4))
+        const chance = new Rng(seed)
+        const history = corrupted(workload, chance, linearizableHistory(workload, chance, 40, 4))
         for (const { window } of check(history, model).violations) {
           windows++
           assert.equal(window.minimal, true)
@@ -75,7 +75,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
             const rest = operations.filter((operation) => operation !== left)
             const optional = model.observes(left.input, left.output) ? context : [...context, left]
             assert.ok(
-              isLegal(model, rest, optional, startOf(model, window)),
+              isLegal(model, rest, optional, startStateOf(model, window)),
               `seed ${seed}: one operation is not needed`,
             )
           }

@@ -6,7 +6,7 @@ import { registerModel } from '../../src/tools/check/models/register.ts'
 import { absent, parseAppend, parseJepsen, readRecorded, recorded } from './support/shared.ts'
 
 /** The time limit for the whole set, including windows. It normally takes well under a second. */
-const MOST_SECONDS = 20
+const MAX_SECONDS = 20
 
 describe("third-party histories", { skip: absent }, () => {
   it("get the known verdicts and small windows for a register", () => {
@@ -22,7 +22,7 @@ describe("third-party histories", { skip: absent }, () => {
         assert.ok(window.operations.length <= 6, `${name}: ${window.operations.length} operations`)
       }
     }
-    assert.ok(performance.now() - started < MOST_SECONDS * 1000)
+    assert.ok(performance.now() - started < MAX_SECONDS * 1000)
   })
 
   it("get the known verdicts for text values under keys", () => {

@@ -48,7 +48,7 @@ async function backupAt(revision: number): Promise<Uint8Array[]> {
   const log = new LogMaker()
   while (machine.revision < revision) machine.apply(log.command(put('count', `${machine.revision + 1}`)))
   await checkpoint(store, machine)
-  const snapshot = (await store.snapshot(machine.presentRows()))!
+  const snapshot = (await store.snapshot(machine.liveRows()))!
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for await (const chunk of snapshot.chunks()) yield chunk.bytes
   }

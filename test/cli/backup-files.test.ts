@@ -56,7 +56,7 @@ async function sender(nodeId: string): Promise<{ world: FakeWorld; send: () => v
   return { world, send }
 }
 
-async function isWhole(file: string, nodeId: string): Promise<void> {
+async function assertComplete(file: string, nodeId: string): Promise<void> {
   const world = fakeWorld()
   assert.equal(await world.run('backup', 'verify', file), 0, world.stderr.text)
   assert.match(world.stdout.text, new RegExp(`created by ${nodeId} on`))
@@ -84,10 +84,10 @@ describe("a backup file", () => {
     await until('the files', async () => (await readdir(dir)).length === 2)
     other.send()
     assert.equal(await second, 0)
-    await isWhole(file, 'n2')
+    await assertComplete(file, 'n2')
     one.send()
     assert.equal(await first, 0)
-    await isWhole(file, 'n1')
+    await assertComplete(file, 'n1')
     assert.deepEqual(await readdir(dir), ['backup'])
   })
 
@@ -101,7 +101,7 @@ describe("a backup file", () => {
     one.send()
     assert.equal(await first, 2)
     assert.match(one.world.stderr.text, /already exists/)
-    await isWhole(file, 'n2')
+    await assertComplete(file, 'n2')
     assert.deepEqual(await readdir(dir), ['backup'])
   })
 
@@ -128,7 +128,7 @@ describe("a backup file", () => {
     const { world, send } = await sender('n1')
     send()
     assert.equal(await world.run('backup', join(dir, 'latest'), '--force'), 0)
-    await isWhole(join(dir, 'real'), 'n1')
+    await assertComplete(join(dir, 'real'), 'n1')
   })
 
   it("may be a pipe, or standard output given by path", async () => {
@@ -140,14 +140,14 @@ describe("a backup file", () => {
     await world.stderr.waitFor(/Waiting for a reader of/)
     await writeFile(join(dir, 'copy'), await readFile(pipe))
     assert.equal(await run, 0)
-    await isWhole(join(dir, 'copy'), 'n1')
+    await assertComplete(join(dir, 'copy'), 'n1')
     assert.match(world.stdout.text, /^Backed up/)
 
     const named = await sender('n2')
     named.send()
     assert.equal(await named.world.run('backup', '/dev/stdout'), 0)
     await writeFile(join(dir, 'copy'), named.world.stdout.bytes)
-    await isWhole(join(dir, 'copy'), 'n2')
+    await assertComplete(join(dir, 'copy'), 'n2')
     assert.deepEqual((await readdir(dir)).sort(), ['copy', 'pipe'])
   })
 

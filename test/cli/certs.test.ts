@@ -42,7 +42,7 @@ class Certs {
 type Pair = ReturnType<Certs['pair']>
 
 /** Runs a mutual TLS handshake. Returns the reason for rejection, or the client's name. */
-async function shake(server: Pair, client: Pair, host = 'localhost'): Promise<string> {
+async function handshake(server: Pair, client: Pair, host = 'localhost'): Promise<string> {
   const listening = createServer({ ...server, requestCert: true, rejectUnauthorized: false })
   listening.listen(0, '127.0.0.1')
   await once(listening, 'listening')
@@ -70,13 +70,13 @@ describe('balsa certs', () => {
     await certs.make('init', '--node', 'n1=db1.example.org', '--node', 'n2', '--client', 'app')
     await others.make('init', '--client', 'app')
     const [n1, n2, app] = [certs.pair('n1'), certs.pair('n2'), certs.pair('client-app')]
-    assert.equal(await shake(n1, n2, 'n1'), 'n2')
-    assert.equal(await shake(n1, app, 'db1.example.org'), 'app')
-    assert.equal(await shake(n2, app), 'app')
-    assert.equal(await shake(n1, app), 'ERR_TLS_CERT_ALTNAME_INVALID')
-    assert.equal(await shake(app, n1), 'INVALID_PURPOSE')
+    assert.equal(await handshake(n1, n2, 'n1'), 'n2')
+    assert.equal(await handshake(n1, app, 'db1.example.org'), 'app')
+    assert.equal(await handshake(n2, app), 'app')
+    assert.equal(await handshake(n1, app), 'ERR_TLS_CERT_ALTNAME_INVALID')
+    assert.equal(await handshake(app, n1), 'INVALID_PURPOSE')
     const foreign = { ...others.pair('client-app'), ca: app.ca }
-    assert.match(await shake(n2, foreign), /^(UNABLE_TO_|SELF_SIGNED)/)
+    assert.match(await handshake(n2, foreign), /^(UNABLE_TO_|SELF_SIGNED)/)
   })
 
   it("makes keys readable only by their owner, and changes no existing file", async () => {
@@ -111,7 +111,7 @@ describe('balsa certs', () => {
     assert.deepEqual(certs.pair('n1'), n1)
     assert.notDeepEqual(certs.pair('n2').cert, n2.cert)
     assert.deepEqual(certs.pair('n2').key, n2.key)
-    assert.equal(await shake(certs.pair('n2'), n1, 'db2'), 'n1')
+    assert.equal(await handshake(certs.pair('n2'), n1, 'db2'), 'n1')
     assert.deepEqual(await certs.make('renew'), [])
     assert.equal((await certs.make('renew', '--all')).length, 2)
   })
@@ -121,21 +121,21 @@ describe('balsa certs', () => {
     await certs.make('init', '--node', 'n1', '--client', 'n1', '--client', 'app')
     const server = () => ({ ...certs.pair('n1'), crl: certs.read('ca.crl') })
     const [first, other] = [certs.pair('client-app'), certs.pair('client-n1')]
-    assert.equal(await shake(server(), first), 'app')
+    assert.equal(await handshake(server(), first), 'app')
     await certs.make('renew', '--all')
     const second = certs.pair('client-app')
     const [revoked] = await certs.make('revoke', 'app')
     assert.deepEqual([revoked?.kind, revoked?.name], ['client', 'app'])
     // Both have the same key, so a stolen key works with either.
-    for (const stolen of [first, second]) assert.equal(await shake(server(), stolen), 'CERT_REVOKED')
-    assert.equal(await shake(server(), other), 'n1')
+    for (const stolen of [first, second]) assert.equal(await handshake(server(), stolen), 'CERT_REVOKED')
+    assert.equal(await handshake(server(), other), 'n1')
     // A new certificate for the old key would let the thief in again.
     await certs.make('new-client', 'app')
     assert.notDeepEqual(certs.pair('client-app').key, first.key)
-    assert.equal(await shake(server(), certs.pair('client-app')), 'app')
+    assert.equal(await handshake(server(), certs.pair('client-app')), 'app')
     const n1 = server()
     assert.equal((await certs.make('revoke', 'n1'))[0]?.kind, 'node', 'its files have no prefix')
-    assert.equal(await shake({ ...n1, crl: certs.read('ca.crl') }, first), 'CERT_REVOKED')
+    assert.equal(await handshake({ ...n1, crl: certs.read('ca.crl') }, first), 'CERT_REVOKED')
     for (const name of ['n1.crt', 'ca', '../client-n1'])
       assert.match(
         await certs.refusal('revoke', name),

@@ -6,9 +6,9 @@ import { HistoryRecorder } from '../../src/tools/check/index.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
-let folder = ''
+let dir = ''
 before(async () => {
-  folder = temporaryFolder()
+  dir = temporaryFolder()
 })
 
 /** Puts two values and reads one of them. */
@@ -27,7 +27,7 @@ async function history(read: string): Promise<string> {
 }
 
 async function write(name: string, text: string): Promise<string> {
-  const path = join(folder, name)
+  const path = join(dir, name)
   await writeFile(path, text)
   return path
 }
@@ -55,7 +55,7 @@ describe('balsa check', () => {
   })
 
   it("writes an HTML page", async () => {
-    const page = join(folder, 'page.html')
+    const page = join(dir, 'page.html')
     assert.equal(await fakeWorld().run('check', await history('1'), '--html', page), 1)
     assert.match(await readFile(page, 'utf8'), /<svg/)
   })
@@ -138,7 +138,7 @@ describe('balsa check', () => {
     const good = await history('2')
     const cases: readonly (readonly [RegExp, readonly string[]])[] = [
       [/missing required argument/, []],
-      [/no such file or directory/, [join(folder, 'nowhere')]],
+      [/no such file or directory/, [join(dir, 'nowhere')]],
       [/line 1: invalid JSON/, [await write('bad', 'x')]],
       [/line 1 has \\ud83d, half of a/, [await write('half', '{"process":1,"type":"ok","value":"\\ud83d"}')]],
       [/nothing to check: the history has no operations/, [await write('empty', '')]],
@@ -148,7 +148,7 @@ describe('balsa check', () => {
       ],
       [/no model supports/, [await write('odd', '{"process":1,"type":"invoke","op":"fly"}')]],
       [/the register model does not support the operation "put"/, [good, '--model', 'register']],
-      [/no such file or directory/, [good, '--html', join(folder, 'no', 'page.html')]],
+      [/no such file or directory/, [good, '--html', join(dir, 'no', 'page.html')]],
       [/an integer of at least 1/, [good, '--max-steps', '0']],
       [/Allowed choices/, [good, '--model', 'queue']],
     ]

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { layoutCluster } from '../../src/cli/cluster/layout.ts'
-import { lastError, startProgress } from '../../src/cli/cluster/log-tail.ts'
+import { lastError, startupProgress } from '../../src/cli/cluster/log-tail.ts'
 import { Supervisor } from '../../src/cli/cluster/supervisor.ts'
 import { quote } from '../../src/cli/shell-words.ts'
 import { reservePorts } from '../support/ports.ts'
@@ -367,12 +367,12 @@ describe("the tail of a node's log", () => {
       const path = join(local.dir, 'n1.log')
       const line = JSON.stringify({ level: 30, pid: 7, starting: 'reading the log', percent: 45 })
       writeFileSync(path, `older\n${line}\n`)
-      assert.equal(startProgress(path, 7), 'reading the log, 45%')
-      assert.equal(startProgress(path, 8), undefined, 'the line of an earlier process')
+      assert.equal(startupProgress(path, 7), 'reading the log, 45%')
+      assert.equal(startupProgress(path, 8), undefined, 'the line of an earlier process')
       writeFileSync(path, `${line}\n{"level":30,"pid":7,"msg":"the node is up"}\n`)
-      assert.equal(startProgress(path, 7), undefined)
+      assert.equal(startupProgress(path, 7), undefined)
       writeFileSync(path, `${line}\n{"level":30,"pi`)
-      assert.equal(startProgress(path, 7), undefined, 'half a line')
+      assert.equal(startupProgress(path, 7), undefined, 'half a line')
       return Promise.resolve()
     }))
 })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Command } from 'commander'
-import { readCommandLine } from '../../src/cli/command-line.ts'
+import { normalizeArgs } from '../../src/cli/command-line.ts'
 import { withoutErrno, withoutLibraryNames } from '../../src/cli/plain-errors.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands, newProgram } from '../../src/cli/run.ts'
@@ -36,7 +36,7 @@ async function parse(line: string): Promise<unknown[]> {
       parsed = [nameOf(command), ...command.args, Object.fromEntries(given)]
     })
   }
-  await program.parseAsync(readCommandLine(splitWords(line), program), { from: 'user' })
+  await program.parseAsync(normalizeArgs(splitWords(line), program), { from: 'user' })
   return parsed
 }
 

@@ -8,8 +8,8 @@ import { Job } from '../../src/cli/job.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
-const isAble = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
-const skip = isAble ? false : 'only root can run a command as another user'
+const canSwitchUser = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
+const skip = canSwitchUser ? false : 'only root can run a command as another user'
 
 describe("terminating a job", () => {
   it("does not leave `su` stopped, although it stops itself when its child is stopped", { skip }, async () => {
@@ -21,10 +21,10 @@ describe("terminating a job", () => {
       chmodSync(ready, 0o666)
       const { context, signals } = fakeWorld()
       const command = ['su', 'nobody', '-s', '/bin/sh', '-c', `echo >'${ready}'; exec sleep 30`]
-      const { ended } = new Job(command, { context, env: {} })
+      const { exited } = new Job(command, { context, env: {} })
       await readFile(ready)
       signals.emit('SIGTERM')
-      assert.equal((await ended).exitCode, 128 + 15)
+      assert.equal((await exited).exitCode, 128 + 15)
     }
     await Promise.all(Array.from({ length: 8 }, (_, i) => one(`${i}`)))
   })

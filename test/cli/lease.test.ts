@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { timeLeft } from '../../src/cli/values.ts'
+import { formatTimeLeft } from '../../src/cli/values.ts'
 import { PermissionDeniedError, UnavailableError } from '../../src/errors.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
@@ -132,7 +132,7 @@ describe('leases on the command line', () => {
   })
 
   it('have their time rounded down to two units', () => {
-    assert.equal(timeLeft({ leftMs: 999, ttlMs: 1500 }), '999ms of 1.5s left')
-    assert.equal(timeLeft({ leftMs: HOUR_MS - 1, ttlMs: 49.5 * HOUR_MS }), '59m59s of 2d1h left')
+    assert.equal(formatTimeLeft({ leftMs: 999, ttlMs: 1500 }), '999ms of 1.5s left')
+    assert.equal(formatTimeLeft({ leftMs: HOUR_MS - 1, ttlMs: 49.5 * HOUR_MS }), '59m59s of 2d1h left')
   })
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { BalsaClient } from '../../src/client/client.ts'
-import { askLogLevel } from '../../src/client/log-level.ts'
+import { callLogLevel } from '../../src/client/log-level.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import { startNode } from '../../src/server/node.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
@@ -52,7 +52,7 @@ describe('balsa log-level', () => {
     assert.match(await balsa(node, 'log-level loud'), /^2 .*debug/s)
     assert.match(await balsa(node, 'log-level info --node n9'), /^2 .*unknown node n9: expected one of n1/)
     const ask = (level: string, id: string) =>
-      askLogLevel(node.clientAddress, { level, node: id }, { timeoutMs: 30_000 })
+      callLogLevel(node.clientAddress, { level, node: id }, { timeoutMs: 30_000 })
     await assert.rejects(ask('loud', ''), { code: 'INVALID_ARGUMENT' })
     await assert.rejects(ask('info', 'n9'), /wrong node: this is n1/)
     for (const line of ['user add root long-password', 'user add web long-password', 'auth enable'])

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { askManager, manage } from '../../src/cli/cluster/manager.ts'
+import { callManager, startManager } from '../../src/cli/cluster/manager.ts'
 import type { NodeLayout } from '../../src/cli/cluster/layout.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
@@ -44,13 +44,13 @@ describe('the user of a command', () => {
 
   it("is passed to a node started by `cluster add`", async () => {
     const logins: object[] = []
-    await using manager = await manage({
+    await using manager = await startManager({
       add: (login) => Promise.resolve(logins.push(login)).then(() => ({}) as NodeLayout),
       remove: () => assert.fail('nothing is removed'),
       control: () => assert.fail('nothing is stopped'),
     })
     for (const login of [undefined, { user: 'ann', password: 'a:b' }, { token: 'a.1.b' }])
-      await askManager(manager.url, 'PUT', 'nodes', login)
+      await callManager(manager.url, 'PUT', 'nodes', login)
     assert.deepEqual(logins, [{}, { BALSA_USER: 'ann:a:b' }, { BALSA_TOKEN: 'a.1.b' }])
   })
 

@@ -11,15 +11,15 @@ import {
 import { fakeWorld, type FakeMethods } from './support/fake-context.ts'
 
 /** Five nodes, of which the first `reachable` respond. */
-function status(answering: number): ClusterStatus {
+function status(reachable: number): ClusterStatus {
   const nodes = [1, 2, 3, 4, 5].map(
-    (n) => ({ id: `n${n}`, clientAddress: `h${n}:1`, reachable: n <= answering, health: '' }) as NodeStatus,
+    (n) => ({ id: `n${n}`, clientAddress: `h${n}:1`, reachable: n <= reachable, health: '' }) as NodeStatus,
   )
   return { leader: null, term: 7, nodes }
 }
 
 /** Calls that end only when they are aborted, or after `endAfterMs`. */
-function hanging(answering: number, outcomeUnknown = false, endAfterMs = 1e6): FakeMethods {
+function hanging(reachable: number, outcomeUnknown = false, endAfterMs = 1e6): FakeMethods {
   const hang = ({ signal }: ReadOptions = {}): Promise<never> =>
     new Promise((_, reject) => {
       const timer = setTimeout(() => reject(new UnavailableError('n1 knows no leader')), endAfterMs)
@@ -31,7 +31,7 @@ function hanging(answering: number, outcomeUnknown = false, endAfterMs = 1e6): F
   return {
     read: (_, options) => hang(options),
     putMany: (_, options) => hang(options),
-    status: () => Promise.resolve(status(answering)),
+    status: () => Promise.resolve(status(reachable)),
   }
 }
 

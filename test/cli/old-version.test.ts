@@ -7,7 +7,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
 
-const WAY =
+const HINT =
   /has format version 2; .* reads version 3\. Start the node once with this version to migrate it\./
 
 describe("data from the version that stored current state and history separately", () => {
@@ -24,7 +24,7 @@ describe("data from the version that stored current state and history separately
     for (const command of commands) {
       const { exitCode, errors } = await balsa(...command)
       assert.equal(exitCode, 7, command[0])
-      assert.match(errors, WAY)
+      assert.match(errors, HINT)
     }
     assert.deepEqual((await readdir(data)).sort(), files)
     await (await LiveCluster.start(dir, 1, 'old'))[Symbol.asyncDispose]()

@@ -5,19 +5,19 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { BalsaClient } from '../../src/client/client.ts'
-import { endProcessOne } from '../../src/cli/signals.ts'
+import { handleSignalsAsPid1 } from '../../src/cli/signals.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 /** Runs a program as PID 1, as Docker does. */
-const AS_FIRST = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
+const AS_PID_1 = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
 
 describe("PID 1 in a container", () => {
   it("exits on a signal unless the command also handles it", () => {
     const signals = new EventEmitter()
     const codes: number[] = []
-    endProcessOne(signals, (code) => codes.push(code))
+    handleSignalsAsPid1(signals, (code) => codes.push(code))
     const own = (): void => {}
     signals.on('SIGTERM', own).emit('SIGTERM')
     assert.deepEqual(codes, [])
@@ -29,7 +29,7 @@ describe("PID 1 in a container", () => {
   })
 
   it('can be stopped while it watches', async (t) => {
-    const [unshare, ...options] = AS_FIRST
+    const [unshare, ...options] = AS_PID_1
     if (spawnSync(unshare, [...options, 'true']).status !== 0)
       return t.skip('this system does not let a user make a process 1')
     await using node = await startLiveNode()

@@ -8,9 +8,9 @@ describe('progress', () => {
     const terminal = new Collector()
     terminal.isTTY = true
     const progress = showProgress(terminal, 'Restoring', 10_000_000)
-    progress.at(5_000_000, 1234)
+    progress.update(5_000_000, 1234)
     // Exceeding the estimate is not an error.
-    progress.at(12_000_000, 2345)
+    progress.update(12_000_000, 2345)
     progress[Symbol.dispose]()
     assert.match(terminal.text, /Restoring █*░+ 0%/)
     assert.match(terminal.text, /100% 2,345 keys, 12 MB/)
@@ -23,7 +23,7 @@ describe('progress', () => {
   it("prints nothing elsewhere for a quick operation", () => {
     const log = new Collector()
     const progress = showProgress(log, 'Restoring', 10_000_000)
-    progress.at(5_000_000)
+    progress.update(5_000_000)
     progress[Symbol.dispose]()
     assert.equal(log.text, '')
   })

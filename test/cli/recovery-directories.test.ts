@@ -6,14 +6,14 @@ import { fileURLToPath } from 'node:url'
 import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { recorded, unpackDirectory } from '../recorded/recording.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { isThere, run } from '../support/programs.ts'
+import { isInstalled, run } from '../support/programs.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa, balsaIn, realWorld } from './support/balsa.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const SERVICE = [61_234, 61_235] as const
 const isRoot = process.geteuid?.() === 0
-const canMount = await isThere('unshare', '-rm', 'mount', '--bind', temporaryFolder(), temporaryFolder())
+const canMount = await isInstalled('unshare', '-rm', 'mount', '--bind', temporaryFolder(), temporaryFolder())
 
 function treeOf(directory: string): string[] {
   const names = fs.readdirSync(directory, { recursive: true, encoding: 'utf8' })

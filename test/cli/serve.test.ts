@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { SAME_SIGNAL_MS } from '../../src/cli/signals.ts'
+import { DUPLICATE_SIGNAL_MS } from '../../src/cli/signals.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { DamagedDataError, DiskFullError, type StopError } from '../../src/errors.ts'
 import type { NodeConfig } from '../../src/config/config.ts'
@@ -86,7 +86,7 @@ describe('balsa serve', () => {
     // npm forwards a signal that the node may also have received directly.
     world.signals.emit('SIGTERM')
     assert.equal(told, 1)
-    await sleep(SAME_SIGNAL_MS + 50)
+    await sleep(DUPLICATE_SIGNAL_MS + 50)
     world.signals.emit('SIGTERM')
     assert.equal(await exit, 0)
     assert.equal(told, 2)

@@ -66,11 +66,11 @@ const led: ClusterStatus = {
 }
 const leaderless: ClusterStatus = { ...led, leader: null, nodes: [node('n1', 'preCandidate', 7001)] }
 
-const told = (status: ClusterStatus) => ({ methods: { status: () => Promise.resolve(status) } })
+const withStatus = (status: ClusterStatus) => ({ methods: { status: () => Promise.resolve(status) } })
 
 describe('balsa status', () => {
   it('shows a row for every node and marks the leader', async () => {
-    const world = fakeWorld(told(led))
+    const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--wide'), 0)
     const lines = world.stdout.text.split('\n')
     const rows = lines.filter((line) => /n\d/.test(line) && line.includes('│'))
@@ -89,7 +89,7 @@ describe('balsa status', () => {
   })
 
   it("shows used and free space with --disk", async () => {
-    const world = fakeWorld(told(led))
+    const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--disk', '--wide'), 0)
     const rows = world.stdout.text.split('\n').filter((line) => /n\d/.test(line) && line.includes('│'))
     const cells = rows.map((row) =>
@@ -122,7 +122,7 @@ describe('balsa status', () => {
       { ...node('n2', 'leader', 7002), health: 'low on disk space, 3 MiB left: no writes', version: '1.3.0' },
       lost('n3', '127.0.0.1:7003'),
     ]
-    const world = fakeWorld(told({ ...led, nodes }))
+    const world = fakeWorld(withStatus({ ...led, nodes }))
     await world.run('status')
     await world.run('status', '--disk')
     const { text } = world.stdout
@@ -143,11 +143,11 @@ describe('balsa status', () => {
   })
 
   it('shows versions only while they differ', async () => {
-    const same = fakeWorld(told(led))
+    const same = fakeWorld(withStatus(led))
     await same.run('status')
     assert.doesNotMatch(same.stdout.text, /version/)
     const mixed = fakeWorld(
-      told({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0', buildCommit: 'c0' }) }),
+      withStatus({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0', buildCommit: 'c0' }) }),
     )
     await mixed.run('status')
     assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0\+c0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
@@ -155,31 +155,31 @@ describe('balsa status', () => {
   })
 
   it("exits with 3 if there is no leader, as text and as JSON", async () => {
-    const world = fakeWorld(told(leaderless))
+    const world = fakeWorld(withStatus(leaderless))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /There is no leader; 1 of 1 nodes reachable\./)
-    const json = fakeWorld(told(leaderless))
+    const json = fakeWorld(withStatus(leaderless))
     assert.equal(await json.run('status', '--json'), 3)
     assert.equal((JSON.parse(json.stdout.text) as ClusterStatus).leader, null)
   })
 
   it("prints JSON with the documented fields", async () => {
-    const world = fakeWorld(told(led))
+    const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('--json', 'status'), 0)
     assert.deepEqual(JSON.parse(world.stdout.text), led)
   })
 
   it("shows the endpoints if no node responds", async () => {
-    const world = fakeWorld(told({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
+    const world = fakeWorld(withStatus({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /│ \? .*127\.0\.0\.1:7001 .*unreachable/)
     assert.match(world.stdout.text, /0 of 1 nodes reachable/)
   })
 
   it("waits at most two seconds for an unresponsive node, or --timeout if that is less", async () => {
-    const patient = fakeWorld(told(led))
+    const patient = fakeWorld(withStatus(led))
     await patient.run('status', '--timeout', '1m')
-    const hasty = fakeWorld(told(led))
+    const hasty = fakeWorld(withStatus(led))
     await hasty.run('status', '--timeout', '300ms')
     assert.deepEqual([patient.calls[0]![1], hasty.calls[0]![1]], [{ timeoutMs: 2000 }, { timeoutMs: 300 }])
   })
@@ -192,7 +192,7 @@ describe('balsa status', () => {
       [true, { NO_COLOR: '1' }],
       [false, {}],
     ] as const) {
-      const world = fakeWorld({ ...told(led), env })
+      const world = fakeWorld({ ...withStatus(led), env })
       world.stdout.isTTY = isTTY
       await world.run('status')
       outputs.push(world.stdout.text.includes(escape))

@@ -8,7 +8,7 @@ import { balsaIn, realWorld } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 /** Called before each of a command's transactions, with its 1-based number. */
-type Meanwhile = (transaction: number, signals: EventEmitter) => unknown
+type TransactionHook = (transaction: number, signals: EventEmitter) => unknown
 
 describe('copy and move', () => {
   let dir: string
@@ -26,11 +26,11 @@ describe('copy and move', () => {
   beforeEach(() => client.deleteRange({ from: '' }))
 
   /** Runs a command while other clients use the store. */
-  async function balsa(args: string, meanwhile: Meanwhile = () => {}) {
+  async function balsa(args: string, beforeTransaction: TransactionHook = () => {}) {
     let transactions = 0
     class Watched extends BalsaClient {
       override async transaction(...given: Parameters<BalsaClient['transaction']>) {
-        await meanwhile(++transactions, world.signals)
+        await beforeTransaction(++transactions, world.signals)
         return await super.transaction(...given)
       }
     }

@@ -6,20 +6,20 @@ import type { NodeConfig } from '../../src/config/config.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { type FakeMethods, fakeWorld } from './support/fake-context.ts'
 
-let folder = ''
+let dir = ''
 before(() => {
-  folder = temporaryFolder()
+  dir = temporaryFolder()
 })
 
 let files = 0
 async function saved(content: string | Uint8Array): Promise<string> {
-  const path = join(folder, `saved-${++files}`)
+  const path = join(dir, `saved-${++files}`)
   await writeFile(path, content)
   return path
 }
 
 /** The ways in which editors and programs save text. */
-const WAYS: Readonly<Record<string, (text: string) => Uint8Array>> = {
+const ENCODINGS: Readonly<Record<string, (text: string) => Uint8Array>> = {
   'in UTF-8': (text) => Buffer.from(text),
   'with a byte order mark and the line ends of Windows': (text) =>
     Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`),
@@ -68,7 +68,7 @@ describe('balsa import', () => {
     ['\0', '\u0001'],
   ].map((pair) => pair.map((text) => Buffer.from(text).toString('latin1')))
 
-  for (const [how, save] of Object.entries(WAYS)) {
+  for (const [how, save] of Object.entries(ENCODINGS)) {
     it(`reads a file that was saved ${how}`, async () => {
       for (const [calls, errors] of await both(save(lines), 'import')) {
         assert.equal(errors, '')
@@ -107,7 +107,7 @@ describe('balsa import', () => {
 describe('standard input and files', () => {
   it("are read as a transaction, in any encoding", async () => {
     const text = '{"then":[{"put":"café","value":"1"}]}\n'
-    for (const save of Object.values(WAYS)) {
+    for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save(text) })
       assert.equal(await world.run('transaction', '-'), 0, world.stderr.text)
       assert.deepEqual(world.calls[0]![1], JSON.parse(text))
@@ -124,7 +124,7 @@ describe('standard input and files', () => {
   })
 
   it("are read as a password, without the BOM and trailing newline", async () => {
-    for (const save of Object.values(WAYS)) {
+    for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save('schlüssel\n') })
       assert.equal(await world.run('user', 'password', 'ann', '-'), 0, world.stderr.text)
       assert.deepEqual(world.calls[0]![1], { action: 'setPassword', user: 'ann', password: 'schlüssel' })
@@ -139,7 +139,7 @@ describe('standard input and files', () => {
     const plain = fakeWorld({ methods, stdin: value })
     assert.equal(await plain.run('put', 'a', '-'), 0)
     assert.deepEqual(plain.calls[0]![1], [['a', value.toString('latin1')]])
-    for (const save of Object.values(WAYS)) {
+    for (const save of Object.values(ENCODINGS)) {
       const hex = fakeWorld({ methods, stdin: save('00\nff\n') })
       assert.equal(await hex.run('put', '--hex', '61', '-'), 0, hex.stderr.text)
       assert.deepEqual(hex.calls[0]![1], [['a', '\0\u00ff']])
@@ -147,7 +147,7 @@ describe('standard input and files', () => {
   })
 
   it("are read as shell lines", async () => {
-    for (const save of Object.values(WAYS)) {
+    for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save('put café 1\nput b 2\n') })
       assert.equal(await world.run('shell'), 0, world.stderr.text)
       const keys = world.calls.map(([, pairs]) => (pairs as string[][])[0]![0])
@@ -160,7 +160,7 @@ describe('standard input and files', () => {
   })
 
   it("are read as node settings", async () => {
-    for (const save of Object.values(WAYS)) {
+    for (const save of Object.values(ENCODINGS)) {
       let started: NodeConfig | undefined
       const world = fakeWorld({
         startNode(config) {

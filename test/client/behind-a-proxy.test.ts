@@ -14,13 +14,13 @@ import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { until } from '../support/until.ts'
 import { balsa } from '../cli/support/balsa.ts'
-import { MockProxy, type OwnAnswer } from './mock-proxy.ts'
+import { MockProxy, type ProxyResponse } from './mock-proxy.ts'
 import { FakeCluster, Outcome } from './support.ts'
 
 /** Far longer than any of these responses takes. A client that retried this long would exceed the test timeout. */
 const LONG_MS = 60_000
 
-function http(code: number, more: OwnAnswer['headers'] = {}): OwnAnswer {
+function http(code: number, more: ProxyResponse['headers'] = {}): ProxyResponse {
   return { headers: { ':status': code, 'content-type': 'text/html', ...more }, page: '<html>Sorry</html>' }
 }
 
@@ -38,7 +38,7 @@ function errorOf(call: Promise<unknown>): Promise<BalsaError> {
  * Responses that no retry would change: the proxy's response, the error code, a command's exit code and part of the
  * message.
  */
-const FINAL: readonly (readonly [string, OwnAnswer, ErrorCode, number, RegExp])[] = [
+const FINAL: readonly (readonly [string, ProxyResponse, ErrorCode, number, RegExp])[] = [
   ['a login that is missing', http(401), 'UNAUTHENTICATED', 3, /HTTP status 401 \(Unauthorized\): .*authentication/],
   ['a rule', http(403), 'PERMISSION_DENIED', 3, /HTTP status 403 \(Forbidden\)/],
   ['a route that is missing', http(404), 'INVALID_ARGUMENT', 2, /HTTP status 404 \(Not Found\): .*check the address/],
@@ -108,11 +108,11 @@ describe('a client behind a proxy', () => {
   for (const code of [408, 429, 500, 502, 503, 504, 520]) {
     it(`retries after HTTP status ${code}`, async () => {
       await using proxy = await MockProxy.start(node.clientAddress, () =>
-        proxy.asked.length < 4 ? http(code) : undefined,
+        proxy.requestedPaths.length < 4 ? http(code) : undefined,
       )
       await using client = new BalsaClient({ endpoints: [proxy.address], timeoutMs: LONG_MS })
       assert.ok((await client.put(`${code}`, 'v')).revision > 0)
-      assert.ok(proxy.asked.length >= 4)
+      assert.ok(proxy.requestedPaths.length >= 4)
     })
   }
 
@@ -145,7 +145,7 @@ describe('a client behind a proxy', () => {
     const put = errorOf(client.put('perhaps', 'v'))
     await until('the write to happen', async () => (await other.get('perhaps')) !== undefined)
     // The response never arrives. The proxy restarts and then refuses every request.
-    proxy.answer = () => http(403)
+    proxy.respond = () => http(403)
     proxy.cut()
     const error = await put
     assert.deepEqual([error.code, error.outcomeUnknown], ['OUTCOME_UNKNOWN', true])
@@ -165,7 +165,7 @@ describe('a client behind a proxy', () => {
 
   it("reports the limit of a proxy that cuts off large requests, and loses no other requests", async () => {
     await using proxy = await MockProxy.start(node.clientAddress)
-    proxy.mostBytes = 100_000
+    proxy.maxBytes = 100_000
     await using client = new BalsaClient({ endpoints: [proxy.address] })
     const large = errorOf(client.put('large', Buffer.alloc(200_000), { timeoutMs: 1000 }))
     // Together, these exceed the byte limit of a stream.

@@ -10,7 +10,7 @@ const HOLDING: Holding = { term: 1, configuration: 0, rights: 0, quorum: 0 }
 function hold(node: FakeNode, holding: Holding): void {
   const writer = new ServerFrameWriter()
   writer.held(node.requests.at(-1)!.id, holding)
-  node.babble(writer.take())
+  node.sendRaw(writer.take())
 }
 
 describe("a client's fast write", () => {
@@ -49,7 +49,7 @@ describe("a client's fast write", () => {
     hold(n2, HOLDING)
     hold(n3, HOLDING)
     store.sessions.clear()
-    n1.answer([n1.requests.at(-1)!.id, store.run(n1.requests.at(-1)!)])
+    n1.respond([n1.requests.at(-1)!.id, store.run(n1.requests.at(-1)!)])
     // The node opens a new session for the client, but does not respond to the write.
     n1.handler = (request) => (request.body.type === 'openSession' ? store.run(request) : undefined)
     await clock.advance(20)
@@ -57,7 +57,7 @@ describe("a client's fast write", () => {
     hold(n1, { ...HOLDING, quorum: 3 })
     await clock.advance(5)
     assert.equal(written.settled, false)
-    n1.answer([n1.requests.at(-1)!.id, store.run(n1.requests.at(-1)!)])
+    n1.respond([n1.requests.at(-1)!.id, store.run(n1.requests.at(-1)!)])
     await clock.advance(5)
     assert.equal(written.settled, true)
   })

@@ -94,7 +94,7 @@ describe('losing the leader', () => {
       await clock.advance(electedAfter)
       assert.equal(put.settled, false)
       cluster.elect(n2, 2)
-      for (const node of cluster.members) if (!node.silent) node.tellLeader()
+      for (const node of cluster.members) if (!node.silent) node.announceLeader()
       await clock.advance(300)
       assert.deepEqual(put.value, { revision: 2 })
     })
@@ -110,7 +110,7 @@ describe('losing the leader', () => {
     assert.equal(n1.requests.length, 1, 'nothing more goes to a suspect')
     n1.handler = n1.defaultHandler
     const [request] = n1.requests
-    n1.answer([request!.id, n1.serve(request!)])
+    n1.respond([request!.id, n1.serve(request!)])
     await clock.advance(10)
     assert.deepEqual([first.value, second.value], [{ revision: 2 }, { revision: 3 }])
     assert.equal(
@@ -126,7 +126,7 @@ describe('losing the leader', () => {
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(5000)
     cluster.elect(n2, 2)
-    for (const node of cluster.members) node.tellLeader()
+    for (const node of cluster.members) node.announceLeader()
     await clock.advance(10)
     assert.deepEqual(put.value, { revision: 2 })
   })
@@ -162,7 +162,7 @@ describe('losing the leader', () => {
     const puts = Array.from({ length: 5 }, (_, index) => new Outcome(client.put(`k${index}`, 'v')))
     for (const { id } of (await clock.advance(5), n1.requests)) {
       await clock.advance(900)
-      n1.answer([id, result({ revision: 1, succeeded: true })])
+      n1.respond([id, result({ revision: 1, succeeded: true })])
     }
     await clock.advance(10)
     assert.ok(puts.every((put) => put.value))
@@ -185,7 +185,7 @@ describe('losing the leader', () => {
     await clock.advance(5)
     // The liveness check fires (a second after the request was sent) in the same turn as the response is read.
     const { id } = n1.requests[0]!
-    clock.after(995, () => clock.soon(() => n1.answerNow([id, result({ revision: 3, succeeded: true })])))
+    clock.after(995, () => clock.soon(() => n1.respondNow([id, result({ revision: 3, succeeded: true })])))
     await clock.advance(1010)
     assert.deepEqual(put.value, { revision: 3 })
     assert.equal(n1.openStreams, 1)
@@ -197,7 +197,7 @@ describe('losing the leader', () => {
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(5)
     n1.handler = n1.defaultHandler
-    n1.babble(Buffer.from([0x12, 0xff]))
+    n1.sendRaw(Buffer.from([0x12, 0xff]))
     await clock.advance(1000)
     assert.deepEqual(put.value, { revision: 2 })
   })
@@ -220,10 +220,10 @@ describe("a node that is merely slow", () => {
   it("receives each request once, and one session, however long it takes", async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
-    for (const node of cluster.members) node.lively = true
+    for (const node of cluster.members) node.sendsKeepalives = true
     // Each write to its disk takes 2.5 seconds.
     n1.handler = (request) => {
-      clock.after(2500, () => n1.answer([request.id, n1.serve(request)]))
+      clock.after(2500, () => n1.respond([request.id, n1.serve(request)]))
       return undefined
     }
     const put = new Outcome(cluster.client({ timeoutMs: 20_000 }).put('k', 'v'))
@@ -239,10 +239,10 @@ describe("a node that is merely slow", () => {
     const get = new Outcome(client.get('warm'))
     for (let i = 0; i < 40; i++) {
       await clock.advance(250)
-      n1.bringPart()
+      n1.sendPartialFrame()
     }
     const [request] = n1.requests
-    n1.answer([request!.id, n1.serve(request!)])
+    n1.respond([request!.id, n1.serve(request!)])
     await clock.advance(5)
     assert.equal(get.value?.text(), 'up')
     assert.equal(n1.requests.length, 1)

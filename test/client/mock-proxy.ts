@@ -12,26 +12,26 @@ import {
 import type { AddressInfo } from 'node:net'
 
 /** A response from the proxy itself: headers and a page body. */
-export interface OwnAnswer {
+export interface ProxyResponse {
   readonly headers: OutgoingHttpHeaders
   readonly page?: string
 }
 
 /** An HTTP/2 proxy in front of a node. A test can make it respond instead of forwarding. */
 export class MockProxy implements AsyncDisposable {
-  readonly asked: string[] = []
+  readonly requestedPaths: string[] = []
   /** Returns the proxy's own response, or undefined to forward the request. */
-  answer: (headers: IncomingHttpHeaders) => OwnAnswer | undefined
+  respond: (headers: IncomingHttpHeaders) => ProxyResponse | undefined
   /** If set, drops everything the node sends. */
   isSilent = false
   /** Resets a stream on which a client sends more bytes than this, as nginx does by default. */
-  mostBytes = Infinity
+  maxBytes = Infinity
   readonly #server: Http2Server
   readonly #sessions = new Set<{ destroy(): void }>()
   #node: ClientHttp2Session | undefined
 
-  private constructor(node: string | undefined, answer: MockProxy['answer']) {
-    this.answer = answer
+  private constructor(node: string | undefined, respond: MockProxy['respond']) {
+    this.respond = respond
     if (node !== undefined) this.#node = connect(`http://${node}`).on('error', () => {})
     this.#server = createServer()
       .on('session', (session) => this.#sessions.add(session.on('error', () => {})))
@@ -46,9 +46,9 @@ export class MockProxy implements AsyncDisposable {
   /** @param node the node's `host:port`, or undefined if the proxy always responds itself */
   static async start(
     node: string | undefined,
-    answer: MockProxy['answer'] = () => undefined,
+    respond: MockProxy['respond'] = () => undefined,
   ): Promise<MockProxy> {
-    const proxy = new MockProxy(node, answer)
+    const proxy = new MockProxy(node, respond)
     proxy.#server.listen(0, '127.0.0.1')
     await once(proxy.#server, 'listening')
     return proxy
@@ -65,8 +65,8 @@ export class MockProxy implements AsyncDisposable {
   }
 
   #serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
-    this.asked.push(headers[':path']!)
-    const own = this.answer(headers)
+    this.requestedPaths.push(headers[':path']!)
+    const own = this.respond(headers)
     if (own !== undefined) {
       stream.respond(own.headers)
       stream.end(own.page)
@@ -77,7 +77,7 @@ export class MockProxy implements AsyncDisposable {
     let bytes = 0
     stream.on('data', (piece: Buffer) => {
       bytes += piece.length
-      if (bytes > this.mostBytes) stream.close(constants.NGHTTP2_INTERNAL_ERROR)
+      if (bytes > this.maxBytes) stream.close(constants.NGHTTP2_INTERNAL_ERROR)
     })
     passed.on('response', (response) => {
       stream.respond(response, { waitForTrailers: true })

@@ -76,7 +76,7 @@ describe("client events", () => {
     const events = eventsOf(client)
     await clock.advance(20)
     cluster.elect(n2, 2)
-    n1.tellLeader()
+    n1.announceLeader()
     await clock.advance(20)
     assert.deepEqual(events.slice(2), ['disconnect', 'connect b:1', 'leader n2 2'])
   })
@@ -87,7 +87,7 @@ describe("client events", () => {
     n1.handler = ({ id }) => {
       const answer = new ServerFrameWriter()
       answer.notHeld(id)
-      return void n1.babble(answer.take())
+      return void n1.sendRaw(answer.take())
     }
     await clock.advance(11_000)
     n1.silent = true

@@ -128,8 +128,8 @@ describe('the outcome of a call', () => {
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(5)
     const { id } = n1.requests[0]!
-    n1.answer([id, result({ revision: 5, succeeded: true })], [id, error('UNAVAILABLE')])
-    n1.answer([id, result({ revision: 6, succeeded: true })])
+    n1.respond([id, result({ revision: 5, succeeded: true })], [id, error('UNAVAILABLE')])
+    n1.respond([id, result({ revision: 6, succeeded: true })])
     await clock.advance(50)
     assert.deepEqual(put.value, { revision: 5 })
     assert.equal(put.times, 1)
@@ -143,7 +143,7 @@ describe('the outcome of a call', () => {
     await clock.advance(5)
     n1.handler = n1.defaultHandler
     const { id } = n1.requests[0]!
-    n1.answer([id, error('UNAVAILABLE')], [id, result({ revision: 99, succeeded: true })])
+    n1.respond([id, error('UNAVAILABLE')], [id, result({ revision: 99, succeeded: true })])
     await clock.advance(100)
     assert.deepEqual(put.value, { revision: 2 })
     assert.equal(put.times, 1)
@@ -152,7 +152,7 @@ describe('the outcome of a call', () => {
   it("uses a response that has already arrived, even if the deadline passed while this process was stalled", async () => {
     const { clock, client, n1 } = await warmCluster(500)
     n1.handler = () => undefined
-    const answer = (): void => n1.answerNow([n1.requests[0]!.id, result({ revision: 3, succeeded: true })])
+    const answer = (): void => n1.respondNow([n1.requests[0]!.id, result({ revision: 3, succeeded: true })])
     clock.after(500, () => clock.soon(answer))
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(510)
@@ -173,7 +173,7 @@ describe('the outcome of a call', () => {
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(110)
-    n1.answer([n1.requests[0]!.id, result({ revision: 5, succeeded: true })])
+    n1.respond([n1.requests[0]!.id, result({ revision: 5, succeeded: true })])
     await clock.advance(50)
     assert.ok(put.error instanceof OutcomeUnknownError)
     assert.equal(put.times, 1)

@@ -10,7 +10,7 @@ function replica(node: FakeNode, pingMs = 0): Handler {
     if (request.body.type !== 'hold') return node.cluster.store.run(request)
     const writer = new ServerFrameWriter()
     writer.notHeld(request.id)
-    node.clock.after(pingMs, () => node.babble(writer.take()))
+    node.clock.after(pingMs, () => node.sendRaw(writer.take()))
     return undefined
   }
 }
@@ -107,7 +107,7 @@ describe('readFrom', () => {
   it('does not accept data from a node that turns out to belong to another cluster', async () => {
     const { read, n2 } = await connected('any')
     n2.clusterId = Buffer.from('other')
-    n2.tellLeader()
+    n2.announceLeader()
     assert.deepEqual(await read(8), [4, 2, 2, 2])
   })
 

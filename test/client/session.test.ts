@@ -71,7 +71,7 @@ describe("a client's session", () => {
     assert.equal(n1.requests.length, 2048)
     // Responses to writes other than the first do not make room.
     const answer = (ids: number[]) =>
-      n1.answer(...ids.map((id) => [id, result({ revision: 1, succeeded: true })] as [number, never]))
+      n1.respond(...ids.map((id) => [id, result({ revision: 1, succeeded: true })] as [number, never]))
     const ids = n1.requests.map(({ id }) => id)
     answer(ids.slice(1))
     await clock.advance(20)

@@ -11,12 +11,12 @@ function put(key: string, revision: number): WatchEvent {
 }
 
 /** Sends events on the newest watch stream. */
-function tell(cluster: FakeCluster, revision: number, ...events: WatchEvent[]): void {
+function sendEvents(cluster: FakeCluster, revision: number, ...events: WatchEvent[]): void {
   cluster.watches.at(-1)!.listener.message(watchResponse.encode({ revision, events, error: undefined }))
 }
 
 /** The start revision requested by the newest stream. */
-function asked(cluster: FakeCluster): number {
+function requestedRevision(cluster: FakeCluster): number {
   return watchRequest.decode(cluster.watches.at(-1)!.sent[0]!).revision
 }
 
@@ -41,11 +41,11 @@ describe("a client watch", () => {
     assert.equal(begun.settled, false)
     await clock.advance(20)
     assert.ok(begun.settled)
-    const first = asked(cluster)
+    const first = requestedRevision(cluster)
     assert.ok(first > 1, 'the latest is known by now')
     assert.equal(watch.connected, false)
-    tell(cluster, first, put('k1', first))
-    tell(cluster, first, put('k2', first + 1))
+    sendEvents(cluster, first, put('k1', first))
+    sendEvents(cluster, first, put('k2', first + 1))
     await clock.advance(1)
     assert.equal(watch.connected, true)
     assert.deepEqual(got, [`${first} k1`], 'more of the next revision may follow')
@@ -56,8 +56,8 @@ describe("a client watch", () => {
     await clock.advance(1000)
     assert.equal(cluster.watches.length, 2)
     assert.notEqual(cluster.watches[1]!.endpoint, cluster.watches[0]!.endpoint)
-    assert.equal(asked(cluster), first + 1)
-    tell(cluster, first + 2, put('k2', first + 1), put('k3', first + 1))
+    assert.equal(requestedRevision(cluster), first + 1)
+    sendEvents(cluster, first + 2, put('k2', first + 1), put('k3', first + 1))
     await clock.advance(1)
     assert.deepEqual(got, [`${first} k1`, `${first + 1} k2`, `${first + 1} k3`])
     assert.equal(watch.revision, first + 2)
@@ -71,13 +71,13 @@ describe("a client watch", () => {
     const { cluster, clock, client } = await warmCluster()
     const watch = client.watch({ key: 'k' }, { fromRevision: 7, timeoutMs: 5000 })
     await clock.advance(10)
-    tell(cluster, 9)
+    sendEvents(cluster, 9)
     await clock.advance(4900)
     assert.equal(cluster.watches.length, 1)
     await clock.advance(1000)
     assert.equal(cluster.watches.length, 2)
     assert.equal(cluster.watches[0]!.isOpen, false)
-    assert.equal(asked(cluster), 10)
+    assert.equal(requestedRevision(cluster), 10)
     watch.close()
   })
 
@@ -85,14 +85,14 @@ describe("a client watch", () => {
     const { cluster, clock, client } = await warmCluster()
     const first = gather(client.watch({ prefix: 'k' }))
     await clock.advance(20)
-    const next = asked(cluster)
-    tell(cluster, next, put('k1', next))
+    const next = requestedRevision(cluster)
+    sendEvents(cluster, next, put('k1', next))
     const second = client.watch({ prefix: 'k' })
     const later = gather(second)
     await clock.advance(20)
     assert.equal(second.revision, next)
     assert.equal(second.connected, true)
-    tell(cluster, next + 1, put('k2', next + 1))
+    sendEvents(cluster, next + 1, put('k2', next + 1))
     await clock.advance(1)
     assert.deepEqual(first.got, [`${next} k1`, `${next + 1} k2`])
     assert.deepEqual(later.got, [`${next + 1} k2`])
@@ -109,18 +109,18 @@ describe("a client watch", () => {
     const watches = [client.watch({}), client.watch({})] as const
     const quick = gather(watches[0])
     await clock.advance(20)
-    const first = asked(cluster)
-    tell(cluster, first, ...Array.from({ length: 10_001 }, () => put('k', first)))
+    const first = requestedRevision(cluster)
+    sendEvents(cluster, first, ...Array.from({ length: 10_001 }, () => put('k', first)))
     await clock.advance(1)
-    tell(cluster, first + 1, put('l', first + 1))
+    sendEvents(cluster, first + 1, put('l', first + 1))
     await clock.advance(1)
     assert.equal(quick.got.at(-1), `${first + 1} l`)
     assert.equal(cluster.watches.length, 1)
     const slow = gather(watches[1])
     await clock.advance(1)
     assert.equal(cluster.watches.length, 2)
-    assert.deepEqual([cluster.watches[0]!.isOpen, asked(cluster)], [true, first + 1])
-    tell(cluster, first + 1, put('l', first + 1))
+    assert.deepEqual([cluster.watches[0]!.isOpen, requestedRevision(cluster)], [true, first + 1])
+    sendEvents(cluster, first + 1, put('l', first + 1))
     await clock.advance(1)
     assert.deepEqual(slow.got, quick.got)
     for (const watch of watches) watch.close()
@@ -147,8 +147,8 @@ describe("a client watch", () => {
     await clock.advance(20)
     assert.ok(early.end.error instanceof CompactedError)
     assert.equal(late.end.settled, false)
-    assert.equal(asked(cluster), begins)
-    tell(cluster, begins, put('k', begins))
+    assert.equal(requestedRevision(cluster), begins)
+    sendEvents(cluster, begins, put('k', begins))
     await clock.advance(1)
     assert.deepEqual(late.got, [`${begins} k`])
   })
@@ -157,7 +157,7 @@ describe("a client watch", () => {
     const { cluster, clock, client } = await warmCluster()
     const { got, end } = gather(client.watch({}, { fromRevision: 2 }))
     await clock.advance(10)
-    tell(cluster, 3, put('a', 2), put('b', 3))
+    sendEvents(cluster, 3, put('a', 2), put('b', 3))
     const detail = { message: 'gone', notExecuted: true, leader: undefined, oldestRevision: 9 }
     const error = { code: 'COMPACTED' as const, ...detail }
     cluster.watches[0]!.listener.message(watchResponse.encode({ revision: 0, events: [], error }))
@@ -176,7 +176,7 @@ describe("a client watch", () => {
       })(),
     )
     await clock.advance(10)
-    tell(cluster, 2, put('a', 2), put('b', 2))
+    sendEvents(cluster, 2, put('a', 2), put('b', 2))
     await clock.advance(1)
     assert.equal(left.value, 2)
     assert.equal(cluster.watches[0]!.isOpen, false)

@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises'
 import { TestCluster } from '../support/cluster.ts'
 import { callUnary } from './support/unary.ts'
 
-const LARGEST = `${2n ** 63n - 1n}`
+const MAX_LEASE_ID = `${2n ** 63n - 1n}`
 
 describe('leases in a cluster of three processes', () => {
   it("survive kill -9 of the leader while renewed, and expire soon after renewals stop", async () => {
@@ -14,21 +14,21 @@ describe('leases in a cluster of three processes', () => {
     const follower = cluster.nodes.find((node) => node !== leader)!
 
     // Nothing may depend on a short lease still being there.
-    const granted = await callUnary(follower.clientAddress, 'GrantLease', { lease: LARGEST, ttlMs: 60_000 })
+    const granted = await callUnary(follower.clientAddress, 'GrantLease', { lease: MAX_LEASE_ID, ttlMs: 60_000 })
     assert.ok('response' in granted, JSON.stringify(granted))
     // A busy machine must be able to renew it in time.
     const ttlMs = 4000
     const lease = await client.lease({ ttlMs })
     const grantedAt = performance.now()
     await client.put('held', 'x', { leaseId: lease.id })
-    await client.put('left', 'x', { leaseId: LARGEST })
-    assert.equal((await client.get('left'))?.lease, LARGEST)
-    const asked = { leases: [LARGEST], keys: true }
+    await client.put('left', 'x', { leaseId: MAX_LEASE_ID })
+    assert.equal((await client.get('left'))?.lease, MAX_LEASE_ID)
+    const asked = { leases: [MAX_LEASE_ID], keys: true }
     const told = await callUnary(follower.clientAddress, 'LeaseTimeToLive', asked)
     assert.ok('response' in told, JSON.stringify(told))
     const [{ ttlMs: full, keys }] = told.response.leases as [{ ttlMs: number; keys: Buffer[] }]
     assert.deepEqual([full, keys.map(String)], [60_000, ['left']])
-    await client.revokeLease(LARGEST)
+    await client.revokeLease(MAX_LEASE_ID)
     const began = performance.now()
     await client.put('brief', 'x', { ttlMs: 1000 })
 

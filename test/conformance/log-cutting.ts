@@ -14,7 +14,7 @@ async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
   const deadline = performance.now() + 10_000
   while ((await store.read(upTo.index, upTo.index, 1)).entries.length > 0) {
     assert.ok(performance.now() < deadline, 'it is never cut')
-    if (store.cutReady) await store.append([])
+    if (store.trimReady) await store.append([])
     else await new Promise((resolve) => setImmediate(resolve))
   }
 }
@@ -43,10 +43,10 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
     /** Thirty entries in ten records of three; of those up to 20 may go. */
     async function cutLog(store: LogStore, all: readonly LogEntry[]): Promise<LogPosition> {
       for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
-      const point = store.cutPoint(20, 0)
+      const point = store.trimPoint(20, 0)
       assert.ok(point !== undefined && point.index <= 20 && point.index >= 18, `${point?.index}`)
       assert.deepEqual(point, positionAt(all, point.index))
-      store.cut(point)
+      store.trim(point)
       await cutAway(store, point)
       return point
     }
@@ -78,11 +78,11 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
       await withLog(
         async (store) => {
           for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
-          assert.equal(store.cutPoint(0, 0), undefined)
-          assert.equal(store.cutPoint(30, 1 << 20), undefined)
-          const half = store.cutPoint(30, bytesOf(all).length / 2)
+          assert.equal(store.trimPoint(0, 0), undefined)
+          assert.equal(store.trimPoint(30, 1 << 20), undefined)
+          const half = store.trimPoint(30, bytesOf(all).length / 2)
           assert.ok(half !== undefined && half.index >= 12 && half.index <= 15, `${half?.index}`)
-          assert.ok((store.cutPoint(7, 0)?.index ?? 0) <= 7)
+          assert.ok((store.trimPoint(7, 0)?.index ?? 0) <= 7)
         },
         { ...EVERYTHING, cutStepBytes: 1 },
       )
@@ -93,8 +93,8 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
       const found = await withLog(
         async (store) => {
           for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
-          const point = store.cutPoint(12, 0)!
-          store.cut(point)
+          const point = store.trimPoint(12, 0)!
+          store.trim(point)
           const replacement = commands(positionAt(all, 13), 2, 3)
           await store.append([write(replacement, { currentTerm: 2, votedFor: 'n3' })])
           await cutAway(store, point)
@@ -155,8 +155,8 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
       await withLog(
         async (store) => {
           for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
-          const point = store.cutPoint(21, 0)!
-          store.cut(point)
+          const point = store.trimPoint(21, 0)!
+          store.trim(point)
           for (let going = true; going; going = (await store.read(point.index, 30, 1)).entries.length > 0) {
             const appended = store.append([])
             const reads = [1, 10, 20, 22, 23, 30].map((from) => store.read(from, 30, 1 << 20))

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import {
   TransferError,
-  type SnapshotAnswer,
+  type SnapshotDecision,
   type SnapshotSink,
   type SnapshotSource,
 } from '../../src/transport/transport.ts'
@@ -76,9 +76,9 @@ export function snapshotTransportConformance(
     afterEach(() => lab.close())
 
     /** n1 brings n2 a snapshot, or the other way round; `answers` one after the other, the last again and again. */
-    async function bring(source: SnapshotSource, answers: SnapshotAnswer[], from = 'n1', to = 'n2') {
+    async function bring(source: SnapshotSource, answers: SnapshotDecision[], from = 'n1', to = 'n2') {
       const offers: [string, number][] = []
-      const offered = async (peer: string, { id }: { id: number }): Promise<SnapshotAnswer> => {
+      const offered = async (peer: string, { id }: { id: number }): Promise<SnapshotDecision> => {
         offers.push([peer, id])
         return answers.length > 1 ? answers.shift()! : answers[0]!
       }

@@ -142,7 +142,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         }
         await writing
         machine.checkpointWritten()
-        const snapshot = await store.snapshot(machine.presentRows())
+        const snapshot = await store.snapshot(machine.liveRows())
         assert.equal(snapshot?.meta.position.index, 300)
         await snapshot.close()
         assert.equal((await KvStateMachine.restore(store)).stateHash(), machine.stateHash())

@@ -138,7 +138,7 @@ export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Prom
         windowBytes: PEER_WINDOW_BYTES,
         keepalive: peerKeepalive(electionMs, clock),
       })
-      server.answerStreams(transport.streamHandlers)
+      server.addStreamHandlers(transport.streamHandlers)
       const port = await server.listen('127.0.0.1', 0)
       front(at).target = port
       const heard = new Recorder(options)
@@ -147,7 +147,7 @@ export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Prom
         id,
         transport,
         heard,
-        follow: (peers: ReadonlyMap<NodeId, NodeId>) => transport.follow(addresses(peers)),
+        follow: (peers: ReadonlyMap<NodeId, NodeId>) => transport.setPeers(addresses(peers)),
         async stop(): Promise<void> {
           running.delete(node)
           if (front(at).target === port) front(at).target = undefined

@@ -87,7 +87,7 @@ export class Recorder implements TransportHandler {
     return this.#admit(peer)
   }
 
-  judged(by: NodeId, verdict: Verdict): void {
+  onVerdict(by: NodeId, verdict: Verdict): void {
     this.events.push(`judged ${by}: ${verdict}`)
   }
 

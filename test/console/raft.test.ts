@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { RaftGatherer, SHARED_MS } from '../../src/console/raft/gatherer.ts'
-import { KEPT_EVENTS, RaftRecorder, WATCHED_MS } from '../../src/console/raft/recorder.ts'
-import { type RaftPicture, SHOWN_ENTRIES } from '../../src/console/raft/types.ts'
+import { RaftCollector, CACHE_MS } from '../../src/console/raft/gatherer.ts'
+import { MAX_EVENTS, RaftRecorder, TIMING_WINDOW_MS } from '../../src/console/raft/recorder.ts'
+import { type RaftOverview, SHOWN_ENTRIES } from '../../src/console/raft/types.ts'
 import type { Input, Output } from '../../src/raft/boundary.ts'
 import { RaftNode } from '../../src/raft/node.ts'
 import { EntryKind } from '../../src/raft/types.ts'
@@ -44,11 +44,11 @@ class Cores {
   readonly old = new Set<string>()
   readonly #plain = new Map(IDS.map((id) => [id, new RaftNode(raftOptions(id, IDS), empty())]))
   readonly nodes = new Map(IDS.map((id) => [id, new RecordedCore(id, () => this.#clockOf(id))]))
-  readonly gatherer = new RaftGatherer({
+  readonly gatherer = new RaftCollector({
     self: 'n2',
     now: () => this.now,
     members: () => IDS.map((id) => ({ id, voter: true, clientAddress: '', connected: !this.down.has(id) })),
-    ask: async (id) => {
+    fetchReport: async (id) => {
       this.reports++
       if (this.old.has(id)) throw new Error('There is no such method')
       return this.nodes.get(id)!.recorder.report()
@@ -90,9 +90,9 @@ class Cores {
     this.step('n1', { type: 'tellCommit' })
   }
 
-  look(): Promise<RaftPicture> {
-    this.now += SHARED_MS
-    return this.gatherer.picture()
+  look(): Promise<RaftOverview> {
+    this.now += CACHE_MS
+    return this.gatherer.overview()
   }
 }
 
@@ -166,7 +166,7 @@ describe('the picture of Raft', () => {
   it('does not even read the clock for a put while nobody looks', async () => {
     const cores = new Cores()
     await cores.look()
-    cores.now += WATCHED_MS
+    cores.now += TIMING_WINDOW_MS
     cores.put()
     cores.clockReadings = 0
     cores.put()
@@ -184,7 +184,7 @@ describe('the picture of Raft', () => {
     assert.deepEqual(kept(), first)
     for (let term = 2; term < 200; term++)
       cores.step('n2', { type: 'message', message: vote({ from: 'n3', to: 'n2', term }) })
-    assert.equal(kept().length, KEPT_EVENTS)
+    assert.equal(kept().length, MAX_EVENTS)
   })
 
   it('knows the vote of an older node from the others, and keeps the last state of a dead one', async () => {
@@ -206,8 +206,8 @@ describe('the picture of Raft', () => {
 
   it('asks each node once for many tabs', async () => {
     const cores = new Cores()
-    await Promise.all([cores.gatherer.picture(), cores.gatherer.picture()])
-    await cores.gatherer.picture()
+    await Promise.all([cores.gatherer.overview(), cores.gatherer.overview()])
+    await cores.gatherer.overview()
     assert.equal(cores.reports, IDS.length)
   })
 })

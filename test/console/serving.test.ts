@@ -8,7 +8,7 @@ import { gunzipSync } from 'node:zlib'
 import type { Session } from '../../src/console/api.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { callConsole } from '../support/console.ts'
-import { askByHttp2, type Http2Answer } from '../support/http2-requests.ts'
+import { http2Request, type Http2Response } from '../support/http2-requests.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
 type Ask = (
@@ -16,7 +16,7 @@ type Ask = (
   path: string,
   headers?: Record<string, string>,
   body?: string,
-) => Promise<Http2Answer>
+) => Promise<Http2Response>
 
 const SESSION = '/console/api/session'
 
@@ -31,7 +31,7 @@ const byHttp1: Ask = async (method, path, headers, body) => {
 const byHttp2: Ask = async (method, path, { host = node.clientAddress, ...headers } = {}, body) => {
   const session = connect(`http://${node.clientAddress}`)
   try {
-    return await askByHttp2(
+    return await http2Request(
       session,
       { ':method': method, ':path': path, ':authority': host, ...headers },
       body,

@@ -16,7 +16,7 @@ function surveying(answerOfLeader?: () => Promise<StatusResponse>) {
     clock,
     view: () => ({ id: 'n1', term: 2, leader: 'n2', peers: [{ ...peer }] }),
     learners: () => [],
-    ask(id) {
+    fetchStatus(id) {
       asked.push(id)
       if (id === 'n2' && answerOfLeader) return answerOfLeader()
       return Promise.resolve({

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { bytesOf, unescapeKey, escapeKey } from '../../src/console/ui/keys/bytes.ts'
-import { formatOf, formatted } from '../../src/console/ui/keys/formats.ts'
+import { formatOf, formatValue } from '../../src/console/ui/keys/formats.ts'
 
 it('gives each key a visible name that leads back to it', () => {
   assert.equal(escapeKey(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
@@ -26,9 +26,9 @@ it('guesses the format of a value', () => {
 })
 
 it('formats without changing numbers, strings or comments', () => {
-  assert.deepEqual(formatted('{"a":12345678901234567890,"a":["\\", {",{}]}', 'JSON'), {
+  assert.deepEqual(formatValue('{"a":12345678901234567890,"a":["\\", {",{}]}', 'JSON'), {
     text: '{\n  "a": 12345678901234567890,\n  "a": [\n    "\\", {",\n    {}\n  ]\n}',
   })
-  assert.deepEqual(formatted('# why\na:   [1.10, 007]', 'YAML'), { text: '# why\na:\n  - 1.10\n  - 007\n' })
-  assert.ok('problem' in formatted('a: [', 'YAML'))
+  assert.deepEqual(formatValue('# why\na:   [1.10, 007]', 'YAML'), { text: '# why\na:\n  - 1.10\n  - 007\n' })
+  assert.ok('problem' in formatValue('a: [', 'YAML'))
 })

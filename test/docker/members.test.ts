@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { UnavailableError, type BalsaClient, type MemberChange } from '../../src/index.ts'
-import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../campaigns/sim/engine/dice.ts'
 import { RegisterClients } from '../../campaigns/soak/register-clients.ts'
 import { Writer } from '../cluster/support/writer.ts'
 import { until } from '../support/until.ts'
@@ -19,7 +19,7 @@ async function change(client: BalsaClient, wanted: MemberChange): Promise<void> 
         return false
       },
     )
-  await until('the leader to agree', isDone, { patienceMs: 120_000 })
+  await until('the leader to agree', isDone, { timeoutMs: 120_000 })
 }
 
 describe('the members of a cluster of containers', () => {
@@ -29,7 +29,7 @@ describe('the members of a cluster of containers', () => {
       const client = cluster.client(30_000)
       const writer = new Writer(cluster.client(30_000), { prefix: 'docker', inFlight: 8, pauseMs: 10 })
       const registers = new RegisterClients([cluster.client(30_000), cluster.client(30_000)], {
-        ...{ dice: Dice.of(1, 'registers'), inFlight: 3, pauseMs: 20 },
+        ...{ rng: Rng.of(1, 'registers'), inFlight: 3, pauseMs: 20 },
       })
       const voters = async (): Promise<string[]> =>
         (await client.members()).filter(({ voter }) => voter).map(({ id }) => id)
@@ -37,7 +37,7 @@ describe('the members of a cluster of containers', () => {
         await cluster.compose('up', '--detach', id)
         await cluster.kill(killed)
         await cluster.compose('start', killed)
-        await until(`${id} to vote`, async () => (await voters()).includes(id), { patienceMs: 120_000 })
+        await until(`${id} to vote`, async () => (await voters()).includes(id), { timeoutMs: 120_000 })
       }
       const leave = async (id: string): Promise<void> => {
         await change(client, { action: 'remove', id })

@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Command } from 'commander'
-import { readCommandLine } from '../../src/cli/command-line.ts'
+import { normalizeArgs } from '../../src/cli/command-line.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands } from '../../src/cli/run.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
@@ -29,7 +29,7 @@ async function knownToBalsa(): Promise<(name: string) => boolean> {
   const program = new Command()
   await addCommands(program, { context: fakeWorld().context, exitCode: 0 }, COMMANDS)
   const names = ['help', ...program.commands.map((command) => command.name())]
-  return (name) => names.includes(name) || names.includes(readCommandLine([name, 'a', 'b'], program)[0]!)
+  return (name) => names.includes(name) || names.includes(normalizeArgs([name, 'a', 'b'], program)[0]!)
 }
 
 describe('the commands in the documentation', () => {

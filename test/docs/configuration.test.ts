@@ -6,15 +6,15 @@ import { ClientSession } from '../../src/client/dispatch/session.ts'
 import { flagOf, SETTING_KEYS, SETTINGS, type SettingKey } from '../../src/config/settings.ts'
 import { environmentName } from '../../src/config/variables.ts'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
-import { MAX_RIGHTS_BYTES } from '../../src/kv/rights.ts'
-import { MOST_COMPARED_BYTES, MOST_COMPARED_KEYS } from '../../src/kv/transactions.ts'
+import { MAX_ACCESS_CONTROL_BYTES } from '../../src/kv/rights.ts'
+import { MAX_COMPARED_BYTES, MAX_COMPARED_KEYS } from '../../src/kv/transactions.ts'
 import { CONNECTION_LIMITS } from '../../src/rpc/http2/limits.ts'
-import { MOST_BACKUPS } from '../../src/services/backup-service.ts'
-import { MOST_TOKEN_SECONDS } from '../../src/services/token-service.ts'
+import { MAX_CONCURRENT_BACKUPS } from '../../src/services/backup-service.ts'
+import { MAX_TOKEN_SECONDS } from '../../src/services/token-service.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
 import { MAX_REQUEST_ITEMS } from '../../src/wire/reads.ts'
 import { MOST_LEVELS } from '../../src/wire/transaction.ts'
-import { DEFAULT_ANSWER_BYTES } from '../../src/wire/unary/writes.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../src/wire/unary/writes.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
@@ -82,8 +82,8 @@ describe('docs/configuration.md', () => {
       [/^value$/, ...setting('maxValueBytes', '12 MiB')],
       [/^request,/, ...setting('maxRequestBytes', '13 MiB')],
       [/^keys per read/, count(MAX_REQUEST_ITEMS)],
-      [/^keys compared by a transaction/, `${count(MOST_COMPARED_KEYS)}, or ${size(MOST_COMPARED_BYTES)}`],
-      [/^transaction response/, `${count(DEFAULT_ANSWER_BYTES / 1024)} KiB`],
+      [/^keys compared by a transaction/, `${count(MAX_COMPARED_KEYS)}, or ${size(MAX_COMPARED_BYTES)}`],
+      [/^transaction response/, `${count(DEFAULT_MAX_RESPONSE_BYTES / 1024)} KiB`],
       [/^nested transactions/, `${MOST_LEVELS} levels`],
       [/in the etcd API/, count(SETTINGS.maxTxnOps.defaultValue!), '`--max-txn-ops`, up to 10,000'],
       [/^fast write/, size(MAX_FAST_BYTES)],
@@ -92,9 +92,9 @@ describe('docs/configuration.md', () => {
       [/^request headers/, size(CONNECTION_LIMITS.headerBytes)],
       [/^client connections/, count(SETTINGS.maxConnections.defaultValue!), '`--max-connections`'],
       [/^leases/, count(KV_LIMITS.maxLeases)],
-      [/^users and roles/, size(MAX_RIGHTS_BYTES)],
-      [/token/, `${MOST_TOKEN_SECONDS / 86_400} days`],
-      [/^concurrent backups/, `${MOST_BACKUPS} per node`],
+      [/^users and roles/, size(MAX_ACCESS_CONTROL_BYTES)],
+      [/token/, `${MAX_TOKEN_SECONDS / 86_400} days`],
+      [/^concurrent backups/, `${MAX_CONCURRENT_BACKUPS} per node`],
       // Cells are addressed by 32 bits, in units of 8 bytes.
       [/^in-memory key index/, `${(2 ** 32 * 8) / 2 ** 30} GiB`],
     ]

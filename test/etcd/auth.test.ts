@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { authAnswers } from '../../src/etcd/admin/auth.ts'
+import { authMethods } from '../../src/etcd/admin/auth.ts'
 import { errors } from '../../src/etcd/errors.ts'
 import type { EtcdNode } from '../../src/etcd/node.ts'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import type { Callers } from '../../src/services/callers.ts'
-import { userOfToken } from '../../src/wire/token.ts'
+import { verifyToken } from '../../src/wire/token.ts'
 
-function rightsWith(password: string): Rights {
+function rightsWith(password: string): AccessControl {
   const ann = { name: 'ann', password: Buffer.from(password), roles: [] }
-  return new Rights({ enabled: true, users: [ann], roles: [], changes: 1 })
+  return new AccessControl({ enabled: true, users: [ann], roles: [], changes: 1 })
 }
 
 describe("users of etcd's API", () => {
@@ -22,12 +22,12 @@ describe("users of etcd's API", () => {
       },
     }
     const node = { replica: { machine }, header: () => ({}), whenServing() {} }
-    const { Authenticate } = authAnswers(node as unknown as EtcdNode, callers as unknown as Callers)
+    const { Authenticate } = authMethods(node as unknown as EtcdNode, callers as unknown as Callers)
     const { token } = (await Authenticate!({ name: 'ann', password: 'p' } as never, {}, 0)) as {
       token: string
     }
     const userWith = (password: string): unknown =>
-      userOfToken(token, () => Buffer.from(password), Date.now())
+      verifyToken(token, () => Buffer.from(password), Date.now())
     assert.equal(userWith('new'), 'wrong')
     assert.notEqual(userWith('old'), 'wrong')
   })
@@ -36,14 +36,14 @@ describe("users of etcd's API", () => {
     const callers = { userOf: () => 'ann' }
     const read = (): Promise<never> => Promise.reject(errors.permissionDenied)
     const node = { replica: { machine: { rights: rightsWith('p') } }, store: { read }, header: () => ({}) }
-    const { UserGet } = authAnswers(node as unknown as EtcdNode, callers as unknown as Callers)
+    const { UserGet } = authMethods(node as unknown as EtcdNode, callers as unknown as Callers)
     assert.deepEqual(await UserGet!({ name: 'ann' } as never, {}, 0), { header: {}, roles: [] })
     await assert.rejects(UserGet!({ name: 'bob' } as never, {}, 0), errors.permissionDenied)
   })
 
   it('are asked who they are before a password is hashed, which keeps a node busy', async () => {
     const node = { check: () => Promise.reject(errors.userEmpty) }
-    const { UserAdd } = authAnswers(node as unknown as EtcdNode, {} as Callers)
+    const { UserAdd } = authMethods(node as unknown as EtcdNode, {} as Callers)
     let refusal: unknown
     UserAdd!({ name: 'eve', password: 'p' } as never, {}, 0).catch((error: unknown) => (refusal = error))
     await new Promise(setImmediate)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { KeyQueue, Patient } from '../../src/etcd/coordination/key-queue.ts'
+import { KeyQueue, BlockingCaller } from '../../src/etcd/coordination/key-queue.ts'
 import type { EtcdNode } from '../../src/etcd/node.ts'
 import { encodedRead, type ReadRequest } from '../../src/wire/reads.ts'
 import { rangeResponse } from '../../src/wire/unary/reads.ts'
@@ -24,7 +24,7 @@ function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: st
 
 describe('a place in a queue', () => {
   it('is looked for on this node, and at the leader only if this node does not have it yet', async () => {
-    const caller = await Patient.of({}, { userOf: () => undefined })
+    const caller = await BlockingCaller.of({}, { userOf: () => undefined })
     for (const [revision, seen, reads] of [
       [5, 5, ['stale']],
       [4, 9, ['stale', 'linearizable']],

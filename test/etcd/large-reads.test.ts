@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type Answer, unaryHandler } from '../../src/etcd/calls.ts'
+import { type MethodHandler, unaryHandler } from '../../src/etcd/calls.ts'
 import { errors } from '../../src/etcd/errors.ts'
-import { kvAnswers } from '../../src/etcd/kv/kv.ts'
+import { kvMethods } from '../../src/etcd/kv/kv.ts'
 import { loadEtcdProtos, methodsOf } from '../../src/etcd/messages.ts'
 import type { EtcdNode } from '../../src/etcd/node.ts'
 import type { LocalRead } from '../../src/replica/pending.ts'
 import { NodeBacklog } from '../../src/rpc/backlog.ts'
-import { type Outgoing, whole } from '../../src/rpc/message-framing.ts'
+import { type OutgoingMessage, concatParts } from '../../src/rpc/message-framing.ts'
 import { ResponseBudget } from '../../src/rpc/response-budget.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { EncodedEntries } from '../../src/wire/reads.ts'
@@ -62,20 +62,20 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
     replica: { machine: { revision: REVISION, rights: { enabled: false } } },
     writeHeader() {},
   }
-  const answers = kvAnswers(node as unknown as EtcdNode)
+  const answers = kvMethods(node as unknown as EtcdNode)
   /** @param isReading false for a client that never takes its first slice */
   function call<Response = Listing>(name: string, request: object, isReading = true) {
     const method = KV[name]!
     let cancel = (): void => {}
     const response = new Promise<Response>((resolve, reject) => {
-      const answer = (bytes: Outgoing): void =>
-        resolve(method.responseDeserialize(Buffer.from(whole(bytes))) as Response)
+      const answer = (bytes: OutgoingMessage): void =>
+        resolve(method.responseDeserialize(Buffer.from(concatParts(bytes))) as Response)
       const answerInSlices = (length: number) => {
         const slices: Uint8Array[] = []
         return {
           write: (bytes: Uint8Array) => (isReading ? void slices.push(bytes) : new Promise<void>(() => {})),
           end() {
-            assert.equal(whole(slices).length, length)
+            assert.equal(concatParts(slices).length, length)
             answer(slices)
           },
         }
@@ -88,7 +88,7 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
         onCancel: whenCancelled,
         fail: reject,
       }
-      unaryHandler(method, answers[name] as Answer)(accepted as unknown as UnaryCall)
+      unaryHandler(method, answers[name] as MethodHandler)(accepted as unknown as UnaryCall)
     })
     return { response, cancel: () => cancel() }
   }

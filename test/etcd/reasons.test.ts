@@ -3,17 +3,17 @@ import { describe, it } from 'node:test'
 import { type ErrorReason, REASONS } from '../../src/errors.ts'
 import { errorOf } from '../../src/etcd/errors.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { changed, Rights } from '../../src/kv/rights.ts'
+import { applyAccessChange, AccessControl } from '../../src/kv/rights.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { Store } from '../../src/replica/store.ts'
-import { dangerOf } from '../../src/replica/member-changes.ts'
+import { checkSafety } from '../../src/replica/member-changes.ts'
 import {
   decodeErrorDetail,
   encodeErrorDetail,
   refusalFor,
   type ErrorDetail,
 } from '../../src/wire/error-detail.ts'
-import { reasonInWords } from '../../src/wire/reason-in-words.ts'
+import { reasonFromMessage } from '../../src/wire/reason-in-words.ts'
 import type { RightsChange } from '../../src/wire/rights.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { readAt, Replica } from '../kv/support.ts'
@@ -52,12 +52,12 @@ function answerTo(detail: ErrorDetail): Wanted {
 const key = Buffer.from('k')
 const permission = { from: key, to: Buffer.from('l'), read: true, write: true }
 
-function rightsAfter(changes: readonly Partial<RightsChange>[]): Rights | ErrorDetail {
+function rightsAfter(changes: readonly Partial<RightsChange>[]): AccessControl | ErrorDetail {
   const none = { action: '', user: '', role: '', password: Buffer.alloc(0), permission: null }
-  let rights: Rights | ErrorDetail = Rights.NONE
+  let rights: AccessControl | ErrorDetail = AccessControl.NONE
   for (const change of changes) {
-    assert.ok(rights instanceof Rights, JSON.stringify(rights))
-    rights = changed(rights, { ...none, ...change }, NEWEST_LEVEL)
+    assert.ok(rights instanceof AccessControl, JSON.stringify(rights))
+    rights = applyAccessChange(rights, { ...none, ...change }, NEWEST_LEVEL)
   }
   return rights
 }
@@ -141,10 +141,10 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
     connected: id !== 'n4',
     entriesBehind: 0,
   })
-  found.push(['LEARNER_NOT_READY', dangerOf(three, four, without4)])
-  found.push(['LEARNER_NOT_READY', dangerOf(three, four, () => ({ connected: true, entriesBehind: 5000 }))])
-  found.push(['CLUSTER_AT_RISK', dangerOf(four, three, alone)])
-  found.push(['CLUSTER_AT_RISK', dangerOf(three, with5, without4)])
+  found.push(['LEARNER_NOT_READY', checkSafety(three, four, without4)])
+  found.push(['LEARNER_NOT_READY', checkSafety(three, four, () => ({ connected: true, entriesBehind: 5000 }))])
+  found.push(['CLUSTER_AT_RISK', checkSafety(four, three, alone)])
+  found.push(['CLUSTER_AT_RISK', checkSafety(three, with5, without4)])
   return found as (readonly [ErrorReason, ErrorDetail])[]
 }
 
@@ -166,7 +166,7 @@ describe("the errors of etcd's API", () => {
       assert.deepEqual([detail.reason, detail.code], [reason, REASONS[reason]], detail.message)
       // During a rolling upgrade, followers of 6a6adbf answer clients of etcd by the words of the leader. It keeps nothing yet.
       if (reason !== 'KEY_NOT_FOUND')
-        assert.equal(reasonInWords(detail.code, detail.message), reason, detail.message)
+        assert.equal(reasonFromMessage(detail.code, detail.message), reason, detail.message)
     }
     assert.deepEqual(new Set(found.map(([reason]) => reason)), new Set(reasons))
   })

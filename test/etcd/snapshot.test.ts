@@ -3,7 +3,7 @@ import { open, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
-import { SpaceFinder } from '../../src/storage/disk-space.ts'
+import { SpaceProbe } from '../../src/storage/disk-space.ts'
 import { type EtcdSnapshot, readEtcdSnapshot } from '../../src/storage/etcd-snapshot/reading.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { PlainClient } from '../services/support/plain-client.ts'
@@ -80,7 +80,7 @@ describe('a snapshot for etcd', () => {
   it('is refused by a node that is short of space, which goes on', async (t) => {
     await using node = await startLiveNode({ minFreeBytes: '1000000' })
     await allFeatures([node])
-    t.mock.method(SpaceFinder.prototype, 'space', () => Promise.resolve({ freeBytes: 2e6, totalBytes: 1e9 }))
+    t.mock.method(SpaceProbe.prototype, 'space', () => Promise.resolve({ freeBytes: 2e6, totalBytes: 1e9 }))
     // More often than snapshots may run at once: a failed one gives up its place.
     for (let i = 0; i < 3; i++)
       await assert.rejects(save(node.clientAddress), {

@@ -5,8 +5,8 @@ import type { Caller, IncomingListener } from '../../src/rpc/message-stream.ts'
 import { keepAliveHandler } from '../../src/etcd/lease.ts'
 import type { EtcdNode } from '../../src/etcd/node.ts'
 import { loadEtcdProtos, methodsOf } from '../../src/etcd/messages.ts'
-import { responsesHandler, type EtcdStream, type Send } from '../../src/etcd/calls.ts'
-import { etcdNews, type EtcdNews, WatchStream } from '../../src/etcd/watch.ts'
+import { serverStreamHandler, type EtcdStream, type Send } from '../../src/etcd/calls.ts'
+import { etcdEventFormat, type EtcdEventBatch, WatchStream } from '../../src/etcd/watch.ts'
 import type { WatchSink } from '../../src/watch/watches.ts'
 import { Turns } from '../../src/rpc/turns.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -24,7 +24,7 @@ class Unread {
   readonly congested = false
   readonly context = { headers: new Map<string, string>() }
 
-  begin(): void {}
+  sendHeaders(): void {}
 
   listen(listener: IncomingListener): void {
     this.listener = listener
@@ -74,9 +74,9 @@ describe("streams of etcd's API", () => {
   it('wait for a client that does not read, take one request, and end what was begun when it goes', async () => {
     const stream = new Unread()
     const begun: { send: Send; caller: Caller }[] = []
-    const handle = responsesHandler(OBSERVE, async (_request, caller, send) => {
+    const handle = serverStreamHandler(OBSERVE, async (_request, caller, send) => {
       begun.push({ send, caller })
-      await new Promise<void>((resolve) => caller.whenCancelled!(resolve))
+      await new Promise<void>((resolve) => caller.onCancel!(resolve))
       await send(Buffer.alloc(1))
     })
     handle(stream as unknown as EtcdStream)
@@ -117,8 +117,8 @@ describe("streams of etcd's API", () => {
 
   it('end a watch when the token of its client does, before it hears of anything later', async () => {
     const stream = new Unread()
-    let sink!: WatchSink<EtcdNews>
-    const open = (_request: object, watcher: WatchSink<EtcdNews>): object => {
+    let sink!: WatchSink<EtcdEventBatch>
+    const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
       sink = watcher
       return { isLive: true, close() {} }
     }
@@ -132,14 +132,14 @@ describe("streams of etcd's API", () => {
     const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const watch = async (): Promise<void> => {
-      const parts = { node, callers, method, format: etcdNews(node), turns: new Turns(new ManualClock()) }
+      const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(new ManualClock()) }
       const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
       new WatchStream(parts, stream as unknown as EtcdStream).message(create)
       await new Promise(setImmediate)
       stream.unsentBytes = 0
       const entry = { key: Buffer.from('k'), value: Buffer.from('v'), lease: 0n }
       const event = { ...entry, createRevision: 2, modRevision: 2, version: 1 }
-      const news = parts.format.begin()
+      const news = parts.format.createBuilder()
       news.add({ entry: event, previous: undefined })
       sink.send(news.finish(2))
       await new Promise(setImmediate)
@@ -155,8 +155,8 @@ describe("streams of etcd's API", () => {
     const stream = new Unread()
     const told: number[] = []
     const after: (() => void)[] = []
-    let sink!: WatchSink<EtcdNews>
-    const open = (_request: object, watcher: WatchSink<EtcdNews>): object => {
+    let sink!: WatchSink<EtcdEventBatch>
+    const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
       sink = watcher
       return { isLive: false, close() {} }
     }
@@ -173,7 +173,7 @@ describe("streams of etcd's API", () => {
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
-    const parts = { node, callers, method, format: etcdNews(node), turns: new Turns(new ManualClock()) }
+    const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(new ManualClock()) }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)
     const ask = async (request: object): Promise<void> => {
       watches.message(method.requestSerialize(request))
@@ -184,7 +184,7 @@ describe("streams of etcd's API", () => {
     machine.revision = 3
     await ask({ progress_request: {} })
     for (const revision of [2, 3]) {
-      sink.send(parts.format.begin().finish(revision))
+      sink.send(parts.format.createBuilder().finish(revision))
       after.shift()!()
     }
     assert.deepEqual([told, after], [[2, 3], []])

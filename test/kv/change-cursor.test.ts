@@ -46,7 +46,7 @@ function shown(
   const found: string[] = []
   let cursor = given
   for (let more = true; more;) {
-    if (isNewEachTime) cursor = machine.changesFrom(cursor.next, cursor.shown)!
+    if (isNewEachTime) cursor = machine.changesFrom(cursor.next, cursor.delivered)!
     more = cursor.advance(maxBytes, ({ revision, key: name, value: now }, place) => {
       const before = machine.replacedAt(place)?.value
       found.push(`${revision} ${name.toString()}=${now?.toString()} was ${before?.toString()}`)

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { IdleSessions, Session, SINCE_LAST_STAMP } from '../../src/kv/sessions.ts'
+import { IdleSessions, Session, SINCE_LAST_TIMESTAMP } from '../../src/kv/sessions.ts'
 import { Random } from '../../src/raft/random.ts'
 
 /** A session that counts how often anybody looks at when it was active. */
 class CountedSession extends Session {
   readonly #seen: { looks: number }
-  #activeMs = SINCE_LAST_STAMP
+  #activeMs = SINCE_LAST_TIMESTAMP
 
   constructor(id: number, seen: { looks: number }) {
     super(id, '', 1000)
@@ -37,20 +37,20 @@ describe('idle sessions', () => {
         const all = [...sessions.values()]
         const one = all[random.below(all.length)]!
         const chance = random.below(10)
-        if (chance < 3) one.lastActiveMs = SINCE_LAST_STAMP
+        if (chance < 3) one.lastActiveMs = SINCE_LAST_TIMESTAMP
         else if (chance < 4) one.acknowledge(2)
         else if (chance < 5) sessions.delete(one.id)
-        if (chance < 2 && one.answerCount === 0) one.keep(ANSWER)
+        if (chance < 2 && one.responseCount === 0) one.keep(ANSWER)
         if (random.below(8) === 0) {
           now += 10
           for (const each of sessions.values()) {
-            if (each.lastActiveMs === SINCE_LAST_STAMP) each.lastActiveMs = now
+            if (each.lastActiveMs === SINCE_LAST_TIMESTAMP) each.lastActiveMs = now
           }
-          idle.stamped()
+          idle.invalidate()
         }
         const since = now - 10 * random.below(3)
-        const holding = [...sessions.values()].filter((s) => s.answerCount > 0 && s.lastActiveMs <= since)
-        assert.equal(idle.firstWithAnswers(since), least(holding), `seed ${seed}, step ${id}`)
+        const holding = [...sessions.values()].filter((s) => s.responseCount > 0 && s.lastActiveMs <= since)
+        assert.equal(idle.firstWithResponses(since), least(holding), `seed ${seed}, step ${id}`)
         if (sessions.size < 12) continue
         const first = least(sessions.values())!
         assert.equal(idle.first(), first, `seed ${seed}, step ${id}`)
@@ -66,11 +66,11 @@ describe('idle sessions', () => {
     const add = (id: number): unknown => sessions.set(id, new CountedSession(id, seen))
     for (let id = 1; id <= 2000; id++) add(id)
     for (const [id, session] of sessions) if (id % 2 === 0) session.lastActiveMs = id % 7
-    idle.stamped()
+    idle.invalidate()
     seen.looks = 0
     for (let id = 2001; id <= 6000; id++) {
       sessions.delete(idle.first().id)
-      idle.firstWithAnswers(Infinity)
+      idle.firstWithResponses(Infinity)
       add(id)
     }
     // 2,000 at each of 4,000 times would be 8 million.

@@ -27,7 +27,7 @@ describe('a lineage', () => {
         const lineage = Lineage.decode(new Lineage(ancestors).encoded)
         assert.deepEqual(lineage.ancestors, ancestors)
         assert.deepEqual(
-          lineage.namedAncestors.map(({ clusterId: [id] }) => id),
+          lineage.reportedAncestors.map(({ clusterId: [id] }) => id),
           each.map((_, i) => i).reverse(),
         )
         changes.push(revision + 1, revision + 2)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import {
   type Meta,
   decodeMeta,
@@ -63,7 +63,7 @@ describe('records', () => {
       ],
       configuration: { index: 2 ** 33, configuration: configurationOf(['n1', 'n2'], ['n3']) },
       featureLevel: 1,
-      rights: Rights.NONE,
+      rights: AccessControl.NONE,
       mirroring: {
         archive: undefined,
         following: undefined,

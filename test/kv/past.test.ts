@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/errors.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
 import { type ErrorDetail, refusal, refusalFor } from '../../src/wire/error-detail.ts'
-import { ANSWER_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
+import { RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
 import { bytes, changesOf, presentOf, put, readAt, Replica, restore, rowsOf, succeeded } from './support.ts'
 
 function valueAt(replica: Replica, key: string, revision: number): string | undefined {
@@ -138,7 +138,7 @@ describe('reads at a revision', () => {
     const whole = replica.machine.readAt([bytes('a'), bytes('b')], 4, 2080).advance(1e6)
     assert.ok(Array.isArray(whole))
     const record = (key: string, i: number) => ({ key: bytes(key), ...(whole[i] as KeyRecord) })
-    const size = readResultSize(4, [record('a', 0), record('b', 1)]) + ANSWER_OVERHEAD_BYTES
+    const size = readResultSize(4, [record('a', 0), record('b', 1)]) + RESPONSE_OVERHEAD_BYTES
     for (const [keys, maxBytes, fits] of [
       [['a', 'b'], size, true],
       [['a', 'b'], size - 1, false],

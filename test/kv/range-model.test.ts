@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
-import { type RangeQuery, type RangeRest, WHOLE_RANGE } from '../../src/wire/range.ts'
+import { type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../src/wire/range.ts'
 import type { ReadResult } from '../../src/wire/reads.ts'
 import { bytes, changesOf, Replica, restore } from './support.ts'
 
@@ -65,7 +65,7 @@ function changesIn(versions: ReadonlyMap<number, Known>, name: string, from: num
 function expected(
   store: Known,
   { from, to, ...asked }: RangeQuery,
-): Pick<ReadResult, 'entries'> & { readonly rest: RangeRest } {
+): Pick<ReadResult, 'entries'> & { readonly rest: ReadExtras } {
   const name = (each: Uint8Array): string => Buffer.from(each).toString('latin1')
   const inRange = [...store]
     .filter(([each]) => each >= name(from) && (to === undefined || each < name(to)))

@@ -72,10 +72,10 @@ describe('marks', () => {
 
   it('of what is compacted are forgotten, but for the one that tells how much that was', () => {
     const marks = marked(100, 10)
-    marks.forget(505)
+    marks.trim(505)
     assert.equal(marks.list[0]!.revision, 500)
     assert.equal(marks.revisionWithin(1e9, 100_000), 500)
-    marks.forget(5000)
+    marks.trim(5000)
     assert.deepEqual(
       marks.list.map(({ revision }) => revision),
       [1000],
@@ -88,10 +88,10 @@ describe('marks', () => {
       replica.put('a', `${second}`)
       replica.time(second * 1000)
     }
-    const { bytes, indexBytes, nextRevision } = replica.machine.historyUse
+    const { bytes, indexBytes, nextRevision } = replica.machine.historyUsage
     assert.deepEqual([nextRevision, indexBytes], [2, 9 * 20])
     succeeded(replica.run({ type: 'compact', revision: 6 }))
-    const after = replica.machine.historyUse
+    const after = replica.machine.historyUsage
     assert.deepEqual([after.nextRevision, after.indexBytes], [7, 4 * 20])
     assert.ok(after.bytes < bytes / 2, `${after.bytes} of ${bytes}`)
   })
@@ -103,7 +103,7 @@ describe('marks', () => {
       replica.delete(`k${i}`)
     }
     const { machine } = replica
-    const { indexBytes } = machine.historyUse
+    const { indexBytes } = machine.historyUsage
     assert.ok(indexBytes > 1000 * (2 * 20 + 60), `${indexBytes}`)
     const nothing = { historyRevisions: Infinity, historyMs: Infinity, maxHistoryBytes: Infinity }
     assert.equal(machine.compactionTarget({ ...nothing, maxIndexBytes: indexBytes }), undefined)

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { changed, Rights } from '../../src/kv/rights.ts'
+import { applyAccessChange, AccessControl } from '../../src/kv/rights.ts'
 import { NO_BYTES } from '../../src/wire/protobuf.ts'
 import type { RightsChange } from '../../src/wire/rights.ts'
 
-function after(rights: Rights, change: Partial<RightsChange>): Rights {
+function after(rights: AccessControl, change: Partial<RightsChange>): AccessControl {
   const whole = { action: '', user: '', role: '', password: NO_BYTES, permission: null, ...change }
-  const next = changed(rights, whole, NEWEST_LEVEL)
-  return next instanceof Rights ? next : rights
+  const next = applyAccessChange(rights, whole, NEWEST_LEVEL)
+  return next instanceof AccessControl ? next : rights
 }
 
 describe('a change of users and roles', () => {
   it('keeps the size exact and the names in order', () => {
     const actions = ['addUser', 'addRole', 'grantRole', 'grantPermission', 'revokeRole', 'addUser']
     actions.push('deleteUser', 'deleteRole', 'enable', 'disable', 'revokePermission')
-    let [rights, seed] = [Rights.NONE, 1]
+    let [rights, seed] = [AccessControl.NONE, 1]
     const below = (limit: number): number => (seed = (seed * 48271) % 0x7fffffff) % limit
     for (let i = 0; i < 2000; i++) {
       const permission = { from: Uint8Array.of(below(3)), to: NO_BYTES, read: true, write: false }
@@ -26,7 +26,7 @@ describe('a change of users and roles', () => {
         role: `r${below(4)}`,
         permission,
       })
-      const decoded = Rights.decode(rights.encoded)
+      const decoded = AccessControl.decode(rights.encoded)
       assert.deepEqual([rights.size, decoded.isSorted], [decoded.size, true])
     }
     assert.ok(rights.table.changes > 500)
@@ -38,7 +38,7 @@ describe('a change of users and roles', () => {
       password: NO_BYTES,
       roles: [],
     }))
-    const rights = new Rights({ ...Rights.NONE.table, users })
+    const rights = new AccessControl({ ...AccessControl.NONE.table, users })
     let reads = 0
     for (const user of users) Object.defineProperty(user, 'password', { get: () => (reads++, NO_BYTES) })
     assert.equal(after(rights, { action: 'addUser', user: 'u150a' }).table.users.length, 101)
@@ -47,7 +47,7 @@ describe('a change of users and roles', () => {
 
   it('sorts an imported table', () => {
     const users = ['b', 'c', 'a'].map((name) => ({ name, password: NO_BYTES, roles: [] }))
-    const imported = new Rights({ ...Rights.NONE.table, users })
+    const imported = new AccessControl({ ...AccessControl.NONE.table, users })
     assert.equal(imported.user('a'), users[2])
     const { table } = after(imported, { action: 'addUser', user: 'bb' })
     assert.deepEqual(

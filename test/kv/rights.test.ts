@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { changed, Reach, Rights } from '../../src/kv/rights.ts'
+import { applyAccessChange, KeyRangeSet, AccessControl } from '../../src/kv/rights.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
 import type { Headers } from '../../src/rpc/http2/headers.ts'
 import { callerOf } from '../../src/rpc/caller-headers.ts'
@@ -19,12 +19,12 @@ const NONE: RightsChange = {
 }
 
 /** The rights after some changes. Fails if one is refused. */
-function after(...changes: Partial<RightsChange>[]): Rights {
-  return changes.reduce<Rights>((rights, change) => {
-    const next = changed(rights, { ...NONE, ...change }, NEWEST_LEVEL)
-    assert.ok(next instanceof Rights, JSON.stringify(next))
+function after(...changes: Partial<RightsChange>[]): AccessControl {
+  return changes.reduce<AccessControl>((rights, change) => {
+    const next = applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL)
+    assert.ok(next instanceof AccessControl, JSON.stringify(next))
     return next
-  }, Rights.NONE)
+  }, AccessControl.NONE)
 }
 
 const permission = { from: bytes('a'), to: bytes('b'), read: true, write: true }
@@ -46,7 +46,7 @@ describe('the reach of permissions', () => {
     const key = (place: number): Buffer => Buffer.of(97 + place)
     fc.assert(
       fc.property(fc.array(span, { maxLength: 5 }), span, (spans, [from, to]) => {
-        const reach = new Reach(
+        const reach = new KeyRangeSet(
           spans.map(([first, end]) => ({
             ...{ from: key(first), to: end === 10 ? Buffer.alloc(0) : key(end) },
             ...{ read: true, write: true },
@@ -91,9 +91,9 @@ describe('a change of rights', () => {
       [/not hashed/, { action: 'setPassword', user: 'alice', password: Buffer.alloc(50, 40) }],
       [/unknown access control action "fly"/, { action: 'fly' }],
     ] as const) {
-      assert.match((changed(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message, words)
+      assert.match((applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message, words)
     }
-    const early = changed(Rights.NONE, { ...NONE, action: 'enable' }, NEWEST_LEVEL) as ErrorDetail
+    const early = applyAccessChange(AccessControl.NONE, { ...NONE, action: 'enable' }, NEWEST_LEVEL) as ErrorDetail
     assert.match(early.message, /add the user root first/)
   })
 
@@ -102,7 +102,7 @@ describe('a change of rights', () => {
       [
         { action: 'addUser', user: name },
         { action: 'addRole', role: name },
-      ].map((change) => changed(Rights.NONE, { ...NONE, ...change }, level) instanceof Rights)
+      ].map((change) => applyAccessChange(AccessControl.NONE, { ...NONE, ...change }, level) instanceof AccessControl)
     const before = Level.EtcdRules - 1
     for (const name of ['ann', 'ann.b-c_d@e', 'x'.repeat(128)])
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [true, true, true, true], name)

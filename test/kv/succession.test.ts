@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Level } from '../../src/kv/feature-level.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { EMPTY, type Meta } from '../../src/kv/layout.ts'
-import { identified, revisionOfNow } from '../../src/kv/succession.ts'
+import { EMPTY_META, type Meta } from '../../src/kv/layout.ts'
+import { assignIdentity, revisionOfNow } from '../../src/kv/succession.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { type Inheritance, successorOf } from '../../src/storage/state/inherited-state.ts'
+import { type InheritOptions, successorOf } from '../../src/storage/state/inherited-state.ts'
 import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
-import { isOfToken } from '../../src/wire/token.ts'
+import { isTokenLease } from '../../src/wire/token.ts'
 import { bytes, Replica, succeeded } from './support.ts'
 
 const NOW = revisionOfNow(Date.UTC(2027, 0))
@@ -18,12 +18,12 @@ const identify = (replica: Replica, name: string) =>
   mirror(replica, { type: 'identify', identity: identityOf(name), clockRevision: NOW })
 
 /** The first revision of a restored cluster, once its first leader has given it an identity. */
-function beginning(meta: Partial<Meta>, from: Partial<Inheritance>, clockRevision: number): number {
+function beginning(meta: Partial<Meta>, from: Partial<InheritOptions>, clockRevision: number): number {
   const { lineage, revision } = successorOf(
-    { ...EMPTY, featureLevel: Level.Identity, ...meta },
+    { ...EMPTY_META, featureLevel: Level.Identity, ...meta },
     { clusterId: bytes('old'), ...from },
   )
-  return identified(lineage, revision, identityOf('new'), clockRevision).revision
+  return assignIdentity(lineage, revision, identityOf('new'), clockRevision).revision
 }
 
 describe('a cluster that continues another', () => {
@@ -53,7 +53,7 @@ describe('a cluster that continues another', () => {
   })
 
   it('is restored as by the previous release below the feature level of identities', () => {
-    const meta = { ...EMPTY, revision: 50, featureLevel: Level.EtcdRules }
+    const meta = { ...EMPTY_META, revision: 50, featureLevel: Level.EtcdRules }
     assert.equal(successorOf(meta, { clusterId: bytes('old'), reached: 90 }).revision, 50 + 2 ** 40)
   })
 
@@ -68,7 +68,7 @@ describe('a cluster that continues another', () => {
       copyingAfter: undefined,
     }
     const meta = {
-      ...EMPTY,
+      ...EMPTY_META,
       revision: 50,
       featureLevel: Level.Identity,
       lineage: new Lineage([], identityOf('3')),
@@ -78,7 +78,7 @@ describe('a cluster that continues another', () => {
       successorOf(meta, { clusterId: bytes('third'), firstRevision: 100 }).lineage.encoded,
     )
     assert.deepEqual(
-      lineage.namedAncestors.map(({ identity }) => Buffer.from(identity!)),
+      lineage.reportedAncestors.map(({ identity }) => Buffer.from(identity!)),
       ['3', '2', '1'].map(identityOf),
     )
     assert.equal(lineage.identity, undefined)
@@ -95,7 +95,7 @@ describe('a cluster that continues another', () => {
       lastRevision: i,
       firstRevision: i + 1,
     }))
-    assert.deepEqual(new Lineage(ancestors).namedAncestors, ancestors.slice(36).reverse())
+    assert.deepEqual(new Lineage(ancestors).reportedAncestors, ancestors.slice(36).reverse())
   })
 })
 
@@ -120,7 +120,7 @@ describe('the identity of a cluster', () => {
     for (const replica of [source, standby]) {
       for (let i = 0; i < 100; i++) {
         const lease = succeeded(replica.run({ type: 'grantLease', lease: 0n, ttlMs: 1000 })).lease!
-        assert.ok(lease > 2n ** 40n && lease < 2n ** 62n && !isOfToken(lease))
+        assert.ok(lease > 2n ** 40n && lease < 2n ** 62n && !isTokenLease(lease))
         ids.add(lease).add(BigInt(replica.open()))
       }
     }

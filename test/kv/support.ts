@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import { decodeMeta, encodeMeta, keyNumber, type Meta, META_KEY, Prefix } from '../../src/kv/layout.ts'
 import { RowReader } from '../../src/kv/rows/change.ts'
@@ -220,7 +220,7 @@ export function inherit(store: MemoryReader, gap: number): void {
 /** The hash of a store, computed anew from its rows and the marks of what was present. */
 export async function hashOf(store: StateReader, machine: KvStateMachine): Promise<string> {
   const hasher = new StateHasher()
-  const marks = machine.presentRows()
+  const marks = machine.liveRows()
   let meta: Meta | undefined
   for await (const page of store.scan(new Uint8Array(0))) {
     for (const [key, record] of page) {
@@ -234,7 +234,7 @@ export async function hashOf(store: StateReader, machine: KvStateMachine): Promi
       compactedRevision: 0,
       clusterTimeMs: 0,
       featureLevel: 0,
-      rights: Rights.NONE,
+      rights: AccessControl.NONE,
       lineage: Lineage.NONE,
       mirroring: NO_MIRRORING,
     },

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { PlacedWrites } from '../../src/nilext/placed-writes.ts'
+import { AppendedWrites } from '../../src/nilext/placed-writes.ts'
 import { fastPut } from './support.ts'
 
 const yes = (): boolean => true
 
 describe('the fast writes in a leader’s log', () => {
   it('are held once they are on its disk, and then delay reads of their keys until they are applied', () => {
-    const placed = new PlacedWrites<string>()
+    const placed = new AppendedWrites<string>()
     const held: string[] = []
     const hold = (caller: string): void => void held.push(caller)
-    placed.placed(5, fastPut(7, 1, 'a'), 'first')
-    placed.placed(6, fastPut(8, 1, 'b'), 'second')
+    placed.appended(5, fastPut(7, 1, 'a'), 'first')
+    placed.appended(6, fastPut(8, 1, 'b'), 'second')
     assert.equal(placed.newestOf('a'), 0)
     placed.written(5, 4, yes, hold)
     assert.deepEqual(held, ['first'])
@@ -26,11 +26,11 @@ describe('the fast writes in a leader’s log', () => {
   })
 
   it('are not held if an entry before them may end their session', () => {
-    const placed = new PlacedWrites<string>()
-    placed.changesRules(4)
-    placed.placed(5, fastPut(7, 1, 'a'), 'too early')
+    const placed = new AppendedWrites<string>()
+    placed.accessChangeAppended(4)
+    placed.appended(5, fastPut(7, 1, 'a'), 'too early')
     placed.written(5, 3, yes, () => assert.fail('it can still be refused'))
-    placed.placed(6, fastPut(7, 2, 'a'), 'of a session that may go')
+    placed.appended(6, fastPut(7, 2, 'a'), 'of a session that may go')
     placed.written(
       6,
       4,
@@ -38,15 +38,15 @@ describe('the fast writes in a leader’s log', () => {
       () => assert.fail('its session may go'),
     )
     const held: string[] = []
-    placed.placed(7, fastPut(7, 3, 'a'), 'safe')
+    placed.appended(7, fastPut(7, 3, 'a'), 'safe')
     placed.written(7, 4, yes, (caller) => void held.push(caller))
     assert.deepEqual(held, ['safe'])
   })
 
   it('delay reads by the newest one of a key', () => {
-    const placed = new PlacedWrites<string>()
-    placed.placed(5, fastPut(7, 1, 'a'), '')
-    placed.placed(6, fastPut(8, 1, 'a'), '')
+    const placed = new AppendedWrites<string>()
+    placed.appended(5, fastPut(7, 1, 'a'), '')
+    placed.appended(6, fastPut(8, 1, 'a'), '')
     placed.written(6, 4, yes, () => {})
     placed.applied(5)
     assert.equal(placed.newestOf('a'), 6)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import {
-  changeSimply,
+  simpleChange,
   configurationOf,
   enterJoint,
   isJoint,
@@ -10,7 +10,7 @@ import {
   type Configuration,
   type MemberChange,
 } from '../../src/raft/configuration.ts'
-import { followed, Progress } from '../../src/raft/progress.ts'
+import { progressOfMembers, Progress } from '../../src/raft/progress.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { type RecordedCase, recordedCases } from './support/recorded-cases.ts'
 
@@ -38,7 +38,7 @@ function changeOf(word: string): MemberChange {
 
 function next(configuration: Configuration, { command, changes }: Case): Configuration | Refusal {
   const [verb] = command.split(' ')
-  if (verb === 'simple') return changeSimply(configuration, changes)
+  if (verb === 'simple') return simpleChange(configuration, changes)
   if (verb === 'enter-joint') return enterJoint(configuration, changes, command.endsWith('autoleave=true'))
   assert.equal(verb, 'leave-joint')
   return leaveJoint(configuration)
@@ -79,7 +79,7 @@ describe('changes of the configuration, in cases recorded by others', { skip }, 
           continue
         }
         const begin = (): Progress => new Progress(Math.max(1, lastIndex), LIMITS)
-        progress = followed(result, progress, begin)
+        progress = progressOfMembers(result, progress, begin)
         configuration = result
         assert.equal(describeAll(configuration, progress), given.expected, given.command)
         assert.equal(isJoint(configuration), given.expected.includes('&&'))

@@ -9,8 +9,8 @@ import { append } from './support/messages.ts'
 describe('durability (§3.8, §10.2.1)', () => {
   it('a completed write vouches for its entries, and for those of all writes before it', () => {
     const durability = new Durability(3)
-    durability.handOut(5)
-    const second = durability.handOut(9)
+    durability.startWrite(5)
+    const second = durability.startWrite(9)
     assert.equal(durability.persistedIndex, 3)
     durability.persisted(second)
     assert.equal(durability.persistedIndex, 9)
@@ -18,9 +18,9 @@ describe('durability (§3.8, §10.2.1)', () => {
 
   it('the completion of a write that was truncated and replaced vouches for nothing of it', () => {
     const durability = new Durability(3)
-    const old = durability.handOut(6)
+    const old = durability.startWrite(6)
     durability.truncated(5)
-    const next = durability.handOut(7)
+    const next = durability.startWrite(7)
     durability.persisted(old)
     assert.equal(durability.persistedIndex, 4)
     durability.persisted(next)

@@ -149,15 +149,15 @@ describe('rules for leaders (Figure 3.1)', () => {
     const lone = new Lone()
     lone.lead()
     const told = (): [string, LogIndex][] => {
-      assert.equal(lone.server.hasCommitNews, true)
+      assert.equal(lone.server.hasUnsentCommit, true)
       lone.server.step({ type: 'tellCommit' })
-      assert.equal(lone.server.hasCommitNews, false)
+      assert.equal(lone.server.hasUnsentCommit, false)
       const sent = lone.sent().filter((message) => message.type === 'heartbeat')
       assert.ok(sent.every(({ isNews }) => isNews))
       return sent.map(({ to, leaderCommit }) => [to, leaderCommit])
     }
     lone.server.propose(command('set a 1'))
-    assert.equal(lone.server.hasCommitNews, false)
+    assert.equal(lone.server.hasUnsentCommit, false)
     lone.receive(appendReply({ matchIndex: 2 }))
     assert.deepEqual(told(), [['n2', 2]])
     lone.receive(appendReply({ from: 'n3', matchIndex: 2 }))
@@ -167,7 +167,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     lone.receive(appendReply({ matchIndex: 3 }))
     lone.server.propose(command('set a 3'))
     lone.receive(appendReply({ from: 'n3', matchIndex: 3 }))
-    assert.equal(lone.server.hasCommitNews, false)
+    assert.equal(lone.server.hasUnsentCommit, false)
   })
 
   it('a heartbeat never carries a leaderCommit beyond what the follower is known to hold', () => {

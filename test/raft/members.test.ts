@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import {
-  changed,
+  nextConfiguration,
   configurationOf,
   type Configuration,
   type Contact,
   type MemberChange,
-  type PlacedConfiguration,
+  type IndexedConfiguration,
   type Refusal,
 } from '../../src/raft/configuration.ts'
 import { EntryKind, LOG_START, type LogEntry, type LogPosition } from '../../src/raft/types.ts'
@@ -32,7 +32,7 @@ function change(lone: Lone, ...changes: MemberChange[]): void {
   for (const from of ['n2', 'n3']) lone.receive(appendReply({ from, matchIndex: lone.view.lastIndex }))
 }
 
-function inForce(lone: Lone): PlacedConfiguration {
+function inForce(lone: Lone): IndexedConfiguration {
   return lone.view.configurations.at(-1)!
 }
 
@@ -47,16 +47,16 @@ describe('a member whose disk was replaced', () => {
   it('must become a learner first: as a voter it would break the promises of the old disk', () => {
     const contacts = new Map([['n3', contact(3)]])
     const configuration = configurationOf(['n1', 'n2', 'n3'], [], contacts)
-    const asVoter = changed(configuration, [{ type: 'voter', id: 'n3', contact: contact(4) }])
+    const asVoter = nextConfiguration(configuration, [{ type: 'voter', id: 'n3', contact: contact(4) }])
     assert.match((asVoter as Refusal).reason, /n3 has a new disk/)
     const jointly: MemberChange[] = [
       { type: 'learner', id: 'n3', contact: contact(4) },
       { type: 'voter', id: 'n4' },
     ]
-    assert.match((changed(configuration, jointly) as Refusal).reason, /n3 has a new disk/)
-    const asLearner = changed(configuration, jointly.slice(0, 1)) as Configuration
+    assert.match((nextConfiguration(configuration, jointly) as Refusal).reason, /n3 has a new disk/)
+    const asLearner = nextConfiguration(configuration, jointly.slice(0, 1)) as Configuration
     assert.deepEqual([asLearner.voters, asLearner.learners], [['n1', 'n2'], ['n3']])
-    const promoted = changed(asLearner, [{ type: 'voter', id: 'n3' }]) as Configuration
+    const promoted = nextConfiguration(asLearner, [{ type: 'voter', id: 'n3' }]) as Configuration
     assert.deepEqual(promoted.voters, ['n1', 'n2', 'n3'])
     assert.equal(promoted.contacts.get('n3')?.incarnation, 4)
   })

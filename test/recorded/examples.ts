@@ -1,6 +1,6 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import { type Example, example } from './example.ts'
 import { grantPermission, rights } from './rights.ts'
 import { encodeFeatureLevel } from '../../src/kv/feature-level.ts'
@@ -45,7 +45,7 @@ import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 const { Backup, StateDigests } = clusterMethods()
 
 /** The response codec of a method served by grpc-js. */
-function answerOf<Answer>({ responseSerialize, responseDeserialize }: MethodDefinition<object, Answer>) {
+function responseCodecOf<Answer>({ responseSerialize, responseDeserialize }: MethodDefinition<object, Answer>) {
   return { encode: responseSerialize, decode: (bytes: Uint8Array) => responseDeserialize(bytes as Buffer) }
 }
 
@@ -201,7 +201,7 @@ const clientFrame = {
   encode: frames.encodeClientFrame,
   decode: (bytes: Uint8Array) => frames.decodeClientFrame(bytes).requests,
 }
-const helloOfNode = { protocol: 1, clusterId, ancestors: [], nodeId: 'n1', leader, members: [] }
+const nodeHello = { protocol: 1, clusterId, ancestors: [], nodeId: 'n1', leader, members: [] }
 const serverHello = {
   encode: frames.encodeServerHello,
   decode: (bytes: Uint8Array) => frames.decodeServerFrame(bytes).hello!,
@@ -281,7 +281,7 @@ const meta = {
   marks: [{ clusterTimeMs: 1, revision: 2, historyBytes: 3 }],
   configuration: { index: 5, configuration: joint },
   featureLevel: 0,
-  rights: Rights.NONE,
+  rights: AccessControl.NONE,
   lineage: Lineage.NONE,
   mirroring: NO_MIRRORING,
 }
@@ -354,9 +354,9 @@ export const EXAMPLES: readonly Example[] = [
     { id: 1, body: REQUESTS[0]!, peerName: 'ann', authorization: 'Bearer t' },
   ]),
   example('server: the result of a forwarded write', forwardedResult, { applied: 300, term: 4 }),
-  example('server: hello', serverHello, helloOfNode),
-  example('server: hello, with members', serverHello, { ...helloOfNode, members: ['n1:7001'] }),
-  example('server: hello, of a restored cluster', serverHello, { ...helloOfNode, ancestors: [clusterId] }),
+  example('server: hello', serverHello, nodeHello),
+  example('server: hello, with members', serverHello, { ...nodeHello, members: ['n1:7001'] }),
+  example('server: hello, of a restored cluster', serverHello, { ...nodeHello, ancestors: [clusterId] }),
   ...RESPONSES.map((body) => example(`server: ${body.type}`, serverFrame, body)),
   example('Watch', watchRequest, { ...span, revision: 300, previous: true }),
   example('Watch, of a client that follows a cluster', watchRequest, {
@@ -417,15 +417,15 @@ export const EXAMPLES: readonly Example[] = [
     ...status,
     certificates: [{ port: 'clients', expiresAtMs: 300, warning: 'soon' }],
   }),
-  example('StateDigests, answer', answerOf(StateDigests), {
+  example('StateDigests, answer', responseCodecOf(StateDigests), {
     id: 'n1',
     clusterId,
     digests: [{ index: 5, hash: 'ab' }],
   }),
-  example('Backup, head', answerOf(Backup), {
+  example('Backup, head', responseCodecOf(Backup), {
     head: { clusterId, clusterName: 'balsa', nodeId: 'n1', version: '1', meta: value, estimatedBytes: 300 },
   }),
-  example('Backup, chunk', answerOf(Backup), { chunk: value }),
+  example('Backup, chunk', responseCodecOf(Backup), { chunk: value }),
   example('TransferLeadership', cluster.transferRequest, { to: 'n2' }),
   example('TransferLeadership, answer', cluster.transferResponse, { leader: 'n2', term: 5 }),
   example('Members', membersRequest, { changes: [newMember], force: true }),

@@ -1,9 +1,9 @@
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import type { Operation } from '../../src/wire/types.ts'
 
 const permission = { from: Buffer.from('a'), to: Buffer.from('b'), read: true, write: false }
 /** Users and roles. */
-export const rights = new Rights({
+export const rights = new AccessControl({
   enabled: true,
   changes: 0,
   users: [{ name: 'root', password: Buffer.from([1, 2]), roles: ['root'] }],

@@ -1,4 +1,4 @@
-import { ask } from '../../src/client/unary-call.ts'
+import { unaryCall } from '../../src/client/unary-call.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { kvMethods, type BytesMethod } from '../../src/wire/services.ts'
@@ -53,7 +53,7 @@ function call<Request, Response>(
   value: Request,
 ): Promise<Response> {
   const method = { path, requestSerialize: request.encode, responseDeserialize: response.decode }
-  return ask(clientAddress, method, value, 10_000)
+  return unaryCall(clientAddress, method, value, 10_000)
 }
 
 /** Sends the first write of a session. Resolves to its revision, which is the same if the write is repeated. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { changed, configurationOf, type Configuration } from '../../src/raft/configuration.ts'
+import { nextConfiguration, configurationOf, type Configuration } from '../../src/raft/configuration.ts'
 import { Members } from '../../src/replica/members.ts'
 import { PeerAddresses } from '../../src/replica/peers/addresses.ts'
 
@@ -23,13 +23,13 @@ class Fixture {
       ...{ members: this.members, memory: this.memory, failed: (error) => assert.fail(String(error)) },
       ...{ incarnation: 11, clientAddress: 'n1:7001' },
     })
-    this.addresses.begin(own)
+    this.addresses.listening(own)
   }
 
   /** The cluster records an address. */
   record(id: string, peerAddress: string): void {
     const contact = { incarnation: 0, peerAddress, clientAddress: `${id}:7001` }
-    const next = changed(this.members.configuration, [{ type: 'update', id, contact }]) as Configuration
+    const next = nextConfiguration(this.members.configuration, [{ type: 'update', id, contact }]) as Configuration
     this.members.changed([{ index: this.members.index + 1, configuration: next }])
   }
 }

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind, LOG_START, type LogEntry } from '../../src/raft/types.ts'
-import { Applying } from '../../src/replica/driver.ts'
+import { Applier } from '../../src/replica/driver.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { endOf } from '../support/entries.ts'
-import { Driven, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, RecordedWrite } from './support/driven.ts'
 
 function entries(count: number): readonly LogEntry[] {
   const { data } = new RecordedWrite('k')
@@ -17,7 +17,7 @@ function entries(count: number): readonly LogEntry[] {
 }
 
 /** Makes each entry take `milliseconds` to apply. `first` runs when the first entry is applied. */
-function slow({ machine, clock }: Driven, milliseconds: number, first = (): void => {}): void {
+function slow({ machine, clock }: DriverFixture, milliseconds: number, first = (): void => {}): void {
   const apply = machine.applyPart.bind(machine)
   let count = 0
   machine.applyPart = (entry) => {
@@ -32,29 +32,29 @@ describe("applying entries", () => {
     const clock = new ManualClock()
     const applied: number[] = []
     let milliseconds = 8
-    const applying = new Applying(clock, ({ index }) => {
+    const applying = new Applier(clock, ({ index }) => {
       clock.spend(milliseconds)
       applied.push(index)
       return true
     })
-    assert.equal(applying.turn(), undefined)
-    applying.handOut(entries(6))
-    assert.deepEqual([applying.turn()?.index, applying.waiting], [3, true])
-    assert.throws(() => applying.handOut(entries(1)), /previous entries must be applied before new ones are queued/)
+    assert.equal(applying.runTurn(), undefined)
+    applying.enqueue(entries(6))
+    assert.deepEqual([applying.runTurn()?.index, applying.waiting], [3, true])
+    assert.throws(() => applying.enqueue(entries(1)), /previous entries must be applied before new ones are queued/)
     milliseconds = 1000
-    assert.equal(applying.turn()?.index, 4)
+    assert.equal(applying.runTurn()?.index, 4)
     milliseconds = 0
-    assert.deepEqual([applying.turn()?.index, applying.waiting], [6, false])
+    assert.deepEqual([applying.runTurn()?.index, applying.waiting], [6, false])
     assert.deepEqual(applied, [1, 2, 3, 4, 5, 6])
-    applying.handOut(entries(2))
+    applying.enqueue(entries(2))
     applying.drop()
-    assert.deepEqual([applying.turn(), applying.waiting], [undefined, false])
+    assert.deepEqual([applying.runTurn(), applying.waiting], [undefined, false])
   })
 
   it("yields to the driver between slow entries, and responds to each once it is applied", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     const writes = Array.from({ length: 5 }, (_, i) => new RecordedWrite(`k${i}`))
-    const answered = (): number => writes.filter(({ answers }) => answers.length > 0).length
+    const answered = (): number => writes.filter(({ responses }) => responses.length > 0).length
     const seen: number[] = []
     const look = (): void => {
       seen.push(answered())
@@ -69,7 +69,7 @@ describe("applying entries", () => {
   })
 
   it("stops when a snapshot replaces the remaining entries", async () => {
-    const driven = await Driven.create(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.create(['n1', 'n2', 'n3'])
     const log = entries(12)
     const snapshot = {
       from: 'n2',

@@ -4,7 +4,7 @@ import { pino } from 'pino'
 import type { Operation } from '../../src/kv/types.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { audited } from '../../src/replica/audit.ts'
+import { withAuditLog } from '../../src/replica/audit.ts'
 import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
@@ -68,9 +68,9 @@ async function auditedReplica() {
   const text: string[] = []
   const replica = await Replica.create()
   const logger = pino({ level: 'silent', base: null, timestamp: false }, { write: (line) => text.push(line) })
-  audited(replica.machine, logger)
+  withAuditLog(replica.machine, logger)
   /** Applies an operation on behalf of a user. */
-  const ask = (operation: Operation, user?: string, session = 0, sequence = 0) => {
+  const applyAs = (operation: Operation, user?: string, session = 0, sequence = 0) => {
     const command = { session, sequence, firstUnacked: session === 0 ? 0 : 1, operation }
     return replica.apply(EntryKind.Command, withUser(encodeCommand(command), user))
   }
@@ -82,22 +82,22 @@ async function auditedReplica() {
       return rest
     })
   lines()
-  return { replica, ask, lines, text }
+  return { replica, ask: applyAs, lines, text }
 }
 
 describe('the audit log', () => {
   it("records every kind of change, but never a value or a password", async () => {
-    const { replica, ask, text, lines } = await auditedReplica()
+    const { replica, ask: applyAs, text, lines } = await auditedReplica()
     for (const operation of Object.values(OPERATIONS).flat()) {
       const before = text.length
-      succeeded(ask(operation, 'root'))
+      succeeded(applyAs(operation, 'root'))
       assert.equal(text.length, before + 1, `a line for ${operation.type}`)
       // With access control on, another user is refused. The error might quote the request.
-      if (replica.machine.rights.enabled) refusal(ask(operation, 'eve'))
+      if (replica.machine.rights.enabled) refusal(applyAs(operation, 'eve'))
     }
     for (const operation of Object.values(OPERATIONS).flat()) {
-      refusal(ask(operation, 'eve'))
-      ask(operation, 'root')
+      refusal(applyAs(operation, 'eve'))
+      applyAs(operation, 'root')
     }
     const all = text.join('')
     const encodings = ['utf8', 'hex', 'base64'] as const
@@ -125,12 +125,12 @@ describe('the audit log', () => {
   })
 
   it("records what changed and who requested it", async () => {
-    const { ask, lines } = await auditedReplica()
-    ask(OPERATIONS.putMany[0]!, 'ann')
-    ask(OPERATIONS.transaction[0]!)
-    ask(OPERATIONS.rights[0]!, 'ann')
-    ask(OPERATIONS.rights[2]!, 'root')
-    ask(OPERATIONS.rights[3]!, 'root')
+    const { ask: applyAs, lines } = await auditedReplica()
+    applyAs(OPERATIONS.putMany[0]!, 'ann')
+    applyAs(OPERATIONS.transaction[0]!)
+    applyAs(OPERATIONS.rights[0]!, 'ann')
+    applyAs(OPERATIONS.rights[2]!, 'root')
+    applyAs(OPERATIONS.rights[3]!, 'root')
     const root = { user: 'root', revision: 3, msg: 'changed', operation: 'rights' }
     const [putMany, transaction, addUser, , grant] = lines()
     assert.deepEqual(putMany, {
@@ -151,24 +151,24 @@ describe('the audit log', () => {
   })
 
   it("omits changes that did not happen", async () => {
-    const { replica, ask, lines } = await auditedReplica()
+    const { replica, ask: applyAs, lines } = await auditedReplica()
     const session = replica.open()
-    for (let tries = 0; tries < 3; tries++) ask(put('a', '1'), undefined, session, 1)
+    for (let tries = 0; tries < 3; tries++) applyAs(put('a', '1'), undefined, session, 1)
     assert.equal(lines().length, 1, 'a write that is repeated is done once')
-    ask({ type: 'delete', key: bytes('b') })
-    ask({ type: 'cas', key: bytes('a'), expected: { type: 'absent' }, newValue: value })
-    ask({ type: 'revokeLease', lease: 99n })
+    applyAs({ type: 'delete', key: bytes('b') })
+    applyAs({ type: 'cas', key: bytes('a'), expected: { type: 'absent' }, newValue: value })
+    applyAs({ type: 'revokeLease', lease: 99n })
     replica.time(1000)
     replica.apply(EntryKind.NoOp, bytes(''))
     assert.deepEqual(lines(), [])
   })
 
   it("records refusals with their codes", async () => {
-    const { replica, ask, lines } = await auditedReplica()
-    for (const operation of OPERATIONS.rights) ask(operation)
+    const { replica, ask: applyAs, lines } = await auditedReplica()
+    for (const operation of OPERATIONS.rights) applyAs(operation)
     lines()
-    ask(put('a', '1'), 'eve')
-    ask(rights({ action: 'addUser', user: 'eve', password: HASH }), 'eve')
+    applyAs(put('a', '1'), 'eve')
+    applyAs(rights({ action: 'addUser', user: 'eve', password: HASH }), 'eve')
     replica.apply(EntryKind.Session, withUser(encodeSessionChange({ type: 'open', ttlMs: 0 }), 'eve'))
     const refused = { refused: 'UNAUTHENTICATED', reason: 'there is no user "eve"', msg: 'refused' }
     const eve = { revision: 1, user: 'eve', ...refused }
@@ -180,9 +180,9 @@ describe('the audit log', () => {
   })
 
   it("records expired leases with their keys, and membership changes", async () => {
-    const { replica, ask, lines } = await auditedReplica()
-    ask({ type: 'grantLease', lease: 7n, ttlMs: 1000 })
-    ask({ type: 'put', key: bytes('leased'), value, lease: 7n })
+    const { replica, ask: applyAs, lines } = await auditedReplica()
+    applyAs({ type: 'grantLease', lease: 7n, ttlMs: 1000 })
+    applyAs({ type: 'put', key: bytes('leased'), value, lease: 7n })
     assert.deepEqual(
       lines().map(({ operation, lease }) => [operation, lease]),
       [
@@ -196,7 +196,7 @@ describe('the audit log', () => {
     const contacts = new Map([['n1', { incarnation: 1, peerAddress: 'a:1', clientAddress: 'a:2' }]])
     const members = configurationCodec.encode(configurationOf(['n1'], ['n2'], contacts))
     replica.apply(EntryKind.Configuration, members)
-    ask(put('later', '1'))
+    applyAs(put('later', '1'))
     const place = { revision: 3, msg: 'changed' }
     assert.deepEqual(lines(), [
       { ...place, index: 3, operation: 'expireLease', lease: '7', keys: ['leased'], keyCount: 1 },
@@ -233,13 +233,13 @@ describe('the audit log', () => {
   })
 
   it("truncates long key lists and long keys, and shows binary keys in hex", async () => {
-    const { ask, lines } = await auditedReplica()
+    const { ask: applyAs, lines } = await auditedReplica()
     const keys = [
       Buffer.of(0xff, 0),
       bytes('k'.repeat(500)),
       ...Array.from({ length: 30 }, (_, i) => bytes(`l${i}`)),
     ]
-    ask({ type: 'putMany', puts: keys.map((key) => ({ key, value })) })
+    applyAs({ type: 'putMany', puts: keys.map((key) => ({ key, value })) })
     const [line] = lines()
     const shown = line!['keys'] as string[]
     assert.deepEqual([line!['keyCount'], shown.length], [32, 20])

@@ -6,31 +6,31 @@ import { KV_METHODS } from '../../src/services/kv-methods.ts'
 import { RequestObserver } from '../../src/services/observer.ts'
 import type { Router } from '../../src/services/router.ts'
 import { LIMITS, routerOf } from '../services/support/router.ts'
-import { Driven } from './support/driven.ts'
+import { DriverFixture } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 
-const UNHEARD = { succeeded() {}, failed() {} }
+const IGNORED_RESPONSE = { succeeded() {}, failed() {} }
 const key = Buffer.from('k')
 
-function routerAt({ clock, diagnosis, driver, slowLog }: Driven): Router {
+function routerAt({ clock, diagnosis, driver, slowLog }: DriverFixture): Router {
   const observer = new RequestObserver({ id: 'n1', clock, log: slowLog, diagnosis })
   return routerOf({ store: new Store(driver, LIMITS), observer, clock })
 }
 
-function put(node: Driven): void {
+function put(node: DriverFixture): void {
   const operation = { type: 'put', key, value: key } as const
-  routerAt(node).submit(KV_METHODS.Put, { session: 0, sequence: 0, firstUnacked: 0, operation }, {}, UNHEARD)
+  routerAt(node).submit(KV_METHODS.Put, { session: 0, sequence: 0, firstUnacked: 0, operation }, {}, IGNORED_RESPONSE)
 }
 
-async function wait({ clock }: Driven, ms: number): Promise<void> {
+async function wait({ clock }: DriverFixture, ms: number): Promise<void> {
   await clock.settle()
   await clock.advance(ms)
 }
 
 describe("driver diagnostics", () => {
   it("log quick puts only at the debug level", async () => {
-    const node = await Driven.leading()
+    const node = await DriverFixture.leading()
     put(node)
     await wait(node, 500)
     assert.equal(node.lines.length, 0)
@@ -45,7 +45,7 @@ describe("driver diagnostics", () => {
   })
 
   it("report a slow disk", async () => {
-    const node = await Driven.leading()
+    const node = await DriverFixture.leading()
     node.log.held = true
     put(node)
     await wait(node, 40)
@@ -63,7 +63,7 @@ describe("driver diagnostics", () => {
   })
 
   it("name a slow follower", async () => {
-    const node = await Driven.leading(THREE)
+    const node = await DriverFixture.leading(THREE)
     put(node)
     await wait(node, 40)
     await node.agree()
@@ -73,12 +73,12 @@ describe("driver diagnostics", () => {
   })
 
   it("report a read that waits for confirmation", async () => {
-    const node = await Driven.leading(THREE)
+    const node = await DriverFixture.leading(THREE)
     routerAt(node).submit(
       KV_METHODS.Get,
       { keys: [key], consistency: 'linearizable', revision: 0 },
       {},
-      UNHEARD,
+      IGNORED_RESPONSE,
     )
     await wait(node, 40)
     const { term, readContext } = node.takeSent().findLast((sent) => sent.type === 'heartbeat')!
@@ -87,7 +87,7 @@ describe("driver diagnostics", () => {
   })
 
   it("report a slow failure", async () => {
-    const node = await Driven.leading(THREE)
+    const node = await DriverFixture.leading(THREE)
     put(node)
     await wait(node, 40)
     await node.depose()
@@ -95,7 +95,7 @@ describe("driver diagnostics", () => {
   })
 
   it("distinguish a busy process from one that was not scheduled", async () => {
-    const node = await Driven.leading()
+    const node = await DriverFixture.leading()
     for (const cpuMs of [2000, 0]) {
       node.cpuMs += cpuMs
       node.clock.pass(2000)
@@ -111,7 +111,7 @@ describe("driver diagnostics", () => {
   })
 
   it("log one line of each kind per second, and count the rest", async () => {
-    const node = await Driven.leading()
+    const node = await DriverFixture.leading()
     const synced = (): void => node.events.synced.listeners.forEach((listener) => listener(50))
     for (let i = 0; i < 100; i++) synced()
     await wait(node, 1000)
@@ -120,6 +120,6 @@ describe("driver diagnostics", () => {
       node.lines.map(({ suppressed }) => suppressed),
       [undefined, 99],
     )
-    assert.equal(new SlowLog(node.logger, node.clock, 0).limitMs, Infinity)
+    assert.equal(new SlowLog(node.logger, node.clock, 0).thresholdMs, Infinity)
   })
 })

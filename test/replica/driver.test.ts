@@ -4,7 +4,7 @@ import { BrokenInvariantError, DiskError } from '../../src/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import { BURST_WRITES, PAUSE_MS } from '../../src/replica/writes/commit-news.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
-import { Driven, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
+import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 const MiB = 1024 * 1024
@@ -15,7 +15,7 @@ function writes(count: number): RecordedWrite[] {
 
 describe('the followers', () => {
   it("are notified of a commit immediately when idle, and otherwise with the next entries", async () => {
-    const driven = await Driven.leading(THREE)
+    const driven = await DriverFixture.leading(THREE)
     const { term } = driven.driver.status
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
     const toldAfter = async (matchIndex: number): Promise<(string | number)[][]> => {
@@ -42,7 +42,7 @@ describe('the followers', () => {
      * immediately.
      */
     async function inBurst() {
-      const driven = await Driven.leading(THREE)
+      const driven = await DriverFixture.leading(THREE)
       const { term } = driven.driver.status
       const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
       const wasTold = (): boolean =>
@@ -86,7 +86,7 @@ describe("the core's clock", () => {
   } as const
 
   it("wakes a leader for its next heartbeat, regardless of input since the last one", async () => {
-    const driven = await Driven.leading(THREE)
+    const driven = await DriverFixture.leading(THREE)
     await driven.clock.advance(10 * TICK_MS + 2)
     const untilTimer = (): number => Math.min(...driven.clock.timers)
     const before = untilTimer()
@@ -99,7 +99,7 @@ describe("the core's clock", () => {
   })
 
   it('does not wake a follower between heartbeats', async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     const intervalMs = 2 * TICK_MS + 1
     for (let i = 0; i < 5; i++) {
       await driven.receive(heartbeat)
@@ -110,7 +110,7 @@ describe("the core's clock", () => {
   })
 
   it("counts elapsed time before handling a message, so that a promise lasts its full duration", async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     await driven.receive(heartbeat)
     await driven.clock.advance(TICK_MS / 2)
     for (let i = 0; i < 3; i++) {
@@ -125,7 +125,7 @@ describe("the core's clock", () => {
   })
 
   it('does not count a pause of the process', async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     await driven.receive(heartbeat)
     driven.clock.pass(100 * TICK_MS)
     await driven.clock.settle()
@@ -135,7 +135,7 @@ describe("the core's clock", () => {
 
 describe('group commit', () => {
   it("batches writes from one turn into one append, and those that arrive during it into the next", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.log.held = true
     const before = driven.log.appends.length
     const [a, b, c, d] = writes(4)
@@ -147,7 +147,7 @@ describe('group commit', () => {
     driven.driver.write(d!)
     await driven.clock.settle()
     assert.equal(driven.log.appends.length, before + 1, 'one append at a time')
-    assert.equal(a!.answers.length + b!.answers.length, 0, 'nothing is answered before its write is durable')
+    assert.equal(a!.responses.length + b!.responses.length, 0, 'nothing is answered before its write is durable')
 
     driven.log.release()
     await driven.clock.settle()
@@ -162,7 +162,7 @@ describe('group commit', () => {
   })
 
   it("puts a small write ahead of other clients' large ones, and limits the large ones in flight", async () => {
-    const driven = await Driven.leading(THREE, { maxWaitingBytes: 64 * MiB })
+    const driven = await DriverFixture.leading(THREE, { maxWaitingBytes: 64 * MiB })
     const large = Array.from({ length: 9 }, (_, i) => new RecordedWrite(`large ${i}`, Buffer.alloc(MiB)))
     const appended = (): string[] =>
       driven.log.appends.flat().flatMap(({ entries }) => entries.map(({ size }) => (size > MiB ? 'L' : 's')))
@@ -181,12 +181,12 @@ describe('group commit', () => {
   })
 
   it("responds to each write once, with its own result, in log order", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     const all = writes(50)
     for (const write of all) driven.driver.write(write)
     await driven.clock.settle()
     assert.deepEqual(
-      all.map(({ answers }) => answers.map((answer) => 'revision' in answer && answer.revision)),
+      all.map(({ responses }) => responses.map((answer) => 'revision' in answer && answer.revision)),
       all.map((_, i) => [i + 2]),
     )
   })
@@ -194,7 +194,7 @@ describe('group commit', () => {
 
 describe('promises', () => {
   it("a vote is sent only once it is on disk, and a vote request only once the candidate's own vote is", async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     driven.log.held = true
     const lastLog = { lastLogIndex: 0, lastLogTerm: 0 }
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term: 5, ...lastLog })
@@ -206,7 +206,7 @@ describe('promises', () => {
   })
 
   it("a promise made during a write waits for the write that persists it, not the one in progress", async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     driven.log.held = true
     const lastLog = { lastLogIndex: 0, lastLogTerm: 0 }
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term: 5, ...lastLog })
@@ -227,7 +227,7 @@ describe('promises', () => {
   })
 
   it("a heartbeat is acknowledged without waiting for the disk", async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     await driven.depose()
     await driven.clock.settle()
     driven.log.held = true
@@ -250,7 +250,7 @@ describe('promises', () => {
 
 describe("a failed write", () => {
   it("stops the driver: in-flight writes have an unknown outcome, and queued ones were not executed", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.log.held = true
     const [underWay, queued, late] = writes(3)
     driven.driver.write(underWay!)
@@ -273,7 +273,7 @@ describe("a failed write", () => {
   })
 
   it("does not send its promises", async () => {
-    const driven = await Driven.create(THREE)
+    const driven = await DriverFixture.create(THREE)
     driven.log.held = true
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term: 5, lastLogIndex: 0, lastLogTerm: 0 })
     driven.log.release(new DiskError('the disk is gone'))
@@ -283,7 +283,7 @@ describe("a failed write", () => {
   })
 
   it("during shutdown is reported as an unclean stop", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.log.held = true
     const [write] = writes(1)
     driven.driver.write(write!)
@@ -299,7 +299,7 @@ describe("a failed write", () => {
 
 describe('stop', () => {
   it("responds to everything immediately, waits for the write in progress, then sends nothing", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.log.held = true
     const [underWay, queued] = writes(2)
     driven.driver.write(underWay!)
@@ -315,12 +315,12 @@ describe('stop', () => {
     await stopped
     await driven.clock.advance(100 * TICK_MS)
     assert.deepEqual(driven.failures, [])
-    assert.equal(underWay!.answers.length, 1)
+    assert.equal(underWay!.responses.length, 1)
     assert.equal(driven.clock.timerCount, 0)
   })
 
   it("refuses stale reads too, and ignores messages", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     await driven.driver.stop()
     const read = new RecordedRead('k', new DiskError('the state is closed'))
     driven.driver.readApplied(read)
@@ -332,7 +332,7 @@ describe('stop', () => {
 
 describe('limits', () => {
   it("refuses proposals beyond the count and byte limits as not executed", async () => {
-    const driven = await Driven.leading(['n1'], { maxWaitingProposals: 3, maxWaitingBytes: 1000 })
+    const driven = await DriverFixture.leading(['n1'], { maxWaitingProposals: 3, maxWaitingBytes: 1000 })
     driven.log.held = true
     const all = writes(4)
     for (const write of all) driven.driver.write(write)
@@ -362,7 +362,7 @@ describe('limits', () => {
   })
 
   it("refuses reads beyond the limit, and stops counting completed ones", async () => {
-    const driven = await Driven.leading(THREE, { maxWaitingProposals: 2 })
+    const driven = await DriverFixture.leading(THREE, { maxWaitingProposals: 2 })
     const reads = [1, 2, 3].map(() => new RecordedRead('k'))
     for (const read of reads) driven.driver.read(read)
     assert.deepEqual(
@@ -375,7 +375,7 @@ describe('limits', () => {
     const { term, readContext } = round
     await driven.receive({ type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext })
     assert.deepEqual(
-      reads.map(({ answers }) => answers.length),
+      reads.map(({ responses }) => responses.length),
       [1, 1, 1],
     )
     const next = new RecordedRead('k')
@@ -384,24 +384,24 @@ describe('limits', () => {
   })
 
   it("serves stale reads in time slices, and refuses those beyond the limit", async () => {
-    const driven = await Driven.leading(['n1'], { maxWaitingProposals: 2 })
+    const driven = await DriverFixture.leading(['n1'], { maxWaitingProposals: 2 })
     const get = driven.machine.get.bind(driven.machine)
     driven.machine.get = (key) => (driven.clock.spend(10), get(key))
     const reads = [1, 2, 3, 4].map(() => new RecordedRead('k'))
     for (const read of reads) driven.driver.readApplied(read)
     assert.deepEqual(
-      reads.map(({ answers, code }) => code ?? answers.length),
+      reads.map(({ responses, code }) => code ?? responses.length),
       [1, 0, 0, 'RESOURCE_EXHAUSTED'],
     )
     await driven.clock.settle()
     assert.deepEqual(
-      reads.map(({ answers, code }) => code ?? answers.length),
+      reads.map(({ responses, code }) => code ?? responses.length),
       [1, 1, 1, 'RESOURCE_EXHAUSTED'],
     )
   })
 
   it("refuses proposals while too much state is waiting for a checkpoint", async () => {
-    const driven = await Driven.leading(['n1'], { maxUnwrittenBytes: 30 })
+    const driven = await DriverFixture.leading(['n1'], { maxUnwrittenBytes: 30 })
     const [first, second, third] = writes(3)
     driven.driver.write(first!)
     await driven.clock.settle()
@@ -414,7 +414,7 @@ describe('limits', () => {
   })
 
   it("stops applying while too much state is waiting for a checkpoint, whichever node is leader", async () => {
-    const driven = await Driven.create(['n1', 'n2', 'n3'], { maxUnwrittenBytes: 500 })
+    const driven = await DriverFixture.create(['n1', 'n2', 'n3'], { maxUnwrittenBytes: 500 })
     const leads = { term: 1, from: 'n2', to: 'n1' } as const
     const commands = Array.from({ length: 4 }, (_, i) => new RecordedWrite(`k${i}`, 'v'.repeat(800)))
     const entries = sealEntries(
@@ -439,7 +439,7 @@ describe('limits', () => {
 
 describe('a leader that steps down', () => {
   it("fails queued writes as not executed and logged writes as unknown, and refuses reads in a round", async () => {
-    const driven = await Driven.leading(THREE)
+    const driven = await DriverFixture.leading(THREE)
     driven.log.held = true
     const [inLog, queued] = writes(2)
     driven.driver.write(inLog!)
@@ -452,17 +452,17 @@ describe('a leader that steps down', () => {
     await driven.depose()
     assert.deepEqual([inLog!.failure?.code, inLog!.failure?.notExecuted], ['UNAVAILABLE', false])
     assert.equal(queued!.failure?.notExecuted, true)
-    assert.deepEqual([reads[0]!.code, reads[0]!.answers.length], ['NOT_LEADER', 1])
-    assert.deepEqual(reads[1]!.answers, [], 'its round had not begun, so it waits for the new leader')
+    assert.deepEqual([reads[0]!.code, reads[0]!.responses.length], ['NOT_LEADER', 1])
+    assert.deepEqual(reads[1]!.responses, [], 'its round had not begun, so it waits for the new leader')
     assert.equal(driven.takeSent().at(-1)?.type, 'readIndex')
     driven.log.release()
     await driven.clock.settle()
-    assert.deepEqual([inLog!.answers.length, queued!.answers.length], [1, 1])
+    assert.deepEqual([inLog!.responses.length, queued!.responses.length], [1, 1])
     assert.deepEqual(driven.failures, [])
   })
 
   it("then redirects to the new leader at its reported address", async () => {
-    const driven = await Driven.leading(THREE)
+    const driven = await DriverFixture.leading(THREE)
     await driven.depose()
     await driven.depose()
     const [write] = writes(1)
@@ -477,13 +477,13 @@ describe('a leader that steps down', () => {
 
 describe("an unreadable state", () => {
   it("fails every read in the round once, and stops the node", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     const error = new DiskError('the state is broken')
     const reads = [new RecordedRead('k'), new RecordedRead('k', error), new RecordedRead('k')]
     for (const read of reads) driven.driver.read(read)
     await driven.clock.settle()
     assert.deepEqual(
-      reads.map(({ answers }) => answers.length),
+      reads.map(({ responses }) => responses.length),
       [1, 1, 1],
     )
     assert.deepEqual(
@@ -494,7 +494,7 @@ describe("an unreadable state", () => {
   })
 
   it("treats any error other than a disk failure as a broken invariant", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     const read = new RecordedRead('k', new TypeError('a mistake'))
     driven.driver.readApplied(read)
     assert.equal(read.code, 'UNAVAILABLE')
@@ -504,7 +504,7 @@ describe("an unreadable state", () => {
 
 describe("a flood of writes alongside an occasional write", () => {
   it("is appended batch by batch, even with high latency to the followers", async () => {
-    const driven = await Driven.leading(['n1', 'n2', 'n3'], { maxWaitingProposals: 1000 })
+    const driven = await DriverFixture.leading(['n1', 'n2', 'n3'], { maxWaitingProposals: 1000 })
     const { data, kind } = new RecordedWrite('k')
     for (let i = 0; i <= 500; i++) driven.driver.write({ data, kind, session: i < 500 ? 1 : 2 })
     const logged = (): number => driven.log.appends.flat().flatMap(({ entries }) => entries).length

@@ -13,7 +13,7 @@ import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/com
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { fastPut } from '../nilext/support.ts'
 import { heartbeat, heartbeatReply, readIndex } from '../raft/support/messages.ts'
-import { Driven, RecordedRead } from './support/driven.ts'
+import { DriverFixture, RecordedRead } from './support/driven.ts'
 
 const NO_CONFLICT = { conflictIndex: 0, conflictTerm: 0 }
 const THREE = ['n1', 'n2', 'n3']
@@ -21,7 +21,7 @@ const THREE = ['n1', 'n2', 'n3']
 /** Records what a client receives, in order. */
 class Client {
   user: string | undefined = undefined
-  readonly heard: string[] = []
+  readonly received: string[] = []
   readonly holdings: Holding[] = []
   session = 0
 
@@ -30,9 +30,9 @@ class Client {
       user: this.user,
       succeed: ({ session, revision }) => {
         this.session = session
-        this.heard.push(`${id} written at ${revision}`)
+        this.received.push(`${id} written at ${revision}`)
       },
-      fail: ({ code }) => void this.heard.push(`${id} refused: ${code}`),
+      fail: ({ code }) => void this.received.push(`${id} refused: ${code}`),
       held: this.listener(id),
     }
   }
@@ -40,7 +40,7 @@ class Client {
   listener(id: number): HoldListener {
     return (holding) => {
       if (holding !== undefined) this.holdings.push(holding)
-      this.heard.push(holding === undefined ? `${id} not held` : `${id} held`)
+      this.received.push(holding === undefined ? `${id} not held` : `${id} held`)
     }
   }
 
@@ -51,8 +51,8 @@ class Client {
 }
 
 describe('a follower', () => {
-  async function following(): Promise<Driven> {
-    const driven = await Driven.create(THREE)
+  async function following(): Promise<DriverFixture> {
+    const driven = await DriverFixture.create(THREE)
     await driven.depose()
     return driven
   }
@@ -64,10 +64,10 @@ describe('a follower', () => {
     driven.driver.hold(fastPut(7, 1, 'a'), undefined, client.listener(1))
     driven.driver.hold(fastPut(8, 1, 'a'), undefined, client.listener(2))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['2 not held'])
+    assert.deepEqual(client.received, ['2 not held'])
     driven.log.release()
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['2 not held', '1 held'])
+    assert.deepEqual(client.received, ['2 not held', '1 held'])
     const { term } = driven.driver.status
     assert.deepEqual(client.holdings, [{ term, configuration: 0, rights: 0, quorum: 0 }])
     const { held } = await driven.log.open({ tailBytes: 0, anchorIndex: 0 })
@@ -114,20 +114,20 @@ describe('a follower', () => {
     const client = new Client()
     driven.driver.hold(fastPut(7, 1, 'a'), undefined, client.listener(1))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 not held'])
+    assert.deepEqual(client.received, ['1 not held'])
   })
 })
 
 describe('a leader', () => {
   /** A leader that has committed, with the session of a client. */
-  async function leading(voters?: string[]): Promise<{ driven: Driven; client: Client; session: number }> {
-    const driven = await Driven.leading(voters)
+  async function leading(voters?: string[]): Promise<{ driven: DriverFixture; client: Client; session: number }> {
+    const driven = await DriverFixture.leading(voters)
     const client = new Client()
     const data = encodeSessionChange({ type: 'open', ttlMs: 0 })
     driven.driver.write({ request: client.request(0), kind: EntryKind.Session, data })
     await driven.clock.settle()
     await driven.agree()
-    client.heard.length = 0
+    client.received.length = 0
     return { driven, client, session: client.session }
   }
 
@@ -136,10 +136,10 @@ describe('a leader', () => {
     driven.log.held = true
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, [])
+    assert.deepEqual(client.received, [])
     driven.log.release()
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 held', '1 written at 2'])
+    assert.deepEqual(client.received, ['1 held', '1 written at 2'])
     assert.equal(client.holdings[0]?.quorum, 1)
   })
 
@@ -152,19 +152,19 @@ describe('a leader', () => {
     await driven.clock.settle()
     driven.log.release()
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 written at 1', '2 refused: SESSION_EXPIRED'])
+    assert.deepEqual(client.received, ['1 written at 1', '2 refused: SESSION_EXPIRED'])
   })
 
   it("does not hold a write while an earlier entry may revoke permission for it", async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const { data } = fastPut(session, 1, 'b')
-    driven.driver.write({ request: client.request(1), kind: EntryKind.Command, data, changesRights: true })
+    driven.driver.write({ request: client.request(1), kind: EntryKind.Command, data, changesPermissions: true })
     driven.driver.write(client.write(2, session, 'a'))
     await driven.clock.settle()
     driven.log.release()
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 written at 2', '2 written at 3'])
+    assert.deepEqual(client.received, ['1 written at 2', '2 written at 3'])
   })
 
   it("does not hold a write in another user's session: it is refused when applied", async () => {
@@ -180,7 +180,7 @@ describe('a leader', () => {
     const command = { ...client.write(1, session, 'a'), data: withUser(fast.data, ''), fast }
     driven.driver.write(command)
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['0 written at 1', '1 refused: SESSION_EXPIRED'])
+    assert.deepEqual(client.received, ['0 written at 1', '1 refused: SESSION_EXPIRED'])
   })
 
   it("promises nothing to a session that has no room for the response", async () => {
@@ -192,17 +192,17 @@ describe('a leader', () => {
       if (sequence % 50 === 0) await driven.clock.settle()
     }
     await driven.clock.settle()
-    client.heard.length = 0
+    client.received.length = 0
     driven.driver.write(client.write(5000, session, 'a'))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['5000 refused: RESOURCE_EXHAUSTED'])
+    assert.deepEqual(client.received, ['5000 refused: RESOURCE_EXHAUSTED'])
   })
 
   it("makes reads of all keys and of a lease's keys wait for all held writes", async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 held'])
+    assert.deepEqual(client.received, ['1 held'])
     const call = { keys: [], revision: 0, consistency: 'linearizable' } as const
     const leases = { leases: [7n], keys: true, renew: false }
     const range = { ...WHOLE_RANGE, from: Buffer.alloc(0), to: undefined }
@@ -215,7 +215,7 @@ describe('a leader', () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
-    assert.deepEqual(client.heard, ['1 held'])
+    assert.deepEqual(client.received, ['1 held'])
     const appends = driven.takeSent()
     const [of, other] = [new RecordedRead('a'), new RecordedRead('b')]
     for (const read of [of, other]) driven.driver.read(read)
@@ -226,9 +226,9 @@ describe('a leader', () => {
       const { readContext } = message
       await driven.receive({ type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext })
     }
-    assert.deepEqual([of.answers, other.answers], [[], [undefined]])
+    assert.deepEqual([of.responses, other.responses], [[], [undefined]])
     await driven.agree(appends)
-    assert.deepEqual(of.answers, ['v'])
+    assert.deepEqual(of.responses, ['v'])
   })
 
   it('gives followers a read index that covers the writes that it holds', async () => {
@@ -237,7 +237,7 @@ describe('a leader', () => {
     await driven.clock.settle()
     await driven.receive(readIndex())
     const reply = driven.takeSent().find((sent) => sent.type === 'readIndexReply')!
-    assert.deepEqual([client.heard, reply.index], [['1 held'], reply.leaderCommit + 1])
+    assert.deepEqual([client.received, reply.index], [['1 held'], reply.leaderCommit + 1])
   })
 
   it("does not serve a read of a held key that is confirmed in the cycle in which it steps down", async () => {
@@ -249,7 +249,7 @@ describe('a leader', () => {
     await driven.clock.settle()
     const { term, readContext } = driven.takeSent().findLast((sent) => sent.type === 'heartbeat')!
     await driven.receive(heartbeatReply({ term, readContext }), heartbeat({ from: 'n3', term: term + 1 }))
-    assert.deepEqual([held.code, held.answers.length, other.answers], ['NOT_LEADER', 1, [undefined]])
+    assert.deepEqual([held.code, held.responses.length, other.responses], ['NOT_LEADER', 1, [undefined]])
   })
 
   it("refuses waiting reads when another node becomes leader: only that node knows the outcome", async () => {

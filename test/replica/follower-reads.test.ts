@@ -3,23 +3,23 @@ import { describe, it } from 'node:test'
 import { EntryKind, LOG_START } from '../../src/raft/types.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import type { ReadAnswer } from '../../src/wire/reads.ts'
+import type { ReadResponse } from '../../src/wire/reads.ts'
 import { append, heartbeat, readIndexReply } from '../raft/support/messages.ts'
-import { Driven, IGNORED, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, IGNORED, RecordedRead, RecordedWrite } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 const PUTS = ['a', 'b'].map((key) => ({ kind: EntryKind.Command, data: new RecordedWrite(key).data }))
 const ENTRIES = sealEntries(LOG_START, 1, PUTS)
 
-async function following(): Promise<Driven> {
-  const driven = await Driven.create(THREE)
+async function following(): Promise<DriverFixture> {
+  const driven = await DriverFixture.create(THREE)
   await driven.depose()
   driven.takeSent()
   return driven
 }
 
 /** Has the leader reply to the only message sent to it, a read index request. */
-async function replyWith(driven: Driven, index: number): Promise<void> {
+async function replyWith(driven: DriverFixture, index: number): Promise<void> {
   await driven.clock.settle()
   const [request, ...others] = driven.takeSent()
   assert.ok(request?.type === 'readIndex' && others.length === 0)
@@ -34,12 +34,12 @@ describe("a follower's driver", () => {
     await replyWith(driven, 2)
     await driven.receive(append({ entries: ENTRIES.slice(0, 1) }))
     assert.deepEqual(
-      reads.map(({ answers }) => answers),
+      reads.map(({ responses }) => responses),
       [[], []],
     )
     await driven.receive(append({ after: ENTRIES[0]!, entries: ENTRIES.slice(1) }))
     assert.deepEqual(
-      reads.map(({ answers }) => answers),
+      reads.map(({ responses }) => responses),
       [['v'], ['v']],
     )
   })
@@ -67,7 +67,7 @@ describe("a follower's driver", () => {
     const driven = await following()
     await driven.receive(append({ entries: ENTRIES, leaderCommit: 2 }))
     driven.takeSent()
-    const pages: ReadAnswer[] = []
+    const pages: ReadResponse[] = []
     const range = { ...WHOLE_RANGE, from: Buffer.from('a'), to: undefined, limit: 1 }
     const body = { keys: [], range, consistency: 'linearizable', revision: 0 } as const
     driven.driver.read({ ...IGNORED, body, succeed: (page) => void pages.push(page) })
@@ -80,7 +80,7 @@ describe("a follower's driver", () => {
       [pages[0].revision, undefined],
     )
 
-    const leader = await Driven.leading(THREE)
+    const leader = await DriverFixture.leading(THREE)
     await leader.receive({ ...replies[0]!, from: 'n2', to: 'n1' })
     assert.deepEqual(leader.heldRevisions, [pages[0].revision])
   })

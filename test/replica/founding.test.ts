@@ -9,7 +9,7 @@ describe('a node with an empty disk', () => {
    * Returns whether a new node n1 participates after meeting these peers.
    * @param logBatch what n2 reports afterward; 0 if it is not participating
    */
-  async function takesPart(others: readonly Pick<Peer, 'id' | 'isNew'>[], logBatch = 0): Promise<boolean> {
+  async function participates(others: readonly Pick<Peer, 'id' | 'isNew'>[], logBatch = 0): Promise<boolean> {
     const fixture = new Fixture()
     fixture.isNew = true
     await fixture.restart()
@@ -19,10 +19,10 @@ describe('a node with an empty disk', () => {
     let took = 0
     const [promise, preVote] = [PROMISE, [{ ...REPLY, type: 'preVoteReply' }] as const]
     for (const messages of [promise, preVote])
-      fixture.peers.heard('n2', messages, logBatch, () => void took++)
+      fixture.peers.receive('n2', messages, logBatch, () => void took++)
     await fixture.clock.settle()
     assert.equal(fixture.peers.greeting().isNew, took === 0)
-    assert.equal(fixture.peers.tell(5), took === 0 ? 0 : 5)
+    assert.equal(fixture.peers.batchToReport(5), took === 0 ? 0 : 5)
     return took === 2
   }
 
@@ -31,8 +31,8 @@ describe('a node with an empty disk', () => {
       { id: 'n2', isNew: true },
       { id: 'n3', isNew: true },
     ]
-    assert.equal(await takesPart([two]), false)
-    assert.equal(await takesPart([two, three]), true)
+    assert.equal(await participates([two]), false)
+    assert.equal(await participates([two, three]), true)
   })
 
   it("reports which nodes it is waiting for, and again when one of them connects", async () => {
@@ -46,10 +46,10 @@ describe('a node with an empty disk', () => {
   })
 
   it("participates if a node that has participated knows its disk", async () => {
-    assert.equal(await takesPart([{ id: 'n2', isNew: false }]), true)
+    assert.equal(await participates([{ id: 'n2', isNew: false }]), true)
   })
 
   it("participates if a node that knows its disk does so later: n3 may have left since meeting that node", async () => {
-    assert.equal(await takesPart([{ id: 'n2', isNew: true }], 1), true)
+    assert.equal(await participates([{ id: 'n2', isNew: true }], 1), true)
   })
 })

@@ -56,7 +56,7 @@ describe("the history limit", () => {
   it("is logged once, before any history is discarded", () => {
     const { limit, warnings } = limitOf({}, 10 * GIB)
     const use = { bytes: 900 * MIB, indexBytes: 0, nextRevision: 77 }
-    assert.ok(Math.abs(limit.usedPart(use) - 0.879) < 0.001)
+    assert.ok(Math.abs(limit.usedRatio(use) - 0.879) < 0.001)
     limit.check(use)
     assert.deepEqual(warnings, [])
     for (let i = 0; i < 2; i++) limit.check({ ...use, indexBytes: 60 * MIB })

@@ -11,9 +11,9 @@ import { LongReads } from '../../src/replica/long-reads.ts'
 import type { PendingRead } from '../../src/replica/pending.ts'
 import { tooBusy } from '../../src/replica/refusals.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
-import type { ReadAnswer } from '../../src/wire/reads.ts'
+import type { ReadResponse } from '../../src/wire/reads.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Driven, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, RecordedWrite } from './support/driven.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
@@ -39,15 +39,15 @@ class SlowRead implements PastRead {
 /** A read at revision 7, and its outcome. */
 class Call implements PendingRead {
   readonly body = { keys: [], revision: 7, consistency: 'linearizable' } as const
-  readonly answers: (number | ErrorDetail)[] = []
+  readonly responses: (number | ErrorDetail)[] = []
 
-  succeed({ revision, entries }: ReadAnswer): void {
+  succeed({ revision, entries }: ReadResponse): void {
     assert.deepEqual(entries, [])
-    this.answers.push(revision)
+    this.responses.push(revision)
   }
 
   fail(error: ErrorDetail): void {
-    this.answers.push(error)
+    this.responses.push(error)
   }
 }
 
@@ -71,11 +71,11 @@ describe("historical reads", () => {
   it("complete immediately if they cost nothing, and refusals include the oldest revision", () => {
     const { reads } = queue()
     const [one, other] = [new Call(), new Call()]
-    reads.begin(new SlowRead(0), one)
-    reads.begin(new SlowRead(0, COMPACTED), other)
-    assert.deepEqual(one.answers, [7])
+    reads.submit(new SlowRead(0), one)
+    reads.submit(new SlowRead(0, COMPACTED), other)
+    assert.deepEqual(one.responses, [7])
     const detail = { code: 'COMPACTED', message: 'in words', notExecuted: true, leader: undefined }
-    assert.deepEqual(other.answers, [{ ...detail, oldestRevision: 5 }])
+    assert.deepEqual(other.responses, [{ ...detail, oldestRevision: 5 }])
   })
 
   it("take turns, so a long one does not block the others", async () => {
@@ -84,7 +84,7 @@ describe("historical reads", () => {
     const begin = (name: string, pieces: number): void => {
       const reply = new Call()
       reply.succeed = () => void order.push(name)
-      reads.begin(new SlowRead(pieces), reply)
+      reads.submit(new SlowRead(pieces), reply)
     }
     begin('long', 40)
     begin('short', 3)
@@ -97,25 +97,25 @@ describe("historical reads", () => {
   it("are refused when too many are waiting or the node stops", async () => {
     const { clock, reads } = queue()
     const waiting = Array.from({ length: 1000 }, () => new Call())
-    for (const reply of waiting) reads.begin(new SlowRead(2, COMPACTED), reply)
+    for (const reply of waiting) reads.submit(new SlowRead(2, COMPACTED), reply)
     const late = new Call()
-    reads.begin(new SlowRead(2), late)
-    assert.equal((late.answers[0] as ErrorDetail).code, 'RESOURCE_EXHAUSTED')
+    reads.submit(new SlowRead(2), late)
+    assert.equal((late.responses[0] as ErrorDetail).code, 'RESOURCE_EXHAUSTED')
     reads.stop(STOPPING)
-    reads.begin(new SlowRead(0), late)
+    reads.submit(new SlowRead(0), late)
     await clock.settle()
-    assert.equal((late.answers[1] as ErrorDetail).code, 'UNAVAILABLE')
-    for (const { answers } of waiting) assert.deepEqual(answers, [STOPPING])
+    assert.equal((late.responses[1] as ErrorDetail).code, 'UNAVAILABLE')
+    for (const { responses } of waiting) assert.deepEqual(responses, [STOPPING])
   })
 
   it("take turns by connection, and are not refused because of another connection's reads", async () => {
     const { clock, reads } = queue()
     const flood = Array.from({ length: 1001 }, () => Object.assign(new Call(), { connection: 1 }))
-    for (const call of flood) reads.begin(new SlowRead(5), call)
+    for (const call of flood) reads.submit(new SlowRead(5), call)
     let before = -1
     const other = Object.assign(new Call(), { connection: 2 })
-    other.succeed = () => void (before = flood.filter(({ answers }) => answers[0] === 7).length)
-    reads.begin(new SlowRead(5), other)
+    other.succeed = () => void (before = flood.filter(({ responses }) => responses[0] === 7).length)
+    reads.submit(new SlowRead(5), other)
     await clock.settle()
     assert.equal(before, 0)
   })
@@ -123,23 +123,23 @@ describe("historical reads", () => {
   it("stop when their client disconnects", async () => {
     const { clock, failures, reads } = queue()
     const call = Object.assign(new Call(), { congested: false })
-    reads.begin(new SlowRead(2, new Error('it was read to its end')), call)
+    reads.submit(new SlowRead(2, new Error('it was read to its end')), call)
     call.congested = true
     await clock.settle()
-    assert.deepEqual([failures, call.answers.length], [[], 1])
+    assert.deepEqual([failures, call.responses.length], [[], 1])
   })
 
   it("stop the node if history is unreadable, and get a response when it stops", async () => {
     const { clock, failures, reads } = queue()
     const error = new Error('damaged')
     const [one, other] = [new Call(), new Call()]
-    reads.begin(new SlowRead(2, error), one)
-    reads.begin(new SlowRead(2), other)
+    reads.submit(new SlowRead(2, error), one)
+    reads.submit(new SlowRead(2), other)
     await clock.settle()
     assert.deepEqual(failures, [error])
-    assert.deepEqual([one.answers, other.answers], [[], []])
+    assert.deepEqual([one.responses, other.responses], [[], []])
     reads.stop(STOPPING)
-    assert.deepEqual([one.answers, other.answers], [[STOPPING], [STOPPING]])
+    assert.deepEqual([one.responses, other.responses], [[STOPPING], [STOPPING]])
   })
 })
 
@@ -243,7 +243,7 @@ describe('compaction by the leader', () => {
   })
 
   it("goes through the log, with a timestamp", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     for (let i = 0; i < 5; i++) driven.driver.write(new RecordedWrite('k', `${i}`))
     driven.compactTo = 3
     await driven.clock.advance(500)

@@ -10,7 +10,7 @@ import { verifySnapshot } from '../../src/storage/snapshot/builder.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { bytes, LogMaker, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Driven, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, RecordedRead, RecordedWrite } from './support/driven.ts'
 
 /** Each turn deletes 1000 keys. */
 const KEYS = 5000
@@ -35,7 +35,7 @@ function write(operation: Operation): RecordedWrite {
 
 describe('a deletion of many keys', () => {
   it("yields to other work, but blocks reads and writes until it completes", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     const { clock, driver, machine } = driven
     driver.write(write(putMany('k')))
     await clock.settle()
@@ -49,7 +49,7 @@ describe('a deletion of many keys', () => {
           driver.readApplied(stale)
           driver.write(later)
         }
-        assert.deepEqual([machine.revision, stale.answers, later.answers], [revision, [], []])
+        assert.deepEqual([machine.revision, stale.responses, later.responses], [revision, [], []])
       }
       if (!deleting.succeeded) clock.soon(look)
     }
@@ -57,13 +57,13 @@ describe('a deletion of many keys', () => {
     look()
     await clock.settle()
     assert.ok(turns > 1, `${turns} turns`)
-    assert.deepEqual([stale.answers, later.succeeded], [[undefined], true])
+    assert.deepEqual([stale.responses, later.succeeded], [[undefined], true])
     assert.deepEqual([machine.revision, driven.failures], [revision + 2, []])
   })
 
   it('waits for checkpoints when its changes would take too much memory', async () => {
     const maxUnwrittenBytes = 200_000
-    const { driver, clock, machine } = await Driven.leading(['n1'], { maxUnwrittenBytes })
+    const { driver, clock, machine } = await DriverFixture.leading(['n1'], { maxUnwrittenBytes })
     for (const prefix of ['a', 'b', 'c']) {
       driver.write(write(putMany(`k${prefix}`)))
       await clock.advance(1100)

@@ -47,14 +47,14 @@ class Fixture {
 
   alter(id: string, change: Partial<PeerView>): void {
     this.#peers = this.#peers.map((peer) => (peer.id === id ? { ...peer, ...change } : peer))
-    if (change.connected === false) this.leadership.lost()
+    if (change.connected === false) this.leadership.peerLost()
   }
 }
 
 describe("a leadership transfer", () => {
   it("completes when the new leader is known", async () => {
     const fixture = new Fixture('n2', 'n3')
-    const transfer = new Outcome(fixture.leadership.begin('n2'))
+    const transfer = new Outcome(fixture.leadership.transferTo('n2'))
     assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2'] }])
     fixture.become({ ...LEADING, transferring: true })
     fixture.become(DEPOSED)
@@ -69,13 +69,13 @@ describe("a leadership transfer", () => {
     const fixture = new Fixture('n2', 'n3', 'n4', 'n5')
     fixture.alter('n3', { connected: false })
     fixture.alter('n4', { features: [] })
-    void fixture.leadership.begin().catch(() => {})
+    void fixture.leadership.transferTo().catch(() => {})
     assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2', 'n5'] }])
   })
 
   it("is already complete if the target is the leader", async () => {
     const fixture = new Fixture('n2')
-    assert.deepEqual(await fixture.leadership.begin('n1'), { leader: 'n1', term: 3 })
+    assert.deepEqual(await fixture.leadership.transferTo('n1'), { leader: 'n1', term: 3 })
     assert.deepEqual(fixture.inputs, [])
   })
 
@@ -86,13 +86,13 @@ describe("a leadership transfer", () => {
     ]
     for (const [status, message] of ends) {
       const fixture = new Fixture('n2', 'n3')
-      const transfer = fixture.leadership.begin('n2')
+      const transfer = fixture.leadership.transferTo('n2')
       fixture.become({ ...LEADING, transferring: true })
       fixture.become(status)
       await assert.rejects(transfer, { code: 'TIMEOUT', message })
     }
     const fixture = new Fixture('n2', 'n3')
-    const transfer = new Outcome(fixture.leadership.begin())
+    const transfer = new Outcome(fixture.leadership.transferTo())
     fixture.become(DEPOSED)
     await fixture.clock.advance(3 * ELECTION_MS)
     assert.match(transfer.error!.message, /no other node has taken over in time: no new leader is known yet/)
@@ -103,7 +103,7 @@ describe("a leadership transfer", () => {
     fixture.alter('n2', { connected: false })
     fixture.alter('n3', { features: [] })
     const refused = async (to: string | undefined, code: string, message: string): Promise<void> => {
-      await assert.rejects(fixture.leadership.begin(to), { code, message })
+      await assert.rejects(fixture.leadership.transferTo(to), { code, message })
     }
     await refused('n9', 'INVALID_ARGUMENT', 'unknown node n9: the members are n1, n2, n3')
     await refused('n2', 'UNAVAILABLE', 'n1 is the leader, and n2 is not connected to it')

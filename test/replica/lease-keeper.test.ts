@@ -4,7 +4,7 @@ import { Level } from '../../src/kv/feature-level.ts'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { EntryKind, type Role } from '../../src/raft/types.ts'
 import type { PendingRead, PendingWrite } from '../../src/replica/pending.ts'
-import { LeaseKeeper, CHECK_MS, MAX_IN_CHECK } from '../../src/replica/lease-keeper.ts'
+import { LeaseKeeper, CHECK_MS, MAX_LEASES_PER_CHECK } from '../../src/replica/lease-keeper.ts'
 import { leadershipLost } from '../../src/replica/refusals.ts'
 import { encodeTimeStamp } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
@@ -20,7 +20,7 @@ class Leader {
   readonly replica: Replica
   readonly keeper: LeaseKeeper
   status: { role: Role; term: number; leader: undefined } = { role: 'leader', term: 1, leader: undefined }
-  readonly answers: (readonly LeaseStatus[] | string)[] = []
+  readonly responses: (readonly LeaseStatus[] | string)[] = []
   /** The reason for the latest refusal. */
   reason = ''
   readonly proposed: PendingWrite[] = []
@@ -48,16 +48,16 @@ class Leader {
     succeeded(this.replica.run({ type: 'grantLease', lease, ttlMs }))
   }
 
-  ask(lease: bigint | bigint[], renew: boolean, keys = false): void {
+  query(lease: bigint | bigint[], renew: boolean, keys = false): void {
     const call: PendingRead = {
       body: { keys: [], revision: 0, consistency: 'linearizable' },
-      succeed: ({ rest }) => void this.answers.push(rest!.leases!),
+      succeed: ({ rest }) => void this.responses.push(rest!.leases!),
       fail: ({ code, message }) => {
         this.reason = message
-        this.answers.push(code)
+        this.responses.push(code)
       },
     }
-    this.keeper.answer(call, { leases: [lease].flat(), renew, keys })
+    this.keeper.serveQuery(call, { leases: [lease].flat(), renew, keys })
   }
 
   /** Advances time as the driver does. Returns the expiries, each as a function that applies it. */
@@ -81,9 +81,9 @@ class Leader {
     this.apply({ kind: EntryKind.Time, data: encodeTimeStamp(clusterTimeMs) })
   }
 
-  leftMs(lease: bigint): number {
-    this.ask(lease, false)
-    return (this.answers.pop() as LeaseStatus[])[0]!.leftMs
+  remainingMs(lease: bigint): number {
+    this.query(lease, false)
+    return (this.responses.pop() as LeaseStatus[])[0]!.leftMs
   }
 
   /** The IDs of the existing leases. */
@@ -111,12 +111,12 @@ describe('the leader and its leases', () => {
     leader.replica.run({ type: 'put', key: bytes('k'), value: bytes('x'), lease: 7n })
     for (let i = 0; i < 5; i++) {
       assert.deepEqual(leader.pass(TTL - 50), [])
-      leader.ask(7n, true)
+      leader.query(7n, true)
     }
     leader.pass(1000)
-    leader.ask(7n, false, true)
-    leader.ask(9n, true)
-    assert.deepEqual(leader.answers.slice(-3), [
+    leader.query(7n, false, true)
+    leader.query(9n, true)
+    assert.deepEqual(leader.responses.slice(-3), [
       [{ ttlMs: TTL, leftMs: TTL, keys: [] }],
       [{ ttlMs: TTL, leftMs: TTL - 1000, keys: [bytes('k')] }],
       [{ ttlMs: 0, leftMs: 0, keys: [] }],
@@ -131,8 +131,8 @@ describe('the leader and its leases', () => {
     leader.pass(50)
     const { machine } = leader.replica
     const count = Math.ceil(KV_LIMITS.maxLeaseBytes / machine.leases.find(7n)!.size) + 1
-    leader.ask(Array<bigint>(count).fill(7n), false, true)
-    assert.deepEqual(leader.answers, ['INVALID_ARGUMENT'])
+    leader.query(Array<bigint>(count).fill(7n), false, true)
+    assert.deepEqual(leader.responses, ['INVALID_ARGUMENT'])
     assert.match(leader.reason, /request fewer leases at a time/)
   })
 
@@ -140,12 +140,12 @@ describe('the leader and its leases', () => {
     const leader = await Leader.create()
     leader.grant(7n)
     const [expire] = leader.pass(TTL + 2 * CHECK_MS)
-    leader.ask(7n, true)
-    leader.ask(7n, false)
-    assert.deepEqual(leader.answers, [[{ ttlMs: TTL, leftMs: 0, keys: [] }]])
+    leader.query(7n, true)
+    leader.query(7n, false)
+    assert.deepEqual(leader.responses, [[{ ttlMs: TTL, leftMs: 0, keys: [] }]])
     assert.deepEqual(leader.pass(TTL), [], 'it is not ended twice')
     expire!()
-    assert.deepEqual(leader.answers.at(-1), [{ ttlMs: 0, leftMs: 0, keys: [] }])
+    assert.deepEqual(leader.responses.at(-1), [{ ttlMs: 0, leftMs: 0, keys: [] }])
   })
 
   it("refuses waiting and later renewals after losing leadership", async () => {
@@ -155,11 +155,11 @@ describe('the leader and its leases', () => {
     leader.keeper.due()
     leader.clock.pass(TTL)
     const [expiry] = leader.keeper.due()
-    leader.ask(7n, true)
+    leader.query(7n, true)
     leader.status = { ...leader.status, role: 'follower' }
     expiry!.request!.fail(leadershipLost('over'))
-    leader.ask(7n, true)
-    assert.deepEqual(leader.answers, ['NOT_LEADER', 'NOT_LEADER'])
+    leader.query(7n, true)
+    assert.deepEqual(leader.responses, ['NOT_LEADER', 'NOT_LEADER'])
     assert.deepEqual(leader.pass(TTL), [])
   })
 
@@ -168,8 +168,8 @@ describe('the leader and its leases', () => {
     leader.grant(7n)
     assert.equal(leader.pass(TTL + 2 * CHECK_MS).length, 1)
     leader.status = { ...leader.status, term: 2 }
-    leader.ask(7n, true)
-    assert.deepEqual(leader.answers, ['NOT_LEADER'])
+    leader.query(7n, true)
+    assert.deepEqual(leader.responses, ['NOT_LEADER'])
     assert.deepEqual(leader.pass(TTL), [])
     leader.replica.machine.apply({ ...leader.replica.log.add(0), term: 2 })
     leader.pass(50)
@@ -201,7 +201,7 @@ describe('many leases', () => {
     leader.pass(50)
     for (const id of ids) if (id % 3n === 0n) leader.replica.run({ type: 'revokeLease', lease: id })
     leader.pass(500)
-    leader.ask(
+    leader.query(
       ids.filter((id) => id % 4n === 0n),
       true,
     )
@@ -215,13 +215,13 @@ describe('many leases', () => {
   it("are taken over in steps, and not checked again while idle", async () => {
     const leader = await Leader.create()
     const { leases } = leader.replica.machine
-    for (let id = 1n; id <= MAX_IN_CHECK + 10; id++) leases.grant(id, TTL, 0)
+    for (let id = 1n; id <= MAX_LEASES_PER_CHECK + 10; id++) leases.grant(id, TTL, 0)
     leader.reelect(0)
     const tracked = (): number => [...leases.all()].filter(({ endsAt }) => endsAt > 0).length
     leader.pass(50)
-    assert.equal(tracked(), MAX_IN_CHECK)
+    assert.equal(tracked(), MAX_LEASES_PER_CHECK)
     leader.pass(50)
-    assert.equal(tracked(), MAX_IN_CHECK + 10)
+    assert.equal(tracked(), MAX_LEASES_PER_CHECK + 10)
     Object.defineProperty(leases.find(500n), 'endsAt', { get: () => assert.fail('it is looked at') })
     assert.deepEqual(leader.pass(TTL / 2), [])
   })
@@ -237,7 +237,7 @@ describe('many leases', () => {
       (query) =>
         new Promise<LeasePage | undefined>((resolve, reject) => {
           const body = { keys: [], revision: 0, consistency: 'linearizable' } as const
-          leader.keeper.answer(
+          leader.keeper.serveQuery(
             { body, succeed: ({ rest }) => resolve(rest), fail: ({ message }) => reject(new Error(message)) },
             query,
           )
@@ -284,7 +284,7 @@ describe('a long lease', () => {
     const leader = await stamped()
     assert.deepEqual(leader.pass(1000), [])
     leader.reelect(100_001)
-    assert.deepEqual([leader.leftMs(7n), leader.leftMs(8n)], [LONG - 90_000, TTL])
+    assert.deepEqual([leader.remainingMs(7n), leader.remainingMs(8n)], [LONG - 90_000, TTL])
     leader.reelect(2 * LONG)
     for (const expire of leader.pass(50)) expire()
     assert.deepEqual(leader.leases, [8n])
@@ -293,24 +293,24 @@ describe('a long lease', () => {
   it('is renewed through the log, in batches, and a short one is not', async () => {
     const leader = await stamped()
     leader.reelect(100_000)
-    leader.ask(8n, true)
-    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 0])
-    for (let i = 0; i < 3; i++) leader.ask(7n, true)
-    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 1])
+    leader.query(8n, true)
+    assert.deepEqual([leader.responses.length, leader.proposed.length], [1, 0])
+    for (let i = 0; i < 3; i++) leader.query(7n, true)
+    assert.deepEqual([leader.responses.length, leader.proposed.length], [1, 1])
     leader.apply(leader.proposed.pop()!)
-    assert.equal(leader.answers.length, 2)
+    assert.equal(leader.responses.length, 2)
     leader.apply(leader.proposed.pop()!)
-    assert.deepEqual([leader.answers.length, leader.proposed.length], [4, 0])
+    assert.deepEqual([leader.responses.length, leader.proposed.length], [4, 0])
     leader.reelect(100_000)
-    assert.equal(leader.leftMs(7n), LONG)
+    assert.equal(leader.remainingMs(7n), LONG)
   })
 
   it('is not renewed if the entry is lost', async () => {
     const leader = await stamped()
-    leader.ask(7n, true)
-    leader.ask(7n, true)
+    leader.query(7n, true)
+    leader.query(7n, true)
     leader.proposed.pop()!.request!.fail(leadershipLost('over'))
-    assert.deepEqual(leader.answers, ['NOT_LEADER', 'NOT_LEADER'])
+    assert.deepEqual(leader.responses, ['NOT_LEADER', 'NOT_LEADER'])
   })
 
   it('is stamped only once the feature level allows it', async () => {
@@ -318,11 +318,11 @@ describe('a long lease', () => {
     leader.replica.raise(Level.EtcdRules)
     leader.grant(7n, LONG)
     assert.deepEqual(leader.pass(1000), [])
-    leader.ask(7n, true)
-    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 0])
+    leader.query(7n, true)
+    assert.deepEqual([leader.responses.length, leader.proposed.length], [1, 0])
     leader.replica.raise()
     for (const stamp of leader.pass(CHECK_MS)) stamp()
     leader.reelect(100_001)
-    assert.equal(leader.leftMs(7n), LONG - 90_000)
+    assert.equal(leader.remainingMs(7n), LONG - 90_000)
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { CLOCK_DRIFT } from '../../src/clock.ts'
+import { MAX_CLOCK_DRIFT } from '../../src/clock.ts'
 import { leaseMsOf } from '../../src/replica/replica.ts'
 
 describe('a lease', () => {
@@ -9,7 +9,7 @@ describe('a lease', () => {
       for (const electionTicks of [5, 20, 50, 200]) {
         // The first tick may come right after the promise.
         const promiseMs = (electionTicks - 1) * tickMs
-        assert.ok(leaseMsOf(electionTicks, tickMs) <= promiseMs * (1 - CLOCK_DRIFT))
+        assert.ok(leaseMsOf(electionTicks, tickMs) <= promiseMs * (1 - MAX_CLOCK_DRIFT))
       }
     }
     assert.equal(leaseMsOf(50, 20), 882)

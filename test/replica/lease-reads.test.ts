@@ -3,27 +3,27 @@ import { describe, it } from 'node:test'
 import type { Heartbeat } from '../../src/raft/messages.ts'
 import type { ReadRequest } from '../../src/wire/reads.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import { Driven, IGNORED, RecordedRead } from './support/driven.ts'
+import { DriverFixture, IGNORED, RecordedRead } from './support/driven.ts'
 
 /** Performs a lease read. Returns its outcome and the heartbeats that it triggered. */
-async function read(driven: Driven): Promise<{ answered: boolean; sent: Heartbeat[] }> {
+async function read(driven: DriverFixture): Promise<{ answered: boolean; sent: Heartbeat[] }> {
   driven.takeSent()
   const call = new RecordedRead('k', undefined, 'lease')
   driven.driver.read(call)
   await driven.clock.settle()
   const sent = driven.takeSent().filter((message) => message.type === 'heartbeat')
-  return { answered: call.answers.length === 1, sent }
+  return { answered: call.responses.length === 1, sent }
 }
 
 /** Has n2 promise what the heartbeat requests: not to vote for 90 ms. */
-async function promise(driven: Driven, { term, readContext, leaseFrom }: Heartbeat): Promise<void> {
+async function promise(driven: DriverFixture, { term, readContext, leaseFrom }: Heartbeat): Promise<void> {
   const reply = { type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext } as const
   await driven.receive({ ...reply, leaseUntil: leaseFrom! + 90 })
 }
 
 describe("a lease read", () => {
   it("needs a round the first time, and none while the lease is valid", async () => {
-    const driven = await Driven.leading(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     const first = await read(driven)
     assert.deepEqual([first.answered, first.sent.length], [false, 2])
     await promise(driven, first.sent[0]!)
@@ -32,11 +32,11 @@ describe("a lease read", () => {
     const ordinary = new RecordedRead('k')
     driven.driver.read(ordinary)
     await driven.clock.settle()
-    assert.equal(ordinary.answers.length, 0, 'others are confirmed by a majority as ever')
+    assert.equal(ordinary.responses.length, 0, 'others are confirmed by a majority as ever')
   })
 
   it("needs a round after a process pause, before any timer has fired", async () => {
-    const driven = await Driven.leading(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     const { sent } = await read(driven)
     await promise(driven, sent[0]!)
     driven.clock.spend(89)
@@ -47,7 +47,7 @@ describe("a lease read", () => {
   })
 
   it("suffices for keys and ranges if the client opts in, but never for key leases", async () => {
-    const driven = await Driven.leading(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     await promise(driven, (await read(driven)).sent[0]!)
     const keys = [Buffer.from('k')]
     const bodies: Omit<ReadRequest, 'consistency'>[] = [

@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { LogCutter, type LogCutterParts } from '../../src/replica/state/log-cutter.ts'
+import { LogTrimmer, type LogTrimmerDeps } from '../../src/replica/state/log-cutter.ts'
 
 const KEEP_BYTES = 10
 const MiB = 1024 * 1024
 
 /** A log with one byte per entry, and a leader with one follower. */
-class Setting {
+class Fixture {
   readonly checkpointer = { index: 0 }
   readonly follower = { id: 'n2', matchIndex: 0 }
   leads = true
   bytes = 100
   lastIndex = 0
   heldIndex = Infinity
-  readonly cutter: LogCutter
+  readonly cutter: LogTrimmer
 
   constructor() {
-    const setting = this as Setting
+    const setting = this as Fixture
     const parts = {
       checkpointer: this.checkpointer,
       log: {
@@ -35,11 +35,11 @@ class Setting {
         },
       },
     }
-    this.cutter = new LogCutter(parts as unknown as LogCutterParts, KEEP_BYTES)
+    this.cutter = new LogTrimmer(parts as unknown as LogTrimmerDeps, KEEP_BYTES)
   }
 
   /** Returns the trim index once everything so far is checkpointed. */
-  cutAt(lastIndex: number): number | undefined {
+  trimAt(lastIndex: number): number | undefined {
     this.lastIndex = this.checkpointer.index = lastIndex
     return this.cutter.due()?.index
   }
@@ -47,60 +47,60 @@ class Setting {
 
 describe("log trimming", () => {
   it("stays behind the checkpoint by the configured amount, and runs once per checkpoint", () => {
-    const setting = new Setting()
-    assert.equal(setting.cutAt(5), undefined)
-    assert.equal(setting.cutAt(100), 90)
+    const setting = new Fixture()
+    assert.equal(setting.trimAt(5), undefined)
+    assert.equal(setting.trimAt(100), 90)
     assert.equal(setting.cutter.due(), undefined)
   })
 
   it("keeps the entries needed by a follower that is receiving a snapshot, until it catches up", () => {
-    const setting = new Setting()
+    const setting = new Fixture()
     setting.heldIndex = 40
-    assert.equal(setting.cutAt(100), 40)
+    assert.equal(setting.trimAt(100), 40)
     setting.heldIndex = Infinity
     setting.follower.matchIndex = 40
     setting.cutter.snapshotSent('n2')
-    assert.equal(setting.cutAt(200), 40, 'it has the snapshot, and lacks everything since')
+    assert.equal(setting.trimAt(200), 40, 'it has the snapshot, and lacks everything since')
     setting.follower.matchIndex = 150
-    assert.equal(setting.cutAt(300), 150)
+    assert.equal(setting.trimAt(300), 150)
     setting.follower.matchIndex = 390
-    assert.equal(setting.cutAt(400), 390, 'it has what goes: it has caught up')
-    assert.equal(setting.cutAt(500), 490, 'and is a follower like any other')
+    assert.equal(setting.trimAt(400), 390, 'it has what goes: it has caught up')
+    assert.equal(setting.trimAt(500), 490, 'and is a follower like any other')
   })
 
   it("gives up on a follower that makes no progress, rather than fill the disk for it", () => {
-    const setting = new Setting()
+    const setting = new Fixture()
     setting.follower.matchIndex = 40
     setting.cutter.snapshotSent('n2')
     assert.deepEqual(
-      [100, 200, 300].map((index) => setting.cutAt(index)),
+      [100, 200, 300].map((index) => setting.trimAt(index)),
       [40, 40, 40],
     )
     setting.follower.matchIndex = 41
     assert.deepEqual(
-      [400, 500, 600].map((index) => setting.cutAt(index)),
+      [400, 500, 600].map((index) => setting.trimAt(index)),
       [41, 41, 41],
       'slow, but it lives',
     )
-    assert.equal(setting.cutAt(700), 690)
+    assert.equal(setting.trimAt(700), 690)
   })
 
   it("does not wait for a follower that was not sent a snapshot", () => {
-    const setting = new Setting()
+    const setting = new Fixture()
     setting.follower.matchIndex = 1
-    assert.equal(setting.cutAt(100), 90)
+    assert.equal(setting.trimAt(100), 90)
   })
 
   it("stops waiting if this node is no longer leader or already retains too much", () => {
     for (const change of [{ leads: false }, { bytes: 513 * MiB }]) {
-      const setting = new Setting()
+      const setting = new Fixture()
       setting.follower.matchIndex = 40
       setting.cutter.snapshotSent('n2')
-      assert.equal(setting.cutAt(100), 40)
+      assert.equal(setting.trimAt(100), 40)
       Object.assign(setting, change)
-      assert.equal(setting.cutAt(200), 190)
+      assert.equal(setting.trimAt(200), 190)
       Object.assign(setting, { leads: true, bytes: 100 })
-      assert.equal(setting.cutAt(300), 290, 'it has to be brought another one anyway')
+      assert.equal(setting.trimAt(300), 290, 'it has to be brought another one anyway')
     }
   })
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { StateMachine } from '../../src/kv/types.ts'
 import {
-  changed,
+  nextConfiguration,
   configurationOf,
   Refusal,
   type Configuration,
@@ -31,7 +31,7 @@ describe("the member list", () => {
     const members = founded()
     let changes = 0
     members.onChange(() => changes++)
-    const next = changed(members.configuration, [{ type: 'remove', id: 'n3' }]) as Configuration
+    const next = nextConfiguration(members.configuration, [{ type: 'remove', id: 'n3' }]) as Configuration
     const [before, after] = [placed(0, members.configuration), placed(5, next)]
     members.changed([before, after])
     assert.deepEqual(Object.fromEntries(members.others), { n2: 'n2:8001', n3: 'n3:8001' })
@@ -45,7 +45,7 @@ describe("a member's address", () => {
   it("comes from this node's own settings until one is set cluster-wide", () => {
     const members = founded()
     const change = (index: number, ...changes: MemberChange[]): void => {
-      const next = changed(members.configuration, changes) as Configuration
+      const next = nextConfiguration(members.configuration, changes) as Configuration
       members.changed([placed(index, configurationCodec.decode(configurationCodec.encode(next)))])
     }
     const contact = { incarnation: 7, peerAddress: '', clientAddress: '' }
@@ -58,9 +58,9 @@ describe("a member's address", () => {
 })
 
 /** A leader of three nodes. All are connected and up to date. */
-class Leading {
+class LeaderFixture {
   readonly members = founded()
-  readonly asked: (readonly MemberChange[])[] = []
+  readonly requested: (readonly MemberChange[])[] = []
   readonly incarnations = new Map<string, number>()
   answer: number | Refusal = 7
   readonly machine = { featureLevel: 1 }
@@ -78,20 +78,20 @@ class Leading {
     levels: new FeatureLevels(1, { machine: this.machine as StateMachine }, this.#others),
     driver: {
       reconfigure: (changes) => {
-        this.asked.push(changes)
+        this.requested.push(changes)
         return this.answer
       },
     },
     raft: { view: () => ({ leader: 'n1', followers: [], lastIndex: 6 }) as unknown as NodeView },
     peers: {
       view: this.#others,
-      renewed: (id) => (id === 'n3' ? { id, incarnation: 33, clientAddress: 'n3:7001' } : undefined),
+      newIdentityOf: (id) => (id === 'n3' ? { id, incarnation: 33, clientAddress: 'n3:7001' } : undefined),
     },
     clientAddressOf: (id) => `${id}:7001`,
     incarnationOf: (id) => this.incarnations.get(id),
   })
 
-  ask(
+  request(
     action: string,
     id: string,
     { force = false, incarnation = 0, peerAddress = '', featureLevel = 1 } = {},
@@ -106,9 +106,9 @@ class Leading {
 
 describe("membership changes", () => {
   it("complete when they are committed", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     let answered = false
-    const answer = leading.ask('remove', 'n3').finally(() => (answered = true))
+    const answer = leading.request('remove', 'n3').finally(() => (answered = true))
     await new Promise(setImmediate)
     const after = placed(7, configurationOf(['n1', 'n2']))
     leading.members.changed([placed(0, leading.members.configuration), after])
@@ -119,39 +119,39 @@ describe("membership changes", () => {
   })
 
   it("have an unknown outcome if the leader steps down", async () => {
-    const leading = new Leading()
-    const answer = leading.ask('remove', 'n3')
+    const leading = new LeaderFixture()
+    const answer = leading.request('remove', 'n3')
     await new Promise(setImmediate)
     leading.changes.leadershipLost()
     assert.equal((await answer)?.notExecuted, false)
   })
 
   it('do nothing if nothing would change', async () => {
-    const leading = new Leading()
-    assert.equal(await leading.ask('voter', 'n2'), undefined)
-    assert.equal(await leading.ask('remove', 'n9'), undefined)
-    assert.deepEqual(leading.asked, [])
+    const leading = new LeaderFixture()
+    assert.equal(await leading.request('voter', 'n2'), undefined)
+    assert.equal(await leading.request('remove', 'n9'), undefined)
+    assert.deepEqual(leading.requested, [])
   })
 
   it("move a member only if the relocated node has that member's disk", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     leading.incarnations.set('n3', 33)
     const moved = { peerAddress: 'elsewhere:1', incarnation: 34 }
-    assert.match((await leading.ask('update', 'n3', moved))!.message, /a different data directory/)
-    assert.deepEqual(leading.asked, [])
-    void leading.ask('update', 'n3', { ...moved, incarnation: 33 })
+    assert.match((await leading.request('update', 'n3', moved))!.message, /a different data directory/)
+    assert.deepEqual(leading.requested, [])
+    void leading.request('update', 'n3', { ...moved, incarnation: 33 })
     await new Promise(setImmediate)
-    assert.equal(leading.asked.length, 1)
+    assert.equal(leading.requested.length, 1)
   })
 
   it("are refused with an explanation", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     const messages = [
-      leading.ask('dance', 'n2'),
-      leading.ask('voter', 'n4'),
-      leading.ask('learner', 'n4'),
-      leading.ask('replace', 'n2'),
-      leading.ask('learner', 'n3', { incarnation: 5 }),
+      leading.request('dance', 'n2'),
+      leading.request('voter', 'n4'),
+      leading.request('learner', 'n4'),
+      leading.request('replace', 'n2'),
+      leading.request('learner', 'n3', { incarnation: 5 }),
     ].map(async (answer) => (await answer)?.message)
     const words = [
       /unknown membership action/,
@@ -163,7 +163,7 @@ describe("membership changes", () => {
     for (const [place, message] of (await Promise.all(messages)).entries())
       assert.match(message!, words[place]!)
     leading.answer = new Refusal('the core says no', { retryable: true })
-    const answer = await leading.ask('remove', 'n3')
+    const answer = await leading.request('remove', 'n3')
     assert.deepEqual(
       [answer?.code, answer?.message, answer?.notExecuted],
       ['UNAVAILABLE', 'the core says no', true],
@@ -171,46 +171,46 @@ describe("membership changes", () => {
   })
 
   it("wait until all nodes support them: an older node would stop at their log entry", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     leading.machine.featureLevel = 0
     leading.old = ['n2']
-    const answer = await leading.ask('remove', 'n3', { force: true })
-    assert.deepEqual([answer?.code, answer?.notExecuted, leading.asked], ['UNAVAILABLE', true, []])
+    const answer = await leading.request('remove', 'n3', { force: true })
+    assert.deepEqual([answer?.code, answer?.notExecuted, leading.requested], ['UNAVAILABLE', true, []])
     assert.match(answer!.message, /older release .* n2/)
     leading.old = []
     leading.missing = ['n3']
-    assert.match((await leading.ask('remove', 'n2'))!.message, /n3 is not connected, and may run/)
+    assert.match((await leading.request('remove', 'n2'))!.message, /n3 is not connected, and may run/)
     // It may be gone permanently, and would hold the feature level down forever.
-    void leading.ask('remove', 'n3')
+    void leading.request('remove', 'n3')
     await new Promise(setImmediate)
-    assert.equal(leading.asked.length, 1)
+    assert.equal(leading.requested.length, 1)
   })
 
   it("do not admit a node that cannot apply entries the log may contain", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     const given = { incarnation: 5, peerAddress: 'n4:8001' }
-    const refusal = await leading.ask('learner', 'n4', { ...given, featureLevel: 0 })
+    const refusal = await leading.request('learner', 'n4', { ...given, featureLevel: 0 })
     assert.match(refusal!.message, /n4 runs a release of Balsa that is too old: .* level 1/)
-    assert.deepEqual([refusal!.code, leading.asked], ['INVALID_ARGUMENT', []])
-    void leading.ask('learner', 'n4', given)
+    assert.deepEqual([refusal!.code, leading.requested], ['INVALID_ARGUMENT', []])
+    void leading.request('learner', 'n4', given)
     await new Promise(setImmediate)
-    assert.equal(leading.asked.length, 1)
+    assert.equal(leading.requested.length, 1)
   })
 
   it("replace the old data directory with a new one, as a learner", async () => {
-    const leading = new Leading()
-    void leading.ask('replace', 'n3')
+    const leading = new LeaderFixture()
+    void leading.request('replace', 'n3')
     await new Promise(setImmediate)
     const contact = { incarnation: 33, peerAddress: '', clientAddress: 'n3:7001' }
-    assert.deepEqual(leading.asked, [[{ type: 'learner', id: 'n3', contact }]])
+    assert.deepEqual(leading.requested, [[{ type: 'learner', id: 'n3', contact }]])
   })
 
   it("give a new node the founders' incarnations, so that it does not accept an empty disk under a founder's ID", async () => {
-    const leading = new Leading()
+    const leading = new LeaderFixture()
     for (const [place, id] of ['n1', 'n2', 'n3', 'n4'].entries()) leading.incarnations.set(id, place + 11)
-    void leading.ask('learner', 'n4', { peerAddress: 'n4:8001' })
+    void leading.request('learner', 'n4', { peerAddress: 'n4:8001' })
     await new Promise(setImmediate)
-    const next = changed(leading.members.configuration, leading.asked[0]!) as Configuration
+    const next = nextConfiguration(leading.members.configuration, leading.requested[0]!) as Configuration
     leading.members.changed([placed(7, next)])
     // A member announced without a disk has no incarnation yet, so any is accepted.
     const known = ['n1', 'n2', 'n3', 'n4'].map((id) => leading.members.incarnationOf(id))

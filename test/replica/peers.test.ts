@@ -9,14 +9,14 @@ import { ELECTION_MS, Fixture, n2, PROMISE, REPLY, starts } from './support/peer
 
 describe('peers', () => {
   it("are admitted and remembered on first contact, and recognized later", async () => {
-    const { peers, incarnations } = await Fixture.begin()
+    const { peers, incarnations } = await Fixture.create()
     assert.equal(await peers.admit(n2(7)), undefined)
     assert.deepEqual([...incarnations], [['n2', 7]])
     assert.equal(await peers.admit(n2(7)), undefined)
   })
 
   it("running an older release are refused once the log may have entries they do not support", async () => {
-    const { machine, peers } = await Fixture.begin()
+    const { machine, peers } = await Fixture.create()
     const older = { ...n2(7), featureLevel: 0 }
     assert.equal(await peers.admit(older), undefined)
     machine.featureLevel = 1
@@ -29,7 +29,7 @@ describe('peers', () => {
   })
 
   it('that lost their disk are refused under their old name: they may have forgotten votes', async () => {
-    const { peers, incarnations } = await Fixture.begin()
+    const { peers, incarnations } = await Fixture.create()
     incarnations.set('n2', 7)
     const refusal = await peers.admit(n2(8))
     assert.match(refusal?.reason ?? '', /n2 has a different data directory .* wiped or replaced/)
@@ -38,13 +38,13 @@ describe('peers', () => {
   })
 
   it("that lost their disk take their old place once that is committed, and their old starts are forgotten", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     const { clock, incarnations, members, peers } = fixture
     await clock.advance(ELECTION_MS)
     await fixture.meet(starts(1, 2, 3))
     const renewed = n2(8, starts(9))
     assert.match((await peers.admit(renewed))?.reason ?? '', /balsa members replace n2/)
-    assert.equal(peers.renewed('n2')?.incarnation, 8)
+    assert.equal(peers.newIdentityOf('n2')?.incarnation, 8)
     const contact = { incarnation: 8, peerAddress: 'n2:1', clientAddress: '' }
     const founded = { index: 0, configuration: members.configuration }
     const replaced = {
@@ -54,7 +54,7 @@ describe('peers', () => {
     members.changed([founded, replaced])
     assert.notEqual(await peers.admit(renewed), undefined, 'the change may still be lost')
     members.changed([replaced])
-    peers.heard('n2', PROMISE, 0, () => assert.fail('the old disk is still connected, but counts no more'))
+    peers.receive('n2', PROMISE, 0, () => assert.fail('the old disk is still connected, but counts no more'))
     assert.equal(await peers.admit(renewed), undefined)
     assert.equal(incarnations.get('n2'), 8)
     peers.connected(renewed)
@@ -63,17 +63,17 @@ describe('peers', () => {
   })
 
   it("that have their old disk back are not displaced by the new disk they used for a while", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     const { clock, peers } = fixture
     await clock.advance(ELECTION_MS)
     await fixture.meet(starts(1))
     assert.notEqual(await peers.admit(n2(8, starts(9))), undefined)
     await fixture.meet(starts(1, 2))
-    assert.equal(peers.renewed('n2'), undefined)
+    assert.equal(peers.newIdentityOf('n2'), undefined)
   })
 
   it("that took their old place are recognized after a restart, before the commit is confirmed again", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     const { members, incarnations } = fixture
     const [before, after] = [7, 8].map((incarnation, place) => {
       const contacts = new Map([['n2', { incarnation, peerAddress: 'n2:1', clientAddress: '' }]])
@@ -91,14 +91,14 @@ describe('peers', () => {
   })
 
   it("that connect concurrently under one name are not both treated as the first", async () => {
-    const { peers } = await Fixture.begin()
+    const { peers } = await Fixture.create()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
     assert.equal(first, undefined)
     assert.match(second?.reason ?? '', /a different data directory/)
   })
 
   it('count only once their start is on disk, and then in order', async () => {
-    const { peers, clock, disk } = await Fixture.begin()
+    const { peers, clock, disk } = await Fixture.create()
     await clock.advance(ELECTION_MS)
     await peers.admit(n2(7, starts(1)))
     peers.connected(n2(7, starts(1)))
@@ -110,21 +110,21 @@ describe('peers', () => {
       await replace(name, content)
     }
     const taken: number[] = []
-    for (const number of [1, 2]) peers.heard('n2', PROMISE, 1, () => void taken.push(number))
+    for (const number of [1, 2]) peers.receive('n2', PROMISE, 1, () => void taken.push(number))
     await clock.settle()
     assert.equal(taken.length, 0)
     write()
     await clock.settle()
-    peers.heard('n2', PROMISE, 1, () => void taken.push(3))
+    peers.receive('n2', PROMISE, 1, () => void taken.push(3))
     assert.deepEqual(taken.join(), '1,2,3')
   })
 
   it("that cannot be persisted do not count, and stop the node", async () => {
-    const { peers, failures, disk, clock } = await Fixture.begin()
+    const { peers, failures, disk, clock } = await Fixture.create()
     await clock.advance(ELECTION_MS)
     disk.replaceFile = () => Promise.reject(new DiskError('the disk has failed'))
     peers.connected(n2(7, starts(1)))
-    peers.heard('n2', PROMISE, 1, () => assert.fail('it must not count'))
+    peers.receive('n2', PROMISE, 1, () => assert.fail('it must not count'))
     await clock.settle()
     assert.ok(failures[0] instanceof DiskError)
   })
@@ -158,7 +158,7 @@ describe("a data directory is an older copy", () => {
 
 describe('a peer on an older copy', () => {
   it("is refused with an explanation of the consequences", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     await fixture.meet(starts(1, 2))
     for (const copy of [starts(1), starts(1, 3)]) {
       const refusal = await fixture.refusal(copy)
@@ -169,9 +169,9 @@ describe('a peer on an older copy', () => {
   })
 
   it("is detected across this node's restarts, including by its log position when it disconnected", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     await fixture.meet(starts(1))
-    await fixture.hear(12)
+    await fixture.receiveLogBatch(12)
     fixture.peers.disconnected('n2', 'it is gone', false)
     await fixture.clock.settle()
     await fixture.restart()
@@ -180,7 +180,7 @@ describe('a peer on an older copy', () => {
   })
 
   it("is left alone if a majority continued with it while this node was down: this node stops", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     await fixture.meet(starts(1, 2))
     await fixture.restart()
     assert.equal((await fixture.refusal(starts(1, 3), true))?.verdict, 'leftBehind')
@@ -193,7 +193,7 @@ describe('a peer on an older copy', () => {
   })
 
   it("is refused permanently only once it is clear who has the majority", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     const { peers, clock } = fixture
     await fixture.meet(starts(1, 2))
     peers.leaderChanged('n1')
@@ -209,9 +209,9 @@ describe('a peer on an older copy', () => {
 
 describe('a node on an older copy', () => {
   it("stops when a peer reports it, and explains what to do", async () => {
-    const { peers, failures, clock } = await Fixture.begin()
+    const { peers, failures, clock } = await Fixture.create()
     await clock.advance(ELECTION_MS)
-    peers.judged('n3', 'olderCopy')
+    peers.handleVerdict('n3', 'olderCopy')
     const [failure] = failures
     assert.ok(failure instanceof OlderCopyError && !failure.leftBehind)
     assert.match(
@@ -221,16 +221,16 @@ describe('a node on an older copy', () => {
   })
 
   it("rolls back its start if nothing from it has counted, so the newest copy is still accepted", async () => {
-    const fixture = await Fixture.begin()
-    assert.equal(fixture.peers.lastWord(1)?.verdict, 'withdrawn')
-    assert.equal(fixture.peers.lastWord(2), undefined, 'it may have voted')
+    const fixture = await Fixture.create()
+    assert.equal(fixture.peers.finalMessage(1)?.verdict, 'withdrawn')
+    assert.equal(fixture.peers.finalMessage(2), undefined, 'it may have voted')
     await fixture.meet(starts(1, 2))
     fixture.peers.connected(n2(7, starts(1, 2, 4)))
     assert.equal(await fixture.refusal(starts(1, 2, 3)), undefined, 'it took no part yet')
-    fixture.peers.judged('n2', 'withdrawn')
+    fixture.peers.handleVerdict('n2', 'withdrawn')
     await fixture.meet(starts(1, 2, 4))
     assert.equal((await fixture.refusal(starts(1, 2, 3)))?.verdict, 'olderCopy')
-    fixture.peers.judged('n2', 'withdrawn')
+    fixture.peers.handleVerdict('n2', 'withdrawn')
     await fixture.clock.settle()
     assert.equal(await fixture.refusal(starts(1, 2, 3)), undefined)
     assert.equal(
@@ -241,9 +241,9 @@ describe('a node on an older copy', () => {
   })
 
   it("with which the cluster has continued reports this until the node left behind returns", async () => {
-    const fixture = await Fixture.begin()
+    const fixture = await Fixture.create()
     assert.equal(fixture.peers.alarm, undefined)
-    fixture.peers.judged('n3', 'leftBehind')
+    fixture.peers.handleVerdict('n3', 'leftBehind')
     await fixture.clock.settle()
     await fixture.restart()
     assert.match(
@@ -258,27 +258,27 @@ describe('a node on an older copy', () => {
   })
 
   it("neither makes nor accepts promises until every running peer has had time to report it", async () => {
-    const { peers } = await Fixture.begin()
+    const { peers } = await Fixture.create()
     const takesPart = (): boolean => {
       let heard = false
-      peers.heard('n2', PROMISE, 0, () => (heard = true))
-      assert.equal(peers.tell(5), heard ? 5 : 0)
+      peers.receive('n2', PROMISE, 0, () => (heard = true))
+      assert.equal(peers.batchToReport(5), heard ? 5 : 0)
       return heard
     }
     peers.connected(n2(7))
     assert.equal(takesPart(), false, 'n3 may know better')
     peers.disconnected('n3', 'it does not run', false)
     assert.equal(takesPart(), true)
-    const other = await Fixture.begin()
+    const other = await Fixture.create()
     let asked = ''
-    other.peers.heard('n2', [{ ...REPLY, type: 'preVoteReply' }], 0, () => (asked += 'pre-vote '))
+    other.peers.receive('n2', [{ ...REPLY, type: 'preVoteReply' }], 0, () => (asked += 'pre-vote '))
     const vote = { from: 'n2', to: 'n1', term: 1, lastLogIndex: 0, lastLogTerm: 0 } as const
-    other.peers.heard('n2', [{ ...vote, type: 'vote' }], 0, () => (asked += 'vote'))
+    other.peers.receive('n2', [{ ...vote, type: 'vote' }], 0, () => (asked += 'vote'))
     assert.equal(asked, 'pre-vote ', 'which binds nobody')
     for (const id of ['n2', 'n3']) other.peers.disconnected(id, 'it does not run', false)
     assert.equal(asked, 'pre-vote vote', 'it need not be asked again')
     await other.restart()
     await other.clock.advance(ELECTION_MS)
-    assert.equal(other.peers.tell(5), 5, 'it does not wait for ever')
+    assert.equal(other.peers.batchToReport(5), 5, 'it does not wait for ever')
   })
 })

@@ -4,36 +4,36 @@ import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import type { PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
-import { presentOfAll } from '../../src/replica/reads.ts'
+import { currentEntries } from '../../src/replica/reads.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import { MAX_REQUEST_ITEMS, ANSWER_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
+import { MAX_REQUEST_ITEMS, RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
 
 const MiB = 1024 * 1024
 
 /** A state in which every key except `none` has a 4000-byte value. */
-class Counted {
+class CountingState {
   readonly revision = 300
-  looks = 0
+  lookups = 0
 
   get(key: Uint8Array) {
-    this.looks++
+    this.lookups++
     if (Buffer.from(key).toString() === 'none') return undefined
     return { key, value: Buffer.alloc(4000), createRevision: 1, modRevision: 200, version: 3, lease: 0n }
   }
 }
 
 function read(keys: readonly string[], maxBytes: number) {
-  const machine = new Counted()
+  const machine = new CountingState()
   const buffers = keys.map((key) => Buffer.from(key))
-  const entries = presentOfAll(machine as unknown as StateMachine, buffers, maxBytes)
-  return { entries, looks: machine.looks }
+  const entries = currentEntries(machine as unknown as StateMachine, buffers, maxBytes)
+  return { entries, looks: machine.lookups }
 }
 
 describe("a read of many current values", () => {
   it("stops as soon as the response is too large, without reading further", () => {
-    const { entries, looks } = read(Array<string>(10_000).fill('k'), 4 * MiB)
+    const { entries, looks: lookups } = read(Array<string>(10_000).fill('k'), 4 * MiB)
     assert.equal(entries, undefined)
-    assert.ok(looks > 1000 && looks < 1050, `${looks} of 10,000 keys were read`)
+    assert.ok(lookups > 1000 && lookups < 1050, `${lookups} of 10,000 keys were read`)
   })
 
   it("may be exactly the size limit, even with missing keys", () => {
@@ -43,7 +43,7 @@ describe("a read of many current values", () => {
       entries?.map((entry) => entry && Buffer.from(entry.key).toString()),
       ['a', undefined, 'b', undefined],
     )
-    const size = readResultSize(300, entries) + ANSWER_OVERHEAD_BYTES
+    const size = readResultSize(300, entries) + RESPONSE_OVERHEAD_BYTES
     assert.equal(read(keys, size).entries?.length, 4)
     assert.equal(read(keys, size - 1).entries, undefined)
   })

@@ -66,7 +66,7 @@ class Fixture {
       transport: {
         start: async (handler) => void (fixture.handler = handler),
         send: () => {},
-        follow: () => {},
+        setPeers: () => {},
         sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
         close: async () => {},
       },
@@ -86,7 +86,7 @@ class Fixture {
     const write = new RecordedWrite('k')
     fixture.replica.store.write(decodeCommand(write.data), write)
     await fixture.clock.settle()
-    assert.ok(write.succeeded, JSON.stringify(write.answers))
+    assert.ok(write.succeeded, JSON.stringify(write.responses))
     return fixture
   }
 }

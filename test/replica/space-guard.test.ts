@@ -7,12 +7,12 @@ import { lowSpace } from '../../src/replica/refusals.ts'
 import { SpaceGuard } from '../../src/replica/health/disk-space.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Driven, IGNORED, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, IGNORED, RecordedRead, RecordedWrite } from './support/driven.ts'
 
 const LIMIT = 1000
 
 /** The guard of n1, with a disk and connections that the test controls. */
-class Guarded {
+class Fixture {
   readonly clock = new ManualClock()
   readonly lines: { level: number; msg: string; freeBytes?: number }[] = []
   free: number | Error = 5000
@@ -40,7 +40,7 @@ class Guarded {
   }
 
   /** Sets the free space and lets the guard check it. */
-  async found(free: number | Error): Promise<void> {
+  async setFree(free: number | Error): Promise<void> {
     this.free = free
     await this.clock.advance(1000)
   }
@@ -50,7 +50,7 @@ describe("the disk space guard", () => {
   it("stops a fast writer close to the limit, whenever it starts", async () => {
     const mib = 2 ** 20
     for (const idleMs of [0, 250, 990]) {
-      const guarded = new Guarded(128 * mib)
+      const guarded = new Fixture(128 * mib)
       let free = (guarded.free = 900 * mib)
       await guarded.guard.start()
       await guarded.clock.advance(idleMs)
@@ -65,22 +65,22 @@ describe("the disk space guard", () => {
   })
 
   it("refuses below the limit, reports the node and bytes, and recovers a quarter above it", async () => {
-    const guarded = new Guarded()
+    const guarded = new Fixture()
     const { guard } = guarded
     await guard.start()
     assert.equal(guarded.refusal(), undefined)
-    await guarded.found(LIMIT)
+    await guarded.setFree(LIMIT)
     assert.equal(guarded.refusal(), undefined, 'the limit itself is enough')
-    await guarded.found(LIMIT - 1)
+    await guarded.setFree(LIMIT - 1)
     const refusal = guarded.refusal()
     assert.deepEqual(
       [refusal?.code, refusal?.notExecuted, refusal?.lasting],
       ['RESOURCE_EXHAUSTED', true, true],
     )
     assert.match(refusal!.message, /n1 has 0\.0 MiB left.*--min-free-bytes/)
-    await guarded.found(LIMIT + 200)
+    await guarded.setFree(LIMIT + 200)
     assert.ok(guarded.refusal(), 'a disk at its limit does not flicker')
-    await guarded.found(LIMIT * 1.25)
+    await guarded.setFree(LIMIT * 1.25)
     assert.equal(guarded.refusal(), undefined)
     assert.equal(guard.lowSpaceBytes, undefined)
     assert.deepEqual(
@@ -94,7 +94,7 @@ describe("the disk space guard", () => {
   })
 
   it("detects low space on the first check, before the node participates", async () => {
-    const guarded = new Guarded()
+    const guarded = new Fixture()
     guarded.free = 0
     await guarded.guard.start()
     assert.ok(guarded.refusal())
@@ -102,29 +102,29 @@ describe("the disk space guard", () => {
   })
 
   it("is disabled by 0, and refuses nothing if the file system does not report free space", async () => {
-    const off = new Guarded(0)
+    const off = new Fixture(0)
     off.free = 0
     await off.guard.start()
     assert.equal(off.refusal(), undefined)
-    const mute = new Guarded()
+    const mute = new Fixture()
     await mute.guard.start()
-    await mute.found(new Error('statfs fails'))
-    await mute.found(new Error('statfs fails'))
+    await mute.setFree(new Error('statfs fails'))
+    await mute.setFree(new Error('statfs fails'))
     assert.equal(mute.refusal(), undefined)
     assert.equal(mute.lines.length, 1, 'said once')
   })
 
   it("stops checking once it is stopped", async () => {
-    const guarded = new Guarded()
+    const guarded = new Fixture()
     await guarded.guard.start()
     guarded.guard.stop()
-    await guarded.found(0)
+    await guarded.setFree(0)
     assert.equal(guarded.refusal(), undefined)
     assert.equal(guarded.clock.timerCount, 0)
   })
 
   it("lets a leader continue while a majority has space, and refuses if it would need a node that is low", async () => {
-    const guarded = new Guarded()
+    const guarded = new Fixture()
     const { guard } = guarded
     await guard.start()
     guard.peerReported('n2', 500)
@@ -142,7 +142,7 @@ describe("the disk space guard", () => {
 
 describe('low on space', () => {
   it("a leader definitively refuses writes that use space, while deletes and reads continue", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.guard.refused = lowSpace([['n1', 1]], LIMIT)
     const [put, deletion] = [new RecordedWrite('a', 'b', true), new RecordedWrite('a', 'b', false)]
     driven.driver.write(put)
@@ -152,7 +152,7 @@ describe('low on space', () => {
     await driven.clock.settle()
     assert.deepEqual([put.failure?.code, put.failure?.notExecuted], ['RESOURCE_EXHAUSTED', true])
     assert.ok(deletion.succeeded)
-    assert.deepEqual(read.answers, [undefined])
+    assert.deepEqual(read.responses, [undefined])
     driven.guard.refused = undefined
     const again = new RecordedWrite('c', 'd', true)
     driven.driver.write(again)
@@ -161,7 +161,7 @@ describe('low on space', () => {
   })
 
   it("a follower reports it in heartbeat replies, and the leader records it", async () => {
-    const driven = await Driven.create(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.create(['n1', 'n2', 'n3'])
     driven.guard.lowSpaceBytes = 77
     const heartbeat = { type: 'heartbeat', from: 'n2', to: 'n1', term: 1, leaderCommit: 0 } as const
     await driven.receive({ ...heartbeat, readContext: 4 })

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BUSY_STAMP_MS, IDLE_STAMP_MS } from '../../src/replica/writes/own-entries.ts'
-import { Driven, RecordedWrite } from './support/driven.ts'
+import { DriverFixture, RecordedWrite } from './support/driven.ts'
 
 describe("the leader's timestamps", () => {
   it("go through the log, frequently when busy and rarely when idle", async () => {
-    const driven = await Driven.leading()
+    const driven = await DriverFixture.leading()
     driven.driver.write(new RecordedWrite('k'))
     await driven.clock.advance(BUSY_STAMP_MS + 100)
     const first = driven.machine.clusterTimeMs
@@ -17,7 +17,7 @@ describe("the leader's timestamps", () => {
   })
 
   it("are not written by a former leader", async () => {
-    const driven = await Driven.leading(['n1', 'n2', 'n3'])
+    const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     await driven.depose()
     const appends = driven.log.appends.length
     const { term } = driven.driver.status

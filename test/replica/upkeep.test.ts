@@ -11,7 +11,7 @@ import {
   compareStates,
   StateDigests,
   type StateDigest,
-  StateWatch,
+  StateChecker,
 } from '../../src/replica/health/state-watch.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
 import { load, replay } from '../../campaigns/damage/content.ts'
@@ -22,7 +22,7 @@ const MiB = 1024 * 1024
 const SILENT = pino({ level: 'silent' })
 
 /** A clock that jumps ahead as soon as something waits on it. */
-class HastyClock implements Clock {
+class InstantClock implements Clock {
   #now = 0
 
   now(): number {
@@ -90,16 +90,16 @@ describe("a node that monitors state hashes", () => {
     const digests = new StateDigests()
     digests.add(10, own)
     const told: string[] = []
-    const watch = new StateWatch(
+    const watch = new StateChecker(
       {
         digests,
         members: { others: new Map(Object.keys(answers).map((id) => [id, ''])) },
-        async ask(id) {
+        async fetchDigests(id) {
           const answer = answers[id]!
           if (answer instanceof Error) throw answer
           return answer
         },
-        clock: new HastyClock(),
+        clock: new InstantClock(),
         logger: SILENT,
         intervalMs: 1000,
       },
@@ -114,7 +114,7 @@ describe("a node that monitors state hashes", () => {
 
   it("stops if a majority contradicts it", async () => {
     const { watch, told } = watching('x', { n2: at10('a'), n3: at10('a') })
-    await watch.look()
+    await watch.check()
     assert.equal(told.length, 1)
     assert.match(told[0]!, /n2 and n3 after entry 10.*balsa recover --data DIR --rebuild/)
   })
@@ -122,16 +122,16 @@ describe("a node that monitors state hashes", () => {
   it("raises an alarm while another node differs", async () => {
     const answers = { n2: at10('x'), n3: at10('a') }
     const { watch, told } = watching('a', answers)
-    await watch.look()
+    await watch.check()
     assert.match(watch.alarm!, / n2 after entry 10: a majority agrees with this node/)
     answers.n2 = at10('a')
-    await watch.look()
+    await watch.check()
     assert.deepEqual([watch.alarm, told], [undefined, []])
   })
 
   it("verifies its own state if it is unclear which node is wrong", async () => {
     const { watch, told } = watching('a', { n2: at10('x'), n3: new Error('unreachable') })
-    await watch.look()
+    await watch.check()
     assert.deepEqual(told, ['suspicious'])
     assert.match(watch.alarm!, /cannot determine which state is damaged/)
   })
@@ -163,7 +163,7 @@ describe('scrubbing', () => {
     loaded = await load(directory)
     await replay(loaded)
     await damage(directory, loaded)
-    const clock = new HastyClock()
+    const clock = new InstantClock()
     const settings = { scrubIntervalMs: 3_600_000, scrubBytesPerSecond: rate }
     let scrubber: Scrubber | undefined
     try {
@@ -183,9 +183,9 @@ describe('scrubbing', () => {
         )
         const failed = (error: StopError) => resolve({ error, milliseconds: clock.now() - began, bytes: 0 })
         const { directory: data, machine } = loaded
-        const snapshot = () => data.stateStore.snapshot(machine.presentRows())
+        const snapshot = () => data.stateStore.snapshot(machine.liveRows())
         scrubber = new Scrubber({ directory: data, snapshot, clock, logger, failed }, settings)
-        scrubber.soon()
+        scrubber.scrubNow()
       })
     } finally {
       await loaded.directory.close()

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import type { PastRead, StateMachine } from '../../src/kv/types.ts'
 import type { PendingRead } from '../../src/replica/pending.ts'
 import { stateReplaced, tooBusy } from '../../src/replica/refusals.ts'
@@ -13,7 +13,7 @@ const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 /** A state with no keys, whose historical reads never finish. */
 class Machine {
   readonly mirroring = NO_MIRRORING
-  readonly rights = Rights.NONE
+  readonly rights = AccessControl.NONE
   readonly revision = 7
 
   get(): undefined {}
@@ -24,7 +24,7 @@ class Machine {
 }
 
 /** Serves reads on a manual clock, and records which were served in which turn. */
-class Stage {
+class Fixture {
   readonly clock = new ManualClock()
   readonly failures: unknown[] = []
   readonly log: string[] = []
@@ -32,7 +32,7 @@ class Stage {
     state: { machine: new Machine() as unknown as StateMachine },
     clock: this.clock,
     maxResponseBytes: 1000,
-    leases: { answer: () => void this.log.push('renewal') },
+    leases: { serveQuery: () => void this.log.push('renewal') },
     entryBefore: () => 0,
     scanned() {},
     unreadable: () => ({ ...STOPPING, message: 'unreadable' }),
@@ -63,7 +63,7 @@ class Stage {
   /** A round that a majority has confirmed. */
   confirmed(...calls: PendingRead[]): void {
     for (const call of calls) this.reads.add(call)
-    this.reads.confirmed(this.reads.begin()[0]!)
+    this.reads.confirmed(this.reads.startRounds()[0]!)
   }
 
   /** Returns the events since the last call. */
@@ -74,14 +74,14 @@ class Stage {
 
 describe('confirmed reads', () => {
   it("that are cheap are all served immediately", () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     stage.confirmed(...Array.from({ length: 1000 }, () => stage.call('read', 0)))
     assert.equal(stage.take().length, 1000)
     assert.equal(stage.reads.count, 0)
   })
 
   it("that are slow are served in order over several turns, each after all other work", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     const { clock, reads } = stage
     stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
     assert.deepEqual(stage.take(), ['a', 'b', 'c'])
@@ -97,7 +97,7 @@ describe('confirmed reads', () => {
   })
 
   it("from a light connection bypass a heavy one's backlog, and renewals do not wait at all", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     const from = (connection: number, name: string, ms: number) => ({ ...stage.call(name, ms), connection })
     stage.confirmed(...[1, 2, 3, 4, 5].map((n) => from(1, `h${n}`, 3)))
     const leases = { leases: [1n], keys: false, renew: true }
@@ -107,7 +107,7 @@ describe('confirmed reads', () => {
     } as const
     const light = from(2, 'light', 0)
     assert.deepEqual(
-      [from(1, '', 0), light, renewal].map((read) => stage.reads.isModest(read)),
+      [from(1, '', 0), light, renewal].map((read) => stage.reads.mayExceedLimit(read)),
       [false, true, true],
     )
     stage.confirmed(light, renewal)
@@ -117,7 +117,7 @@ describe('confirmed reads', () => {
   })
 
   it("are served at least one per turn, however long each takes", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     stage.confirmed(stage.call('a', 100), stage.call('b', 100), stage.call('c', 0))
     assert.deepEqual(stage.take(), ['a'])
     await stage.clock.settle()
@@ -125,7 +125,7 @@ describe('confirmed reads', () => {
   })
 
   it("are each refused once if the node stops before their turn", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     stage.confirmed(stage.call('a', 9), stage.call('b', 9))
     stage.reads.add(stage.call('c', 9))
     stage.reads.stop(STOPPING)
@@ -135,7 +135,7 @@ describe('confirmed reads', () => {
   })
 
   it("are refused if historical and served if current when the state is replaced", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     stage.confirmed(stage.call('past', 0, undefined, 5), stage.call('present', 0))
     assert.deepEqual(stage.take(), ['present'])
     stage.reads.stateReplaced()
@@ -143,7 +143,7 @@ describe('confirmed reads', () => {
   })
 
   it("are refused in any turn if the state is unreadable, and the node is notified", async () => {
-    const stage = new Stage()
+    const stage = new Fixture()
     const error = new Error('damaged')
     stage.confirmed(stage.call('a', 9), stage.call('b', 0, error), stage.call('c', 0))
     await stage.clock.settle()

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
-import { Archiving } from '../../src/archive/writer/archiving.ts'
+import { ArchiveManager } from '../../src/archive/writer/archiving.ts'
 import type { LogEntry } from '../../src/raft/types.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import type { Replica } from '../../src/replica/replica.ts'
@@ -116,7 +116,7 @@ describe('the archive', () => {
   it('listens to entries and holds history only while it is on', async () => {
     const node = fakeReplica()
     const { replica, holds } = node
-    await new Archiving({
+    await new ArchiveManager({
       replica,
       dataDir: '',
       author: { clusterId: Buffer.from('id'), clusterName: 'c', nodeId: 'n1', version: '1' },

@@ -38,7 +38,7 @@ describe("unread responses", () => {
     const client = new Backlog(new NodeBacklog())
     const left: number[] = []
     let bytes = 0
-    client.streams.add({ relieved: () => void left.push(bytes / MiB) })
+    client.streams.add({ backlogDrained: () => void left.push(bytes / MiB) })
     for (const change of [17, -1, -1, -8, -1, -4, -1, -1, 17, -17]) {
       bytes += change * MiB
       client.add(change * MiB)
@@ -61,7 +61,7 @@ describe("unread responses", () => {
   })
 
   /** A server that responds to each request with `bytes`, on a connection whose flow-control windows are closed. */
-  function deaf(node: NodeBacklog, bytes: number): Accepted {
+  function stalledServer(node: NodeBacklog, bytes: number): Accepted {
     const accepted = new Accepted({ backlog: new Backlog(node) }, ({ stream }) => {
       stream.headers(REQUEST, false)
       stream.data(new Uint8Array(5), new Uint8Array(bytes))
@@ -73,7 +73,7 @@ describe("unread responses", () => {
 
   it("are counted with their overhead until they are sent or abandoned", async () => {
     const node = new NodeBacklog()
-    const [one, other] = [deaf(node, 1000), deaf(node, 100_000)]
+    const [one, other] = [stalledServer(node, 1000), stalledServer(node, 100_000)]
     for (const id of [1, 3, 5]) {
       one.receive(frame(FrameType.Headers, 4, id, REQUEST))
       other.receive(frame(FrameType.Headers, 4, id, REQUEST))

@@ -255,7 +255,7 @@ describe("a dialed stream", () => {
       const keepalive = new Keepalive(watched, { everyMs: 100, timeoutMs: 300, clock }, () => silent++)
       for (let round = 0; round < 20; round++) {
         clock.pass(100)
-        keepalive.heard()
+        keepalive.recordActivity()
         clock.pass(300)
         await until('the keepalive', () => clock.timers[0] === 100)
       }
@@ -273,7 +273,7 @@ describe("a dialed stream", () => {
       for (let round = 0; round < 50; round++) {
         clock.pass(20)
         watched.bytesWritten++
-        keepalive.heard()
+        keepalive.recordActivity()
       }
       for (let ms = 0; ms < 99; ms++) clock.pass(1)
       assert.equal(pings, 0)
@@ -281,7 +281,7 @@ describe("a dialed stream", () => {
       assert.equal(pings, 1, 'counted from the last arrival')
       // A sender on a slow link gets no response to its own pings, so it needs these.
       for (let round = 0; round < 10; round++) {
-        keepalive.heard()
+        keepalive.recordActivity()
         clock.pass(20)
       }
       assert.equal(pings, 3)
@@ -291,19 +291,19 @@ describe("a dialed stream", () => {
 
   describe('to a name with several addresses', () => {
     /** How an address responds when dialed. A number is the port of a local listener. */
-    type Behaviour = 'drops packets' | 'refuses' | number
+    type Behavior = 'drops packets' | 'refuses' | number
 
     /** A host name with fake addresses. */
-    class Name {
+    class FakeHost {
       readonly clock = new ManualClock({ realTurns: true })
       readonly hosts = new Hosts(this)
       readonly sockets: Socket[] = []
       dialled: string[] = []
       /** The sockets that were open when a server responded. */
       open: Socket[] = []
-      addresses: Record<string, Behaviour>
+      addresses: Record<string, Behavior>
 
-      constructor(addresses: Record<string, Behaviour>) {
+      constructor(addresses: Record<string, Behavior>) {
         this.addresses = addresses
       }
 
@@ -338,7 +338,7 @@ describe("a dialed stream", () => {
 
     it("tries the next address in parallel if one drops packets, and starts with the working one next time", async () => {
       const { acceptor: server, port } = await acceptor()
-      const name = new Name({ a: 'drops packets', b: 'drops packets', c: port, d: port })
+      const name = new FakeHost({ a: 'drops packets', b: 'drops packets', c: port, d: port })
       const reached = name.reach(server)
       for (const tried of [1, 2]) {
         await until('the next address', () => name.dialled.length === tried)
@@ -355,7 +355,7 @@ describe("a dialed stream", () => {
     })
 
     it("moves on immediately after a refusal, alternates address families, and reports every outcome", async () => {
-      const name = new Name({ '::1': 'refuses', '::2': 'refuses', '::3': 'refuses', '127.0.0.1': 'refuses' })
+      const name = new FakeHost({ '::1': 'refuses', '::2': 'refuses', '::3': 'refuses', '127.0.0.1': 'refuses' })
       const { ear } = dial('name:7001', { hosts: name.hosts })
       await ear.until(() => ear.ends.length > 0)
       const details = '::1 refuses; 127.0.0.1 refuses; ::2 refuses; ::3 refuses'
@@ -365,7 +365,7 @@ describe("a dialed stream", () => {
     it("starts with another address if the first accepted the connection but never responded", async () => {
       const { acceptor: server, port } = await acceptor()
       const silent = await listener(() => {})
-      const name = new Name({ a: Number(silent.address.split(':')[1]), b: port })
+      const name = new FakeHost({ a: Number(silent.address.split(':')[1]), b: port })
       const { stream } = dial('name:7001', { hosts: name.hosts })
       await until('the next address', () => name.sockets[0]?.connecting === false)
       await new Promise(setImmediate)
@@ -376,7 +376,7 @@ describe("a dialed stream", () => {
 
     it("uses the last working address while DNS is unavailable", async () => {
       const { acceptor: server, port } = await acceptor()
-      const name = new Name({ a: 'refuses', b: port })
+      const name = new FakeHost({ a: 'refuses', b: port })
       assert.deepEqual(await name.reach(server), ['a', 'b'])
       name.lookup = () => new Promise(() => {})
       const reached = name.reach(server)
@@ -385,7 +385,7 @@ describe("a dialed stream", () => {
     })
 
     it("leaks no connection when aborted", async () => {
-      const name = new Name({ a: 'drops packets', b: 'drops packets' })
+      const name = new FakeHost({ a: 'drops packets', b: 'drops packets' })
       const early = dial('name:7001', { hosts: name.hosts })
       early.stream.abort()
       await new Promise(setImmediate)

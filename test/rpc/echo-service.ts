@@ -39,13 +39,13 @@ export class Echo {
   readonly #watching = new Set<() => void>()
 
   /** Resolves once an event has happened. */
-  async heard(event: string): Promise<void> {
+  async waitFor(event: string): Promise<void> {
     while (!this.events.includes(event)) {
       await new Promise<void>((resolve) => this.#watching.add(resolve))
     }
   }
 
-  #tell(event: string): void {
+  #record(event: string): void {
     this.events.push(event)
     for (const resolve of this.#watching) resolve()
     this.#watching.clear()
@@ -71,8 +71,8 @@ export class Echo {
     const metadata = new Metadata()
     metadata.set('mood', 'good')
     metadata.set('raw-bin', Buffer.from([0, 255]))
-    this.#tell('say')
-    call.on('cancelled', () => this.#tell('say cancelled'))
+    this.#record('say')
+    call.on('cancelled', () => this.#record('say cancelled'))
     switch (call.request) {
       case 'fail':
         return done({ code: status.ABORTED, details: 'as “asked”', metadata })
@@ -86,7 +86,7 @@ export class Echo {
         call.sendMetadata(metadata)
         return done(null, call.metadata.get('name').join())
       case 'wait':
-        return this.#tell('say waits')
+        return this.#record('say waits')
     }
     done(null, call.request)
   }
@@ -100,12 +100,12 @@ export class Echo {
       }
       call.end()
     }
-    call.on('cancelled', () => this.#tell('repeat cancelled'))
+    call.on('cancelled', () => this.#record('repeat cancelled'))
     go()
   }
 
   #chat(call: grpc.ServerDuplexStream<string, string>): void {
-    call.on('cancelled', () => this.#tell('chat cancelled'))
+    call.on('cancelled', () => this.#record('chat cancelled'))
     call.on('data', (word: string) => {
       if (word === 'fail') call.emit('error', { code: status.NOT_FOUND, details: 'no such word' })
       else call.write(word)

@@ -4,7 +4,7 @@ import { CONNECTION_LIMITS, FloodLimit } from '../../src/rpc/http2/limits.ts'
 
 describe("frames that make no progress", () => {
   const floodLimit = (): FloodLimit =>
-    new FloodLimit({ ...CONNECTION_LIMITS, uselessFrames: 100 }, { now: () => 0 })
+    new FloodLimit({ ...CONNECTION_LIMITS, overheadFrames: 100 }, { now: () => 0 })
 
   it("are allowed indefinitely at two per small message sent, because grpcio updates two windows", () => {
     const counted = floodLimit()

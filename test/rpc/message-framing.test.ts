@@ -4,7 +4,7 @@ import { grpcFrame as framed } from '../../bench/etcd/h2load.ts'
 import { MessageReader } from '../../src/rpc/message-framing.ts'
 
 /** Reads chunks and records the resulting messages. */
-class Heard {
+class Recorder {
   readonly messages: Buffer[] = []
   readonly tooLong: number[] = []
   readonly reader: MessageReader
@@ -26,7 +26,7 @@ describe("gRPC-framed messages", () => {
     const messages = ['one', '', 'three', '', 'x'.repeat(300)].map((text) => Buffer.from(text))
     const bytes = Buffer.concat(messages.map(framed))
     for (let size = 1; size <= bytes.length; size++) {
-      const heard = new Heard()
+      const heard = new Recorder()
       for (let at = 0; at < bytes.length; at += size) heard.read(bytes.subarray(at, at + size))
       assert.deepEqual(heard.messages, messages, `in pieces of ${size}`)
       assert.equal(heard.reader.isPartial, false)
@@ -34,7 +34,7 @@ describe("gRPC-framed messages", () => {
   })
 
   it("own their memory, so retaining one does not retain adjacent data", () => {
-    const heard = new Heard()
+    const heard = new Recorder()
     const bytes = Buffer.concat([framed(Buffer.from('first')), framed(Buffer.from('second'))])
     heard.read(bytes)
     bytes.fill(0)
@@ -42,7 +42,7 @@ describe("gRPC-framed messages", () => {
   })
 
   it("are rejected by length alone if too large, and nothing after them is delivered", () => {
-    const heard = new Heard(10)
+    const heard = new Recorder(10)
     heard.read(framed(Buffer.alloc(10)), framed(Buffer.alloc(11)).subarray(0, 5), framed(Buffer.alloc(1)))
     assert.equal(heard.messages.length, 1)
     assert.deepEqual(heard.tooLong, [11])
@@ -51,11 +51,11 @@ describe("gRPC-framed messages", () => {
   it("allocate memory as data arrives, not by their declared length", () => {
     const MiB = 1024 * 1024
     const before = process.memoryUsage().arrayBuffers
-    const readers = Array.from({ length: 100 }, () => new Heard(100 * MiB))
+    const readers = Array.from({ length: 100 }, () => new Recorder(100 * MiB))
     for (const heard of readers) heard.read(framed(Buffer.alloc(0)), Buffer.of(0, 0x06, 0, 0, 0, 1))
     assert.ok(process.memoryUsage().arrayBuffers - before < 20 * MiB)
     const long = Buffer.alloc(MiB + 1, 'long ')
-    const heard = new Heard(2 * MiB)
+    const heard = new Recorder(2 * MiB)
     const bytes = framed(long)
     for (let at = 0; at < bytes.length; at += 50_000) heard.read(bytes.subarray(at, at + 50_000))
     assert.ok(heard.messages[0]!.equals(long))

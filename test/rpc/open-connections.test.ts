@@ -14,26 +14,26 @@ import { ManualClock } from '../support/manual-clock.ts'
 import { testServer } from './support.ts'
 
 /** Records connections as they open, become established and close. */
-class Watched extends OpenConnections {
-  readonly guests: AcceptedConnection[] = []
-  readonly gones: AcceptedConnection[] = []
-  spoken = 0
+class RecordingConnections extends OpenConnections {
+  readonly addedConnections: AcceptedConnection[] = []
+  readonly closedConnections: AcceptedConnection[] = []
+  establishedCount = 0
   changed = (): void => {}
 
   override add(guest: AcceptedConnection): void {
-    this.guests.push(guest)
+    this.addedConnections.push(guest)
     super.add(guest)
     this.changed()
   }
 
   override established(guest: AcceptedConnection): void {
-    this.spoken++
+    this.establishedCount++
     super.established(guest)
     this.changed()
   }
 
   override closed(guest: AcceptedConnection): void {
-    this.gones.push(guest)
+    this.closedConnections.push(guest)
     super.closed(guest)
     this.changed()
   }
@@ -46,7 +46,7 @@ class Watched extends OpenConnections {
 describe('the connections to a port', () => {
   let server: Server
   let port: number
-  let connections: Watched
+  let connections: RecordingConnections
   let clock: ManualClock
   let logged: unknown[]
   const open: (Socket | ClientHttp2Session)[] = []
@@ -60,9 +60,9 @@ describe('the connections to a port', () => {
     server.destroy()
   })
 
-  async function limited(rules: Partial<ConnectionRules>): Promise<Watched> {
+  async function limited(rules: Partial<ConnectionRules>): Promise<RecordingConnections> {
     const logger = { warn: (what: unknown) => void logged.push(what) }
-    connections = new Watched({ most: 1, spare: 1, refusal: 'full', ...rules }, { clock, logger })
+    connections = new RecordingConnections({ max: 1, spare: 1, refusal: 'full', ...rules }, { clock, logger })
     server = testServer({ connections })
     port = await server.listen('127.0.0.1', 0)
     return connections
@@ -70,23 +70,23 @@ describe('the connections to a port', () => {
 
   /** Connects and sends nothing. Resolves once the connection is accepted. */
   async function silent(): Promise<Socket> {
-    const before = connections.guests.length
+    const before = connections.addedConnections.length
     const socket = connectSocket(port, '127.0.0.1').resume()
     open.push(socket)
-    await connections.until(() => connections.guests.length > before)
+    await connections.until(() => connections.addedConnections.length > before)
     return socket
   }
 
   /** Connects a client. Resolves once the server has received data from it. */
   async function client() {
-    const before = connections.spoken
+    const before = connections.establishedCount
     const near = connect(`http://127.0.0.1:${port}`)
     const farewell: string[] = []
     near.on('error', () => {}).on('goaway', (_code, _last, words?: Buffer) => farewell.push(String(words)))
     open.push(near)
     const closed = new Promise((resolve) => near.once('close', resolve))
-    await connections.until(() => connections.spoken > before)
-    return { near, far: connections.guests.at(-1)!, farewell, closed }
+    await connections.until(() => connections.establishedCount > before)
+    return { near, far: connections.addedConnections.at(-1)!, farewell, closed }
   }
 
   it("are kept up to the limit; an extra client's calls fail with the reason, and it can retry later", async () => {
@@ -96,19 +96,19 @@ describe('the connections to a port', () => {
     assert.deepEqual(connections.refusalOf(second.far)?.details, 'full')
     await second.closed
     first.near.close()
-    await connections.until(() => connections.gones.includes(first.far))
+    await connections.until(() => connections.closedConnections.includes(first.far))
     assert.equal(connections.refusalOf((await client()).far), undefined)
   })
 
   it("are closed immediately, with a message, when there is no room left", async () => {
-    await limited({ most: 1, spare: 1 })
+    await limited({ max: 1, spare: 1 })
     const [first, second, third] = [await client(), await client(), await client()]
     await second.closed
     assert.deepEqual([first.farewell, second.farewell, third.farewell], [[], ['full'], []])
   })
 
   it("give way to others if silent, and are closed after ten seconds", async () => {
-    await limited({ most: 2, spare: 1 })
+    await limited({ max: 2, spare: 1 })
     const [oldest, ...others] = [await silent(), await silent(), await silent()]
     const { far } = await client()
     await once(oldest, 'close')
@@ -121,23 +121,23 @@ describe('the connections to a port', () => {
     const closed = Promise.all(others.map((socket) => once(socket, 'close')))
     await clock.advance(1)
     await closed
-    assert.equal(connections.gones.includes(far), false)
+    assert.equal(connections.closedConnections.includes(far), false)
   })
 
   it("are kept if they are always allowed, however many others connect", async () => {
     const peers = new Set<AcceptedConnection>()
-    await limited({ most: 0, spare: 2, alwaysAdmitted: (guest) => peers.has(guest) })
+    await limited({ max: 0, spare: 2, alwaysAdmitted: (guest) => peers.has(guest) })
     const peer = await client()
     peers.add(peer.far)
     const strangers = [await client(), await client(), await client()]
     await strangers[0]!.closed
     await clock.advance(10_000)
     await Promise.all(strangers.map(({ closed }) => closed))
-    assert.equal(connections.gones.includes(peer.far), false)
+    assert.equal(connections.closedConnections.includes(peer.far), false)
   })
 
   it("are refused with one log line per minute, and survive running out of file descriptors", async () => {
-    await limited({ most: 1, spare: 1 })
+    await limited({ max: 1, spare: 1 })
     const { far } = await client()
     for (let i = 0; i < 5; i++) connections.exhausted('accept EMFILE')
     assert.deepEqual(logged, [{ connections: 1, refused: 1 }])
@@ -145,13 +145,13 @@ describe('the connections to a port', () => {
     assert.deepEqual(logged.slice(1), [{ connections: 1, refused: 4 }])
     await clock.advance(120_000)
     assert.equal(logged.length, 2)
-    assert.equal(connections.gones.includes(far), false)
+    assert.equal(connections.closedConnections.includes(far), false)
   })
 
   it("leave enough of the open file limit for the node itself", () => {
     const room = (openFiles: number, peers: number, wanted = 10_000) => {
-      const { most, spare } = rulesForClients(wanted, openFiles, peers)
-      return [most, spare]
+      const { max, spare } = rulesForClients(wanted, openFiles, peers)
+      return [max, spare]
     }
     assert.deepEqual(room(200, 2), [57, 7])
     assert.deepEqual(room(1024, 4), [636, 71])

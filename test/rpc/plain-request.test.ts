@@ -6,7 +6,7 @@ import { connect, constants, type ClientHttp2Session, type IncomingHttpHeaders }
 import { after, before, beforeEach, describe, it } from 'node:test'
 import type { PlainHandler, PlainRequest, PlainResponse } from '../../src/rpc/plain-request.ts'
 import { kvMethods } from '../../src/wire/services.ts'
-import { askByHttp2 } from '../support/http2-requests.ts'
+import { http2Request } from '../support/http2-requests.ts'
 import { until } from '../support/until.ts'
 import { closeAll, closeLater, testServer } from './support.ts'
 
@@ -24,7 +24,7 @@ describe("non-gRPC HTTP/2 requests", () => {
       handler(request, response)
     })
     const server = testServer({ pages })
-    server.answerCalls(new Map([[kvMethods.Put.path, (call) => call.answer(call.request)]]))
+    server.addUnaryHandlers(new Map([[kvMethods.Put.path, (call) => call.respond(call.request)]]))
     closeLater(() => server.destroy())
     session = connect(`http://127.0.0.1:${await server.listen('127.0.0.1', 0)}`)
     closeLater(() => session.destroy())
@@ -46,7 +46,7 @@ describe("non-gRPC HTTP/2 requests", () => {
       'x-name': 'value',
       'content-type': 'text/plain',
     }
-    const { status, headers, body } = await askByHttp2(session, asked, 'body')
+    const { status, headers, body } = await http2Request(session, asked, 'body')
     assert.deepEqual([status, headers['content-type'], headers['x-count']], [201, 'application/json', '5'])
     assert.ok(Math.abs(Date.now() - Date.parse(headers.date!)) < 10_000)
     assert.deepEqual(JSON.parse(body.toString()), [
@@ -61,7 +61,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     await Promise.all(
       sizes.map(async (size) => {
         const sent = randomBytes(size)
-        const { body } = await askByHttp2(session, { ':method': 'POST' }, sent)
+        const { body } = await http2Request(session, { ':method': 'POST' }, sent)
         assert.ok(body.equals(sent), `${size} bytes`)
       }),
     )
@@ -72,7 +72,7 @@ describe("non-gRPC HTTP/2 requests", () => {
       response.writeHead(200, { 'Content-Length': 4 })
       response.end('text')
     }
-    const { status, headers, body } = await askByHttp2(session, { ':method': 'HEAD' })
+    const { status, headers, body } = await http2Request(session, { ':method': 'HEAD' })
     assert.deepEqual([status, headers['content-length'], body.length], [200, '4', 0])
   })
 
@@ -115,7 +115,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     // Writing now is harmless.
     last.response.end('two')
     handler = (_, response) => response.end()
-    assert.equal((await askByHttp2(session, { ':method': 'POST' }, 'x')).status, 200)
+    assert.equal((await http2Request(session, { ':method': 'POST' }, 'x')).status, 200)
   })
 
   it("are aborted for the client if the handler aborts", async () => {
@@ -138,13 +138,13 @@ describe("non-gRPC HTTP/2 requests", () => {
 
   it("are rejected individually if their headers are too large", async () => {
     const beside = session.request({ ':method': 'POST' })
-    const large = await askByHttp2(session, { ':path': '/x', cookie: 'x'.repeat(20_000) })
+    const large = await http2Request(session, { ':path': '/x', cookie: 'x'.repeat(20_000) })
     assert.deepEqual(
       [large.status, large.body.toString()],
       [431, 'The request headers are too large.\n'],
     )
     // Without their path, too.
-    assert.equal((await askByHttp2(session, { ':path': `/${'x'.repeat(20_000)}` })).status, 431)
+    assert.equal((await http2Request(session, { ':path': `/${'x'.repeat(20_000)}` })).status, 431)
     beside.end('well')
     assert.equal(Buffer.concat((await beside.toArray()) as Buffer[]).toString(), 'well')
   })
@@ -160,7 +160,7 @@ describe("non-gRPC HTTP/2 requests", () => {
 
   it("are not served by gRPC methods", async () => {
     const asked = { ':method': 'POST', ':path': kvMethods.Put.path, 'content-type': 'application/json' }
-    const { status, body } = await askByHttp2(session, asked, '{}')
+    const { status, body } = await http2Request(session, asked, '{}')
     assert.deepEqual([status, body.toString()], [415, `${kvMethods.Put.path} speaks gRPC only.\n`])
     const stream = session.request({ ...asked, 'content-type': 'application/grpc' })
     stream.end(Buffer.alloc(5))

@@ -41,7 +41,7 @@ describe('the response budget', () => {
     const { budget, events, start } = setUp(2)
     const [a, b] = [start('a'), start('b')]
     assert.deepEqual(
-      [budget.tryKeep(a, MiB), budget.tryKeep(b, MiB), budget.tryKeep(b, 1)],
+      [budget.tryReserve(a, MiB), budget.tryReserve(b, MiB), budget.tryReserve(b, 1)],
       [true, true, false],
     )
     budget.grow(a, 50 * MiB, () => events.push('a'))

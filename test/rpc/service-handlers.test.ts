@@ -206,7 +206,7 @@ describe("a service written for grpc-js", () => {
       deaf.write(Buffer.concat([begin(id, echoService.Chat.path), frame(FrameType.Data, 0, id, word)]))
       await new Promise((resolve) => setTimeout(resolve, 1))
     }
-    await echo.heard('chat cancelled')
+    await echo.waitFor('chat cancelled')
     assert.ok(id > 120 && id < 200, `${id}`)
     assert.equal(why(id), 'Cancel')
     // Not even an error is kept for it.
@@ -237,9 +237,9 @@ describe("a service written for grpc-js", () => {
 
   it("is notified when a client cancels", async () => {
     const call = client.say('wait', new Metadata(), {}, () => {})
-    await echo.heard('say waits')
+    await echo.waitFor('say waits')
     call.cancel()
-    await echo.heard('say cancelled')
+    await echo.waitFor('say cancelled')
     for (const [name, stream] of [
       ['repeat', client.repeat('500')],
       ['chat', client.chat()],
@@ -248,7 +248,7 @@ describe("a service written for grpc-js", () => {
       if (name === 'chat') stream.write('hello')
       await once(stream, 'metadata')
       stream.cancel()
-      await echo.heard(`${name} cancelled`)
+      await echo.waitFor(`${name} cancelled`)
     }
   })
 
@@ -259,7 +259,7 @@ describe("a service written for grpc-js", () => {
       const { outcome } = await say('wait', { deadline: Date.now() + 50 })
       assert.match(outcome, /^DEADLINE_EXCEEDED/)
     }
-    await echo.heard('say cancelled')
+    await echo.waitFor('say cancelled')
   })
 
   it("ends a call at its deadline even if the client does not", async () => {
@@ -269,7 +269,7 @@ describe("a service written for grpc-js", () => {
     const [trailers] = (await once(stream, 'trailers')) as [Record<string, string>]
     assert.equal(trailers['grpc-status'], String(status.DEADLINE_EXCEEDED))
     stream.end()
-    await echo.heard('chat cancelled')
+    await echo.waitFor('chat cancelled')
   })
 
   it("accepts compressed messages", async () => {

@@ -23,7 +23,7 @@ describe("a connection that runs out of stream IDs", () => {
     const refusalOf = (_headers: unknown, guest: AcceptedConnection): undefined => void connections.add(guest)
     const server = testServer({ limits: { ...CONNECTION_LIMITS, lastStream: 15 }, refusalOf })
     closeLater(() => server.destroy())
-    server.answerCalls(new Map([[path, (call) => setImmediate(() => call.answer(call.request))]]))
+    server.addUnaryHandlers(new Map([[path, (call) => setImmediate(() => call.respond(call.request))]]))
     return `127.0.0.1:${await server.listen('127.0.0.1', 0)}`
   }
 
@@ -56,7 +56,7 @@ describe("a connection that runs out of stream IDs", () => {
       (request) =>
         new Promise((resolve, reject) => {
           channel.call(path, request, Infinity, {
-            answered: (answer) => resolve(answer),
+            succeeded: (answer) => resolve(answer),
             failed: (why) => reject(new Error(why.details)),
           })
         }),

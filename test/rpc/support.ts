@@ -26,13 +26,13 @@ export function closeLater(close: () => void): void {
 /** Creates a test server with room for all connections. It is not listening yet. */
 export function testServer(more: Partial<ServerOptions> = {}): Server {
   const parts = { clock: systemClock(), logger: { warn: () => {} } }
-  const connections = new OpenConnections({ most: 10_000, spare: 10, refusal: 'full' }, parts)
+  const connections = new OpenConnections({ max: 10_000, spare: 10, refusal: 'full' }, parts)
   const sizes = { maxRequestBytes: MAX_BYTES, maxMessageBytes: MAX_BYTES, windowBytes: 1 << 18 }
   return new Server({ connections, ...sizes, ...more })
 }
 
 /** Records the events at one end of a stream, and lets tests wait for them. */
-export class Ear implements IncomingListener {
+export class RecordingListener implements IncomingListener {
   readonly messages: string[] = []
   readonly ends: ('ended' | StreamStatus | undefined)[] = []
   bytes = 0
@@ -65,7 +65,7 @@ export class Ear implements IncomingListener {
 
 export interface Accepted {
   readonly stream: IncomingStream
-  readonly ear: Ear
+  readonly ear: RecordingListener
 }
 
 /** A server that gives each stream its own `RecordingListener`. */
@@ -84,13 +84,13 @@ export class Acceptor {
 
   async #listen(): Promise<void> {
     const handler = (stream: IncomingStream): void => {
-      const accepted = { stream, ear: new Ear() }
-      stream.hear(accepted.ear)
+      const accepted = { stream, ear: new RecordingListener() }
+      stream.listen(accepted.ear)
       const next = this.#waiting.shift()
       if (next === undefined) this.#accepted.push(accepted)
       else next(accepted)
     }
-    this.#server.answerStreams(new Map([[path, handler]]))
+    this.#server.addStreamHandlers(new Map([[path, handler]]))
     this.address = `127.0.0.1:${await this.#server.listen('127.0.0.1', 0)}`
   }
 
@@ -107,12 +107,12 @@ export class Acceptor {
 
 export interface Dialed {
   readonly stream: DialedStream
-  readonly ear: Ear
+  readonly ear: RecordingListener
 }
 
 /** Dials as Balsa does. */
 export function dial(address: string, options: DialOptions = {}): Dialed {
-  const ear = new Ear()
+  const ear = new RecordingListener()
   const stream = new DialedStream(address, path, options, ear)
   closing.push(() => stream.abort())
   return { stream, ear }

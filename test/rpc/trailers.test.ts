@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { grpcError } from '../../src/rpc/grpc-errors.ts'
-import { onlyTrailers } from '../../src/rpc/trailers.ts'
+import { trailersOnly } from '../../src/rpc/trailers.ts'
 import { invalid } from '../../src/wire/error-detail.ts'
 
 /** gRPC's C core rejects metadata between 8 and 16 KiB at random: the larger, the more often. */
@@ -12,7 +12,7 @@ describe('the status of a failed call', () => {
     it(`is small enough for every client, however many ${JSON.stringify(character)} its message has`, () => {
       const status = grpcError(invalid(character.repeat(100_000)))
       assert.ok(
-        onlyTrailers(status).length < SAFE_BYTES - 500,
+        trailersOnly(status).length < SAFE_BYTES - 500,
         'with room for what a header list counts besides',
       )
       assert.match(status.details, /…$/)

@@ -22,7 +22,7 @@ const MAX_BYTES = 1000
 const PATH = kvMethods.Put.path
 
 /** The outcome of a stream. */
-interface Answer {
+interface CallResult {
   readonly headers: IncomingHttpHeaders
   readonly trailers: IncomingHttpHeaders
   readonly body: Buffer
@@ -35,7 +35,7 @@ function frame(message: Buffer, compressed = 0): Buffer {
 }
 
 /** Responds with the request repeated twice. */
-const echo: UnaryHandler = (call) => call.answer(Buffer.concat([call.request, call.request]))
+const echo: UnaryHandler = (call) => call.respond(Buffer.concat([call.request, call.request]))
 
 describe('unary calls', () => {
   const servers: Server[] = []
@@ -48,7 +48,7 @@ describe('unary calls', () => {
   async function listen(more: Partial<ServerOptions> = {}): Promise<number> {
     const server = testServer({ maxRequestBytes: MAX_BYTES, ...more })
     servers.push(server)
-    server.answerCalls(new Map([[PATH, (call) => handler(call)]]))
+    server.addUnaryHandlers(new Map([[PATH, (call) => handler(call)]]))
     return server.listen('127.0.0.1', 0)
   }
 
@@ -74,7 +74,7 @@ describe('unary calls', () => {
     })
   }
 
-  async function answerTo(stream: ClientHttp2Stream): Promise<Answer> {
+  async function answerTo(stream: ClientHttp2Stream): Promise<CallResult> {
     const chunks: Buffer[] = []
     let [headers, trailers]: IncomingHttpHeaders[] = [{}, {}]
     stream.on('response', (got) => (headers = got))
@@ -84,7 +84,7 @@ describe('unary calls', () => {
     return { headers: headers!, trailers: trailers!, body: Buffer.concat(chunks) }
   }
 
-  function asked(body: Buffer, more?: Record<string, string>): Promise<Answer> {
+  function asked(body: Buffer, more?: Record<string, string>): Promise<CallResult> {
     const stream = open(more)
     stream.end(body)
     return answerTo(stream)
@@ -148,27 +148,27 @@ describe('unary calls', () => {
     let cancelled = 0
     handler = (call) => {
       waits = call
-      call.whenCancelled(() => cancelled++)
+      call.onCancel(() => cancelled++)
     }
     const { headers } = await asked(frame(Buffer.from('x')), { 'grpc-timeout': '20m' })
     assert.equal(headers['grpc-status'], String(status.DEADLINE_EXCEEDED))
     assert.ok(Math.abs(waits!.deadline - Date.now()) < 10_000)
     assert.equal(cancelled, 1)
-    waits!.answer(Buffer.from('too late'))
+    waits!.respond(Buffer.from('too late'))
     waits!.fail({ code: status.INTERNAL, details: 'too late' })
     assert.equal(cancelled, 1)
   })
 
   it("ignore a response after the client disconnects", async () => {
     const gone = new Promise<UnaryCall>((resolve) => {
-      handler = (call) => call.whenCancelled(() => resolve(call))
+      handler = (call) => call.onCancel(() => resolve(call))
     })
     const stream = open()
     stream.on('error', () => {})
     stream.end(frame(Buffer.from('x')))
     await new Promise((resolve) => setTimeout(resolve, 20))
     stream.close(constants.NGHTTP2_CANCEL)
-    ;(await gone).answer(Buffer.from('nobody hears it'))
+    ;(await gone).respond(Buffer.from('nobody hears it'))
     handler = echo
     assert.equal((await asked(frame(Buffer.from('next')))).trailers['grpc-status'], '0')
   })
@@ -218,7 +218,7 @@ describe('unary calls', () => {
   })
 
   it("can return intact responses larger than any window, concurrently", async () => {
-    handler = (call) => call.answer(Buffer.alloc(300_000, call.request))
+    handler = (call) => call.respond(Buffer.alloc(300_000, call.request))
     const answers = await Promise.all(
       Array.from({ length: 40 }, (_, i) => asked(frame(Buffer.from(String.fromCharCode(97 + (i % 26)))))),
     )
@@ -295,12 +295,12 @@ describe('unary calls', () => {
       const { deaf, streams, outcome } = await unread(40, (call) => {
         calls.push(call)
         kinds.push(call.congested)
-        if (!call.congested) call.answer(Buffer.alloc(MiB))
+        if (!call.congested) call.respond(Buffer.alloc(MiB))
       })
       assert.equal(outcome, 'all were asked')
       // The sixteenth exceeds 16 MiB because of its prefix and the per-call overhead.
       assert.deepEqual([kinds.indexOf(true), kinds.filter(Boolean).length], [16, 24])
-      handler = (call) => call.answer(Buffer.from(`${call.congested}`))
+      handler = (call) => call.respond(Buffer.from(`${call.congested}`))
       assert.equal((await asked(frame(Buffer.from('x')))).body.subarray(5).toString(), 'false')
       // Calls that the client cancels no longer count toward its backlog.
       const closed = Promise.all(streams.slice(0, 16).map((stream) => once(stream, 'close')))
@@ -314,7 +314,7 @@ describe('unary calls', () => {
       const calls: UnaryCall[] = []
       const { closed } = await unread(100, (call) => {
         calls.push(call)
-        call.answer(Buffer.alloc(MiB))
+        call.respond(Buffer.alloc(MiB))
       })
       assert.equal(await closed, 'the connection closed')
       assert.ok(calls.length >= 65 && calls.length <= 100)
@@ -323,7 +323,7 @@ describe('unary calls', () => {
 
     it("are dropped individually if the caller is another node, which serves many clients", async () => {
       const atNodes = await listen({ forwarded: true })
-      const { deaf, streams, outcome } = await unread(70, (call) => call.answer(Buffer.alloc(MiB)), atNodes)
+      const { deaf, streams, outcome } = await unread(70, (call) => call.respond(Buffer.alloc(MiB)), atNodes)
       assert.equal(outcome, 'all were asked')
       const lost = streams.slice(64)
       await Promise.all(
@@ -361,7 +361,7 @@ describe('unary calls', () => {
   })
 
   it("are rejected individually if their metadata is too large", async () => {
-    handler = (call) => setTimeout(() => call.answer(call.request), 50)
+    handler = (call) => setTimeout(() => call.respond(call.request), 50)
     const metadata = new Metadata()
     metadata.set('baggage', 'x'.repeat(60_000))
     const [before, large, after] = await Promise.all([

@@ -5,7 +5,7 @@ import { connect } from 'node:http2'
 import { after, before, describe, it } from 'node:test'
 import { resolveConfig } from '../../src/config/config.ts'
 import type { RunningNode } from '../../src/server/node.ts'
-import { askByHttp2 } from '../support/http2-requests.ts'
+import { http2Request } from '../support/http2-requests.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 
 const APP = 'https://app.example.com'
@@ -68,13 +68,13 @@ describe('web pages', () => {
     const session = connect(`http://${node.clientAddress}`)
     const before = await revision()
     const put = { ':method': 'POST', ':path': '/v3/kv/put', 'content-type': 'text/plain' }
-    const refused = await askByHttp2(session, { ...put, origin: 'https://other.example' }, PUT)
+    const refused = await http2Request(session, { ...put, origin: 'https://other.example' }, PUT)
     assert.equal(refused.status, 403)
     // gRPC's content type requires a preflight request.
     const call = { ...put, ':path': '/etcdserverpb.KV/Put', origin: 'https://other.example' }
-    assert.equal((await askByHttp2(session, call, Buffer.alloc(5))).status, 415)
+    assert.equal((await http2Request(session, call, Buffer.alloc(5))).status, 415)
     assert.equal(await revision(), before)
-    const allowed = await askByHttp2(session, { ...put, origin: APP }, PUT)
+    const allowed = await http2Request(session, { ...put, origin: APP }, PUT)
     assert.deepEqual([allowed.status, allowed.headers['access-control-allow-origin']], [200, APP])
     session.destroy()
   })

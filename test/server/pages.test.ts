@@ -8,21 +8,21 @@ import { BalsaClient } from '../../src/index.ts'
 import { METRICS } from '../../src/server/metrics.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { healthClient } from '../services/support/plain-client.ts'
-import { askByHttp2 } from '../support/http2-requests.ts'
+import { http2Request } from '../support/http2-requests.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
 
-interface Answer {
+interface PageResponse {
   readonly status: number | undefined
   readonly headers: IncomingMessage['headers']
   readonly text: string
 }
 
-async function ask(
+async function fetchPage(
   node: RunningNode,
   path: string,
   more: { method?: string; agent?: Agent } = {},
-): Promise<Answer> {
+): Promise<PageResponse> {
   const outgoing = request(`http://${node.clientAddress}${path}`, more)
   outgoing.end()
   const [answer] = (await once(outgoing, 'response')) as [IncomingMessage]
@@ -69,9 +69,9 @@ describe("a node's HTTP endpoints", () => {
   })
 
   it("report that it is live and ready, as does gRPC", async () => {
-    const live = await ask(node, '/livez')
+    const live = await fetchPage(node, '/livez')
     assert.deepEqual([live.status, live.text], [200, '[+]node ok: running\nlivez check passed\n'])
-    const ready = await ask(node, '/readyz?verbose')
+    const ready = await fetchPage(node, '/readyz?verbose')
     assert.equal(ready.status, 200)
     assert.match(
       ready.text,
@@ -88,22 +88,22 @@ describe("a node's HTTP endpoints", () => {
       ['/readyz/state?verbose', '[+]state ok: loaded\nreadyz check passed\n'],
       ['/readyz/serializable_read', '[+]state ok: loaded\nreadyz check passed\n'],
     ] as const) {
-      const { status, text } = await ask(node, path)
+      const { status, text } = await fetchPage(node, path)
       assert.deepEqual([status, text], [200, words], path)
     }
-    const leader = await ask(node, '/readyz/linearizable_read')
+    const leader = await fetchPage(node, '/readyz/linearizable_read')
     assert.match(leader.text, /^\[\+\]leader ok: this node is the leader in term \d+\nreadyz check passed\n$/)
-    const unknown = await ask(node, '/readyz/nosuch')
+    const unknown = await fetchPage(node, '/readyz/nosuch')
     assert.deepEqual(
       [unknown.status, unknown.text],
       [404, 'Not found. Available checks for /readyz: node, leader, state.\n'],
     )
     for (const path of ['/livez/', '/livez/leader', '/metrics/x'])
-      assert.equal((await ask(node, path)).status, 404, path)
+      assert.equal((await fetchPage(node, path)).status, 404, path)
   })
 
   it('count the open watches', async () => {
-    const count = async () => parse((await ask(node, '/metrics')).text).get('balsa_watches')
+    const count = async () => parse((await fetchPage(node, '/metrics')).text).get('balsa_watches')
     await using watcher = new BalsaClient({ endpoints: [node.clientAddress] })
     await watcher.watch({ prefix: 'k' }).begun
     assert.equal(await count(), 1)
@@ -112,14 +112,14 @@ describe("a node's HTTP endpoints", () => {
   })
 
   it("respond to HEAD without a body, and reject other methods and paths", async () => {
-    const get = await ask(node, '/readyz')
-    const head = await ask(node, '/readyz', { method: 'HEAD' })
+    const get = await fetchPage(node, '/readyz')
+    const head = await fetchPage(node, '/readyz', { method: 'HEAD' })
     assert.deepEqual([head.status, head.text], [200, ''])
     assert.equal(head.headers['content-length'], String(get.text.length))
-    const post = await ask(node, '/readyz', { method: 'POST' })
+    const post = await fetchPage(node, '/readyz', { method: 'POST' })
     assert.deepEqual([post.status, post.headers.allow], [405, 'GET, HEAD'])
     for (const path of ['/', '/healthz', '/toString']) {
-      const { status, text } = await ask(node, path)
+      const { status, text } = await fetchPage(node, path)
       assert.equal(status, 404)
       assert.match(text, /\/livez, \/readyz, \/metrics/)
     }
@@ -133,20 +133,20 @@ describe("a node's HTTP endpoints", () => {
       ['POST', '/readyz'],
       ['GET', '/'],
     ] as const) {
-      const { status, headers, text } = await ask(node, path, { method })
-      const answer = await askByHttp2(session, { ':method': method, ':path': path })
+      const { status, headers, text } = await fetchPage(node, path, { method })
+      const answer = await http2Request(session, { ':method': method, ':path': path })
       assert.deepEqual([answer.status, answer.body.toString()], [status, text])
       for (const name of ['content-type', 'content-length', 'cache-control', 'allow'])
         assert.equal(answer.headers[name], headers[name], name)
     }
-    const { body } = await askByHttp2(session, { ':path': '/metrics' })
+    const { body } = await http2Request(session, { ':path': '/metrics' })
     assert.equal(parse(body.toString()).get('balsa_ready'), 1)
     const check = {
       ':method': 'POST',
       ':path': '/grpc.health.v1.Health/Check',
       'content-type': 'application/grpc',
     }
-    assert.deepEqual((await askByHttp2(session, check, Buffer.alloc(5))).body, Buffer.of(0, 0, 0, 0, 2, 8, 1))
+    assert.deepEqual((await http2Request(session, check, Buffer.alloc(5))).body, Buffer.of(0, 0, 0, 0, 2, 8, 1))
     session.destroy()
   })
 
@@ -187,12 +187,12 @@ describe("a node's HTTP endpoints", () => {
   it("serve metrics on the same port as gRPC", async () => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 })
     const work = Array.from({ length: 32 }, (_, i) => client.put(`k${i}`, 'v'))
-    const { status, headers, text } = await ask(node, '/metrics', { agent })
+    const { status, headers, text } = await fetchPage(node, '/metrics', { agent })
     await Promise.all(work)
     assert.equal(status, 200)
     assert.match(headers['content-type']!, /^text\/plain; version=0\.0\.4/)
     const first = parse(text)
-    const samples = parse((await ask(node, '/metrics', { agent })).text)
+    const samples = parse((await fetchPage(node, '/metrics', { agent })).text)
     agent.destroy()
     for (const { name, type } of METRICS) {
       assert.ok(text.includes(`# TYPE ${name} ${type}\n`), `${name} is missing`)
@@ -215,15 +215,15 @@ describe("a node's HTTP endpoints", () => {
 it("a node without a majority is live but not ready, and reports why", async () => {
   const node = await startLiveNode({ peers: 'n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3' })
   try {
-    assert.equal((await ask(node, '/livez')).status, 200)
-    assert.equal((await ask(node, '/readyz/leader')).status, 503)
-    assert.equal((await ask(node, '/readyz/state')).status, 503, 'it has never had any data')
-    const { status, text } = await ask(node, '/readyz')
+    assert.equal((await fetchPage(node, '/livez')).status, 200)
+    assert.equal((await fetchPage(node, '/readyz/leader')).status, 503)
+    assert.equal((await fetchPage(node, '/readyz/state')).status, 503, 'it has never had any data')
+    const { status, text } = await fetchPage(node, '/readyz')
     assert.equal(status, 503)
     assert.match(text, /^\[-\]leader failed: no leader is known; 0 of 2 peers are connected$/m)
     assert.match(text, /^readyz check failed$/m)
     assert.equal(await grpcHealth(node, 'balsa.v1.Kv'), 'NOT_SERVING')
-    assert.equal(parse((await ask(node, '/metrics')).text).get('balsa_ready'), 0)
+    assert.equal(parse((await fetchPage(node, '/metrics')).text).get('balsa_ready'), 0)
   } finally {
     await node.stop()
   }

@@ -35,7 +35,7 @@ describe("a path with unexpanded shell syntax", () => {
       '"': undefined,
     }
     for (const [path, meant] of Object.entries(cases))
-      assert.equal(shellPath(path, '/users/ann')?.meant, meant, path)
+      assert.equal(shellPath(path, '/users/ann')?.expanded, meant, path)
   })
 
   it("is rejected before anything is created, and the intended path is suggested", async () => {

@@ -57,19 +57,19 @@ class ReflectionClient extends PlainClient {
     super(address, definition, `grpc.reflection.${version}.ServerReflection`)
   }
 
-  async ask(question: object): Promise<Record<string, unknown>> {
+  async query(question: object): Promise<Record<string, unknown>> {
     const [answer] = await this.stream('ServerReflectionInfo', [question])
     return answer!
   }
 
   async services(): Promise<string[]> {
-    const { list_services_response } = await this.ask({ list_services: '*' })
+    const { list_services_response } = await this.query({ list_services: '*' })
     return (list_services_response as { service: { name: string }[] }).service.map(({ name }) => name)
   }
 
   /** Returns the file that a query refers to, and its transitive imports. */
   async filesFor(question: object, known = new Map<string, File>()): Promise<Map<string, File>> {
-    const { file_descriptor_response } = await this.ask(question)
+    const { file_descriptor_response } = await this.query(question)
     assert.ok(file_descriptor_response, JSON.stringify(question))
     const [first] = (file_descriptor_response as { file_descriptor_proto: Buffer[] }).file_descriptor_proto
     const file = fileType.deserialize(first!)
@@ -134,7 +134,7 @@ describe('reflection', () => {
       ...['Auth', 'Cluster', 'KV', 'Lease', 'Maintenance', 'Watch'].map((name) => `etcdserverpb.${name}`),
       ...['grpc.health.v1.Health', 'v3electionpb.Election', 'v3lockpb.Lock'],
     ])
-    const { error_response } = await client.ask({ file_containing_symbol: 'balsa.v1.Raft' })
+    const { error_response } = await client.query({ file_containing_symbol: 'balsa.v1.Raft' })
     assert.deepEqual(error_response, { error_code: 5, error_message: 'There is no symbol balsa.v1.Raft' })
   })
 
@@ -161,7 +161,7 @@ describe('reflection', () => {
       ['grpc.health.v1.HealthCheckResponse.SERVING', 'grpc/health/v1/health.proto'],
     ])
       assert.deepEqual([...(await client.filesFor({ file_containing_symbol: symbol })).keys()][0], name)
-    const { all_extension_numbers_response } = await client.ask({
+    const { all_extension_numbers_response } = await client.query({
       all_extension_numbers_of_type: 'mvccpb.Event',
     })
     assert.deepEqual(all_extension_numbers_response, { base_type_name: 'mvccpb.Event', extension_number: [] })
@@ -172,7 +172,7 @@ describe('reflection', () => {
       { all_extension_numbers_of_type: 'none' },
       {},
     ]) {
-      const { error_response } = await client.ask(question)
+      const { error_response } = await client.query(question)
       assert.equal((error_response as { error_code: number }).error_code, 5, JSON.stringify(question))
     }
   })

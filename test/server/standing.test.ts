@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
-import { Standing } from '../../src/replica/peers/standing.ts'
+import { ServingGuard } from '../../src/replica/peers/standing.ts'
 import { LiveCluster, peersOf, startMember } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
@@ -60,7 +60,7 @@ describe("a node's own state", { concurrency: true }, () => {
   it("is served from a founder's new disk only once it has caught up", () => {
     const initial = configurationOf(['n1', 'n2', 'n3'])
     const machine = { applied: { index: 5 } }
-    const standing = new Standing({
+    const standing = new ServingGuard({
       id: 'n1',
       incarnation: 7,
       initial,
@@ -75,7 +75,7 @@ describe("a node's own state", { concurrency: true }, () => {
 
   it("is served even if a lagging peer does not know the node yet", () => {
     const state = { machine: { applied: { index: 5 } } as StateMachine }
-    const standing = new Standing({
+    const standing = new ServingGuard({
       id: 'n1',
       incarnation: 7,
       initial: configurationOf(['n1', 'n2', 'n3']),

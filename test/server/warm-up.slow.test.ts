@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { startNode } from '../../src/server/node.ts'
-import { CHECK_MS, type WarmUpParts, warmUpWhenQuiet } from '../../src/server/warm-up.ts'
+import { CHECK_MS, type WarmUpDeps, warmUpWhenQuiet } from '../../src/server/warm-up.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
 /** A node in its own process, as seen by the warm-up. */
-class Host implements WarmUpParts {
+class Host implements WarmUpDeps {
   readonly clock = new ManualClock()
   readonly messages: string[] = []
   readonly logger = pino(
@@ -18,12 +18,12 @@ class Host implements WarmUpParts {
     { write: (line) => void this.messages.push((JSON.parse(line) as { msg: string }).msg) },
   )
   readonly flags: string[] = []
-  readonly temporary = temporaryFolder()
+  readonly tempDir = temporaryFolder()
   starts = 0
   requests = 0
   readonly work = (): number => this.requests
   readonly setV8Flag = (flag: string): void => void this.flags.push(flag)
-  start: WarmUpParts['start'] = (config, options) => {
+  start: WarmUpDeps['start'] = (config, options) => {
     this.starts++
     return startNode(config, options)
   }
@@ -34,10 +34,10 @@ const hasFlags = process.versions.v8.startsWith('13.')
 describe('the warm-up', () => {
   it("waits for a quiet interval, runs once, and cleans up, even after killed processes", async () => {
     const host = new Host()
-    const { temporary } = host
+    const { tempDir } = host
     for (const name of ['balsa-warm-up-killed', 'balsa-warm-up-running', 'other'])
-      await mkdir(join(temporary, name, 'n1'), { recursive: true })
-    for (const name of ['balsa-warm-up-killed', 'other']) await utimes(join(temporary, name), 0, 0)
+      await mkdir(join(tempDir, name, 'n1'), { recursive: true })
+    for (const name of ['balsa-warm-up-killed', 'other']) await utimes(join(tempDir, name), 0, 0)
     const stop = warmUpWhenQuiet({ ...host, rounds: 8 })
     host.requests += 100_000
     await host.clock.advance(CHECK_MS)
@@ -46,7 +46,7 @@ describe('the warm-up', () => {
     await until('it to end', () => host.messages.length > 0)
     await host.clock.advance(CHECK_MS)
     assert.deepEqual([host.messages, host.starts], [['warmed up'], 2])
-    assert.deepEqual((await readdir(temporary)).sort(), ['balsa-warm-up-running', 'other'])
+    assert.deepEqual((await readdir(tempDir)).sort(), ['balsa-warm-up-running', 'other'])
 
     assert.equal(host.flags.includes('--no-memory-reducer-favors-memory'), hasFlags)
     assert.equal(host.flags.includes('--memory-reducer-favors-memory'), false)
@@ -67,7 +67,7 @@ describe('the warm-up', () => {
         await until('it to end', () => host.messages.length > 0)
       }
       await stop()
-      assert.deepEqual(await readdir(host.temporary), [])
+      assert.deepEqual(await readdir(host.tempDir), [])
     })
   }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Durations } from '../../src/clock.ts'
+import { DurationHistogram } from '../../src/clock.ts'
 import { RequestMeter } from '../../src/services/request-meter.ts'
 import { ActivityRecorder } from '../../src/services/activity.ts'
 import { invalid } from '../../src/wire/error-detail.ts'
@@ -9,7 +9,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 function recording() {
   const clock = new ManualClock()
   const meter = new RequestMeter()
-  const syncs = new Durations()
+  const syncs = new DurationHistogram()
   const recorder = new ActivityRecorder(meter, syncs, clock)
   const after = (seconds: number) => {
     for (let i = 0; i < seconds; i++) clock.pass(1000)

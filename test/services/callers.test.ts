@@ -1,27 +1,27 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { NOTHING, Rights } from '../../src/kv/rights.ts'
+import { ANY_USER, AccessControl } from '../../src/kv/rights.ts'
 import { Callers } from '../../src/services/callers.ts'
 import { hashPassword } from '../../src/wire/rights.ts'
 import { tokenFor } from '../../src/wire/token.ts'
 
-const asking = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
+const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
 describe("a node's callers", () => {
   it("are all authenticated by a correct password, however many arrive concurrently", async () => {
     const password = await hashPassword('pw')
     const users = [{ name: 'web', password, roles: [] }]
-    const callers = new Callers({ rights: new Rights({ enabled: true, changes: 1, roles: [], users }) })
+    const callers = new Callers({ rights: new AccessControl({ enabled: true, changes: 1, roles: [], users }) })
     const names = await Promise.all(
-      Array.from({ length: 3000 }, async () => callers.userOf(asking('web:pw'))),
+      Array.from({ length: 3000 }, async () => callers.userOf(basicAuth('web:pw'))),
     )
     assert.deepEqual([...new Set(names)], ['web'])
-    assert.equal(callers.userOf(asking('web:pw')), 'web', 'from now on without a check')
-    assert.equal(await callers.userOf(asking('web:other')), '')
+    assert.equal(callers.userOf(basicAuth('web:pw')), 'web', 'from now on without a check')
+    assert.equal(await callers.userOf(basicAuth('web:other')), '')
   })
 
   it("have at most two new passwords hashed at a time, with a bounded queue", async () => {
-    const callers = new Callers({ rights: Rights.NONE }, 1)
+    const callers = new Callers({ rights: AccessControl.NONE }, 1)
     const hashes = await Promise.all(['a', 'b', 'c', 'd'].map((password) => callers.hash(password)))
     assert.deepEqual(
       hashes.map((hash) => hash?.length),
@@ -32,7 +32,7 @@ describe("a node's callers", () => {
   it("are authenticated immediately by a token, until it expires or the password changes", (t) => {
     const stored = Buffer.alloc(50, 1)
     const source = {
-      rights: new Rights({
+      rights: new AccessControl({
         enabled: true,
         changes: 1,
         roles: [],
@@ -43,11 +43,11 @@ describe("a node's callers", () => {
     const bearer = (endsInMs: number) => ({
       authorization: `Bearer ${tokenFor('web', stored, Date.now() + endsInMs)}`,
     })
-    const answerTo = (asking: { authorization: string }): string | undefined =>
-      source.rights.refusalOf(callers.userOf(asking) as string, NOTHING)?.message
+    const answerTo = (basicAuth: { authorization: string }): string | undefined =>
+      source.rights.refusalOf(callers.userOf(basicAuth) as string, ANY_USER)?.message
     assert.equal(callers.userOf(bearer(60_000)), 'web')
     assert.ok(callers.expiryOf(bearer(60_000)) < Date.now() + 60_001)
-    assert.equal(callers.expiryOf(asking('web:pw')), Infinity)
+    assert.equal(callers.expiryOf(basicAuth('web:pw')), Infinity)
     assert.equal(answerTo(bearer(60_000)), undefined)
     assert.equal(answerTo(bearer(-2000)), 'the token has expired: request a new one')
     const known = bearer(60_000)
@@ -55,7 +55,7 @@ describe("a node's callers", () => {
     t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 61_000 })
     assert.equal(answerTo(known), 'the token has expired: request a new one')
     t.mock.timers.reset()
-    source.rights = new Rights({
+    source.rights = new AccessControl({
       ...source.rights.table,
       users: [{ name: 'web', password: Buffer.alloc(50, 2), roles: [] }],
     })
@@ -66,15 +66,15 @@ describe("a node's callers", () => {
 
   it("get a retryable error, not a wrong-password error, if too many passwords are queued", async () => {
     const password = await hashPassword('pw')
-    const rights = new Rights({
+    const rights = new AccessControl({
       enabled: true,
       changes: 1,
       roles: [],
       users: [{ name: 'web', password, roles: [] }],
     })
     const callers = new Callers({ rights }, 5)
-    for (let i = 0; i < 5; i++) void callers.userOf(asking(`web:guess ${i}`))
-    const user = await callers.userOf(asking('web:pw'))
+    for (let i = 0; i < 5; i++) void callers.userOf(basicAuth(`web:guess ${i}`))
+    const user = await callers.userOf(basicAuth('web:pw'))
     assert.equal(rights.refusalOf(user, { read: [], write: [] })?.code, 'RESOURCE_EXHAUSTED')
   })
 })

@@ -9,7 +9,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 
 /** A client that reads nothing if it is `full`. */
 class Client implements IncomingStream {
-  readonly did: string[] = []
+  readonly actions: string[] = []
   readonly frames: Uint8Array[] = []
   readonly unsentBytes = 0
   readonly congested: boolean
@@ -21,14 +21,14 @@ class Client implements IncomingStream {
     this.full = full
   }
 
-  hear = (listener: IncomingListener): void => void (this.listener = listener)
+  listen = (listener: IncomingListener): void => void (this.listener = listener)
   send = (frame: Uint8Array): void => {
-    this.did.push('send')
+    this.actions.push('send')
     this.frames.push(frame)
   }
-  end = (): void => void this.did.push('end')
-  fail = (): void => void this.did.push('fail')
-  abort = (): void => void this.did.push('abort')
+  end = (): void => void this.actions.push('end')
+  fail = (): void => void this.actions.push('fail')
+  abort = (): void => void this.actions.push('abort')
   pause = (): void => assert.fail('not here')
   resume = (): void => assert.fail('not here')
 }
@@ -44,7 +44,7 @@ describe("the Exchange service", () => {
       client.listener.message(hello)
     }
     service.close()
-    assert.deepEqual([reader.did, idler.did], [['send', 'end'], ['abort']])
+    assert.deepEqual([reader.actions, idler.actions], [['send', 'end'], ['abort']])
   })
 
   it("lists its cluster's ancestors", () => {

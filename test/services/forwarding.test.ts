@@ -11,7 +11,7 @@ import { unaryHandlers } from '../../src/services/unary-service.ts'
 import type { ServerOptions } from '../../src/rpc/server.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { NODE_HEADER, nodeHeaderOf } from '../../src/transport/hello.ts'
-import { PeersOnly } from '../../src/server/peers-only.ts'
+import { PeerGuard } from '../../src/server/peers-only.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { decodeErrorDetail, type ErrorDetail, ERROR_TRAILER } from '../../src/wire/error-detail.ts'
 import { kvMethods, transferMethod } from '../../src/wire/services.ts'
@@ -53,7 +53,7 @@ async function listen(
   const never = (): void => assert.fail('nobody reads here')
   const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
   const server = testServer({ maxRequestBytes: LIMITS.maxRequestBytes, ...more })
-  server.answerCalls(unaryHandlers(routerOf({ store, applied, channels }), applied, [KV_METHODS.Put]))
+  server.addUnaryHandlers(unaryHandlers(routerOf({ store, applied, channels }), applied, [KV_METHODS.Put]))
   closing.push(() => {
     server.destroy()
     channels.close()
@@ -145,7 +145,7 @@ describe("a request that a follower forwards", () => {
       leader: undefined,
     } as const
     const known = new Map<string, number>()
-    const peersOnly = new PeersOnly({ peerIncarnations: () => known }, 'db:7001', [])
+    const peersOnly = new PeerGuard({ peerIncarnations: () => known }, 'db:7001', [])
     const port: Partial<ServerOptions> = {
       refusalOf: (headers, guest) => peersOnly.refusalOf(headers, guest),
       forwarded: true,
@@ -171,7 +171,7 @@ describe("a request that a follower forwards", () => {
   it("completes once this node has applied its changes", async () => {
     const forwarded: (boolean | undefined)[] = []
     const changes = (call: PendingWrite): void => {
-      forwarded.push(call.request!.needsCommitNews)
+      forwarded.push(call.request!.needsCommitNotice)
       call.request!.index = 7
       call.request!.succeed({ revision: 9, succeeded: true, current: undefined, session: 0 })
     }
@@ -274,9 +274,9 @@ describe("a request that a follower forwards", () => {
       const { path } = kvMethods[name as keyof typeof requests]
       const call: UnaryCall = {
         ...{ path, request: Buffer.from(request), forwarded: false, deadline: Infinity, congested: true },
-        answer: () => assert.fail('nobody can answer'),
+        respond: () => assert.fail('nobody can answer'),
         fail: ({ details }) => void asked.push(`${name}: ${details}`),
-        whenCancelled: () => asked.push(`${name}: forwarded`),
+        onCancel: () => asked.push(`${name}: forwarded`),
       }
       handlers.get(path)!(call)
     }

@@ -44,7 +44,7 @@ class Client implements IncomingStream {
   listener!: IncomingListener
   #lastId = 0
 
-  hear = (listener: IncomingListener): void => void (this.listener = listener)
+  listen = (listener: IncomingListener): void => void (this.listener = listener)
   end = (): void => void (this.isEnded = true)
   fail = (): void => assert.fail('refused')
   abort = (): void => assert.fail('dropped')

@@ -61,8 +61,8 @@ async function node(
   const counts = { opened: 0, over: 0 }
   const handle = (stream: IncomingStream): void => {
     counts.opened++
-    const hear = stream.hear.bind(stream)
-    stream.hear = (listener) =>
+    const hear = stream.listen.bind(stream)
+    stream.listen = (listener) =>
       hear({
         message: (bytes) => listener.message(bytes),
         left: (bytes) => listener.left?.(bytes),
@@ -77,7 +77,7 @@ async function node(
   }
   const forwarded = id === leader.id
   const server = testServer({ maxMessageBytes: 16 * MiB, windowBytes: MiB, forwarded })
-  server.answerStreams(new Map([[exchangeMethod.path, handle]]))
+  server.addStreamHandlers(new Map([[exchangeMethod.path, handle]]))
   const port = await server.listen('127.0.0.1', 0)
   const stop = (): void => {
     server.destroy()

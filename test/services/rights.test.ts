@@ -54,7 +54,7 @@ describe("user permissions", () => {
       ...{ session: 0, sequence: 0, firstUnacked: 0 },
       operation: { type: 'grantLease', lease: LEASE, ttlMs: 600_000 },
     })
-    assert.equal(await ask(cluster.addresses[0]!, kvMethods.GrantLease.path, command), 'ok')
+    assert.equal(await callUnary(cluster.addresses[0]!, kvMethods.GrantLease.path, command), 'ok')
     await client.put('b/leased', 'v', { leaseId: `${LEASE}` })
     for (const user of Object.keys(USERS)) await client.changeRights({ action: 'addUser', ...loginOf(user) })
     const range = { prefix: 'a/' }
@@ -76,11 +76,11 @@ describe("user permissions", () => {
   })
 
   /** Makes a unary call. Resolves to `ok` or to the error's code and message. */
-  function ask(address: string, path: string, request: Uint8Array, login?: Login): Promise<string> {
+  function callUnary(address: string, path: string, request: Uint8Array, login?: Login): Promise<string> {
     const channel = new Channel(address, { headers: loginHeaders(login) })
     return new Promise((resolve, reject) => {
       channel.call(path, request, 20_000, {
-        answered: () => resolve('ok'),
+        succeeded: () => resolve('ok'),
         failed(why, trailers) {
           const own = trailers?.get(ERROR_TRAILER)
           if (own === undefined) return reject(new Error(why.details))
@@ -98,7 +98,7 @@ describe("user permissions", () => {
       for (const [need, request] of requests) {
         for (const [user, may] of Object.entries(USERS)) {
           const address = cluster.addresses[turn++ % 3]!
-          const answer = await ask(address, path, request, loginOf(user))
+          const answer = await callUnary(address, path, request, loginOf(user))
           const what = `${method} by ${user}, which needs ${need}: ${answer}`
           if (may.includes(need)) assert.equal(answer, 'ok', what)
           else
@@ -110,11 +110,11 @@ describe("user permissions", () => {
         }
         const wrong = { user: 'root', password: 'guessed' }
         assert.match(
-          await ask(cluster.addresses[turn % 3]!, path, request),
+          await callUnary(cluster.addresses[turn % 3]!, path, request),
           /^UNAUTHENTICATED: .*authentication required/,
         )
         assert.match(
-          await ask(cluster.addresses[turn % 3]!, path, request, wrong),
+          await callUnary(cluster.addresses[turn % 3]!, path, request, wrong),
           /^UNAUTHENTICATED: .*invalid user name or password/,
         )
       }
@@ -135,9 +135,9 @@ describe("user permissions", () => {
         [membersMethod.path, membersRequest.encode({ changes: [change], force: false })],
         [transferMethod.path, transferRequest.encode({ to: 'n9' })],
       ] as const) {
-        assert.match(await ask(address, path, request, loginOf('editor')), /^PERMISSION_DENIED/)
-        assert.match(await ask(address, path, request), /^UNAUTHENTICATED/)
-        assert.doesNotMatch(await ask(address, path, request, loginOf('root')), /DENIED|UNAUTHENTICATED/)
+        assert.match(await callUnary(address, path, request, loginOf('editor')), /^PERMISSION_DENIED/)
+        assert.match(await callUnary(address, path, request), /^UNAUTHENTICATED/)
+        assert.doesNotMatch(await callUnary(address, path, request, loginOf('root')), /DENIED|UNAUTHENTICATED/)
       }
     }
     // The list holds neither keys nor values.
@@ -190,7 +190,7 @@ describe("user permissions", () => {
     request.uint(4, revision)
     const bytesOfIt = request.finish()
     for (const address of cluster.addresses)
-      assert.equal(await ask(address, '/etcdserverpb.KV/Range', bytesOfIt, loginOf('reader')), 'ok')
+      assert.equal(await callUnary(address, '/etcdserverpb.KV/Range', bytesOfIt, loginOf('reader')), 'ok')
   })
 
   it("end a watch when revoked, before it receives any later event", async () => {
@@ -233,8 +233,8 @@ describe("user permissions", () => {
     assert.ok(Math.abs(expiresAtMs - Date.now() - 60_000) < 30_000)
     for (const address of cluster.addresses) {
       const { path } = kvMethods.Get
-      assert.equal(await ask(address, path, reads.getRequest.encode({ key, ...now }), { token }), 'ok')
-      const denied = await ask(address, path, reads.getRequest.encode({ key: bytes('b'), ...now }), { token })
+      assert.equal(await callUnary(address, path, reads.getRequest.encode({ key, ...now }), { token }), 'ok')
+      const denied = await callUnary(address, path, reads.getRequest.encode({ key: bytes('b'), ...now }), { token })
       assert.match(denied, /^PERMISSION_DENIED: permission denied: tom cannot read/)
     }
     const holder = clientOf({ token })

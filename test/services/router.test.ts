@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { LeaderHint } from '../../src/errors.ts'
-import { Rights, WRONG } from '../../src/kv/rights.ts'
+import { AccessControl, INVALID_LOGIN } from '../../src/kv/rights.ts'
 import type { Pending, PendingRead } from '../../src/replica/pending.ts'
 import type { CallListener } from '../../src/rpc/channel.ts'
 import type {
@@ -58,7 +58,7 @@ class Incoming implements IncomingStream {
   readonly full = false
   listener!: IncomingListener
   send: (frame: Uint8Array) => void = () => {}
-  hear = (listener: IncomingListener): void => void (this.listener = listener)
+  listen = (listener: IncomingListener): void => void (this.listener = listener)
   end(): void {}
   fail = (): void => assert.fail('the stream is valid')
   abort(): void {}
@@ -235,7 +235,7 @@ describe('writes that a follower forwards', () => {
     const { path, response } = KV_METHODS.Put
     assert.deepEqual([pair.calls.map((call) => call.path), pair.streams], [[path, path], []])
     pair.calls[0]!.listener.failed(BROKEN, undefined)
-    pair.calls[1]!.listener.answered(response.encode(DONE), undefined)
+    pair.calls[1]!.listener.succeeded(response.encode(DONE), undefined)
     await pair.clock.advance(10_000)
     assert.deepEqual([large, small, pair.calls.length], [['UNAVAILABLE, unknown'], ['ok'], 2])
   })
@@ -280,9 +280,9 @@ describe('a read at a follower that was behind when it authenticated the caller'
 
   /** Returns the users as whom the read was executed and its responses, if ann's stored password changes while it waits. */
   async function readAcross(before: Uint8Array | undefined, after: Uint8Array): Promise<unknown[]> {
-    const rightsWith = (password: Uint8Array | undefined): Rights => {
+    const rightsWith = (password: Uint8Array | undefined): AccessControl => {
       const users = password === undefined ? [] : [{ name: 'ann', password, roles: [] }]
-      return new Rights({ enabled: true, changes: 1, roles: [], users })
+      return new AccessControl({ enabled: true, changes: 1, roles: [], users })
     }
     const source = { rights: rightsWith(before) }
     const applied = new TestLog()
@@ -307,7 +307,7 @@ describe('a read at a follower that was behind when it authenticated the caller'
   it('fails if the password was changed meanwhile', async () => {
     const [right, other] = await hashes
     assert.deepEqual(await readAcross(right, other), [
-      ['ann', WRONG],
+      ['ann', INVALID_LOGIN],
       ['UNAUTHENTICATED, not executed'],
       ['UNAUTHENTICATED'],
     ])

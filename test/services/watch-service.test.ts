@@ -22,7 +22,7 @@ const CLUSTER = {
 }
 
 /** A node with watches, and a client whose connection has a far larger window than its streams. */
-class Setting implements AsyncDisposable {
+class Fixture implements AsyncDisposable {
   readonly replica: Replica
   readonly watches: Watches
   readonly #server = testServer()
@@ -41,15 +41,15 @@ class Setting implements AsyncDisposable {
   }
 
   /** @param expiresAtMs when the clients' tokens expire */
-  static async create(expiresAtMs = Infinity): Promise<Setting> {
-    const setting = new Setting(await Replica.create())
+  static async create(expiresAtMs = Infinity): Promise<Fixture> {
+    const setting = new Fixture(await Replica.create())
     const handle = watchHandler({
       watches: setting.watches,
       callers: { userOf: () => undefined, expiryOf: () => expiresAtMs },
       limits: LIMITS,
       cluster: () => CLUSTER,
     })
-    setting.#server.answerStreams(new Map([[watchMethod.path, handle]]))
+    setting.#server.addStreamHandlers(new Map([[watchMethod.path, handle]]))
     const client = connect(`http://127.0.0.1:${await setting.#server.listen('127.0.0.1', 0)}`)
     await new Promise((resolve) => client.once('connect', resolve))
     client.setLocalWindowSize(2 ** 24)
@@ -60,7 +60,7 @@ class Setting implements AsyncDisposable {
   /** Starts a watch on all keys, without reading from it. */
   async watch(): Promise<ClientHttp2Stream> {
     const { size } = this.watches
-    const stream = this.ask()
+    const stream = this.requestWatch()
     await until('the watch', () => this.watches.size > size)
     return stream
   }
@@ -69,7 +69,7 @@ class Setting implements AsyncDisposable {
    * Sends a watch request.
    * @param follows the cluster that the client follows; empty for any
    */
-  ask(follows?: Uint8Array): ClientHttp2Stream {
+  requestWatch(follows?: Uint8Array): ClientHttp2Stream {
     const headers = { ':method': 'POST', ':path': watchMethod.path, 'content-type': 'application/grpc' }
     const stream = this.#client.request(headers)
     stream.on('error', () => {})
@@ -102,7 +102,7 @@ function read(watch: ClientHttp2Stream, take: (answer: WatchResponse) => void): 
 
 describe("the watch service", { timeout: 20_000 }, () => {
   it("continues a watch while another on the same connection is not being read", async () => {
-    await using setting = await Setting.create()
+    await using setting = await Fixture.create()
     await setting.watch()
     const got = revisionsOf(await setting.watch())
     // In total, this exceeds a client's backlog limit.
@@ -117,29 +117,29 @@ describe("the watch service", { timeout: 20_000 }, () => {
   })
 
   it("identifies its cluster to a following client, and refuses to resume from another cluster", async () => {
-    await using setting = await Setting.create()
+    await using setting = await Fixture.create()
     setting.replica.put('key', 'value')
     const first = (stream: ClientHttp2Stream): Promise<WatchResponse> =>
       new Promise((resolve) => read(stream, resolve))
     for (const follows of [CLUSTER.clusterId, new Uint8Array(0)]) {
-      const { cluster, error } = await first(setting.ask(follows))
+      const { cluster, error } = await first(setting.requestWatch(follows))
       assert.deepEqual([cluster, error], [CLUSTER, undefined])
     }
     const refusals = { RESTORED: CLUSTER.ancestors[0]!, WRONG_CLUSTER: Uint8Array.of(3) }
     for (const [code, follows] of Object.entries(refusals)) {
-      const stream = setting.ask(follows)
+      const stream = setting.requestWatch(follows)
       const ended = new Promise((resolve) => stream.once('end', resolve))
       const { cluster, error } = await first(stream)
       assert.deepEqual([cluster, error?.code], [CLUSTER, code])
       await ended
     }
-    const { cluster, events } = await first(setting.ask())
+    const { cluster, events } = await first(setting.requestWatch())
     assert.deepEqual([cluster, events.length], [undefined, 1], 'clients of earlier releases get news at once')
   })
 
   it("ends a watch when the client's token expires, and sends no later events", async () => {
     const endMs = Date.now() + 200
-    await using setting = await Setting.create(endMs)
+    await using setting = await Fixture.create(endMs)
     const watch = await setting.watch()
     const got = revisionsOf(watch)
     const ended = new Promise((resolve) => watch.once('end', resolve))
@@ -157,7 +157,7 @@ describe("the watch service", { timeout: 20_000 }, () => {
   })
 
   it("resumes a watch blocked by the client's other watches as soon as they are read", async () => {
-    await using setting = await Setting.create()
+    await using setting = await Fixture.create()
     setting.replica.put('key', 'x'.repeat(900_000))
     const watches: ClientHttp2Stream[] = []
     for (let i = 0; i < 25; i++) watches.push(await setting.watch())

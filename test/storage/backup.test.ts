@@ -8,8 +8,8 @@ import { Level } from '../../src/kv/feature-level.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { BackupEncoder } from '../../src/storage/backup/format.ts'
 import { readBackup, type BackupSummary, writeBackup } from '../../src/storage/backup/content.ts'
-import { type Restoring, restoreBackup } from '../../src/storage/backup/restoring.ts'
-import { nowhere } from '../../src/storage/snapshot/builder.ts'
+import { type RestoreOptions, restoreBackup } from '../../src/storage/backup/restoring.ts'
+import { nullDestination } from '../../src/storage/snapshot/builder.ts'
 import { checkAnchor, openDataDirectory } from '../../src/storage/data-directory.ts'
 import { clusterIdOf } from '../../src/storage/identity.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
@@ -21,19 +21,19 @@ const clock = systemClock({ keepAlive: true })
 
 /** A small backup file, with a session. */
 async function smallBackup(): Promise<Buffer> {
-  const pieces: Uint8Array[] = []
+  const chunksOf: Uint8Array[] = []
   const { head, chunks } = await smallCopy()
-  const write = async (piece: Uint8Array) => void pieces.push(piece)
+  const write = async (piece: Uint8Array) => void chunksOf.push(piece)
   await writeBackup({ head, chunks: Readable.from(chunks), createdAt: new Date(0), write })
-  return Buffer.concat(pieces)
+  return Buffer.concat(chunksOf)
 }
 
-async function* pieces(file: Uint8Array, size = 100): AsyncGenerator<Uint8Array> {
+async function* chunksOf(file: Uint8Array, size = 100): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < file.length; at += size) yield file.subarray(at, at + size)
 }
 
 function verify(file: Uint8Array, size?: number): Promise<BackupSummary> {
-  return readBackup(pieces(file, size), { name: 'backup', destination: nowhere() })
+  return readBackup(chunksOf(file, size), { name: 'backup', destination: nullDestination() })
 }
 
 function isRefusal(error: unknown): boolean {
@@ -95,7 +95,7 @@ describe('restoring', () => {
   })
 
   const members = ['n1', 'n2']
-  const restore = (name: string, source: AsyncIterable<Uint8Array>, options: Partial<Restoring> = {}) => {
+  const restore = (name: string, source: AsyncIterable<Uint8Array>, options: Partial<RestoreOptions> = {}) => {
     const nodes = members.map((id) => ({ id, directory: join(dir, name, id) }))
     return restoreBackup({ source, name: 'backup', clock, nameOf: () => 'new', members, nodes, ...options })
   }
@@ -106,7 +106,7 @@ describe('restoring', () => {
 
   it("creates directories that open with the same state, no sessions, and a log that follows it", async () => {
     const since = Date.now()
-    const { revision } = await restore('whole', pieces(file))
+    const { revision } = await restore('whole', chunksOf(file))
     assert.ok(revision >= since * 1000 && revision <= Date.now() * 1000, 'it is the time')
     const incarnations = new Set<number>()
     const hashes = new Set<string>()
@@ -141,14 +141,14 @@ describe('restoring', () => {
     const revisions: number[] = []
     for (const id of members) {
       const nodes = [{ id, directory: join(dir, 'alone', id) }]
-      revisions.push((await restore('', pieces(file), { nodes })).revision)
+      revisions.push((await restore('', chunksOf(file), { nodes })).revision)
     }
     assert.deepEqual(revisions, [4 + 2 ** 40, 4 + 2 ** 40])
     const nodes = [{ id: 'n1', directory: join(dir, 'chosen') }]
-    const { revision } = await restore('', pieces(file), { nodes, firstRevision: 5 })
+    const { revision } = await restore('', chunksOf(file), { nodes, firstRevision: 5 })
     assert.equal(revision, 5)
     for (const firstRevision of [4, Number.MAX_SAFE_INTEGER]) {
-      const refused = restore(`at ${firstRevision}`, pieces(file), { firstRevision })
+      const refused = restore(`at ${firstRevision}`, chunksOf(file), { firstRevision })
       await assert.rejects(refused, /cannot start at revision \d+: the backup is at revision 4/)
     }
   })
@@ -165,6 +165,6 @@ describe('restoring', () => {
         return /contains an unfinished restore/.test(error.message)
       })
     }
-    await assert.rejects(restore('half', pieces(file)), /is not empty/)
+    await assert.rejects(restore('half', chunksOf(file)), /is not empty/)
   })
 })

@@ -6,13 +6,13 @@ import type { LogEntry } from '../../src/raft/types.ts'
 import type { Disk } from '../../src/storage/disk.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { bytes, hashOf, LogMaker, put } from '../kv/support.ts'
-import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../campaigns/sim/engine/dice.ts'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import type { Process } from '../../campaigns/sim/engine/process.ts'
 import { Machine } from './machine.ts'
 
 /** Small enough that every change is its own batch. */
-const PIECE_BYTES = 1
+const BATCH_BYTES = 1
 const KEYS = 40
 
 /**
@@ -20,7 +20,7 @@ const KEYS = 40
  * sessions, and compactions.
  */
 function entries(seed: number): { first: LogEntry[]; second: LogEntry[] } {
-  const dice = Dice.of(seed, 'entries')
+  const dice = Rng.of(seed, 'entries')
   const log = new LogMaker()
   const opening = log.open(0)
   let sequence = 0
@@ -54,7 +54,7 @@ async function advance(disk: Disk, process: Process, ...parts: LogEntry[][]): Pr
     while (machine.tidy());
     const checkpoint = machine.freeze()
     if (checkpoint === undefined) continue
-    await store.writeCheckpoint(checkpoint, PIECE_BYTES)
+    await store.writeCheckpoint(checkpoint, BATCH_BYTES)
     machine.checkpointWritten()
   }
   await store.close()
@@ -68,7 +68,7 @@ const NEVER = 1e6
 let cleaned = 0
 
 /** Returns the hash of all rows in the store, which must match the hash in the meta record. */
-async function held(disk: Disk, process: Process): Promise<string> {
+async function storedHash(disk: Disk, process: Process): Promise<string> {
   const [store, machine] = await open(disk, process)
   const hash = await hashOf(store, machine)
   assert.equal(hash, machine.stateHash())
@@ -93,7 +93,7 @@ function crashes(): void {
     const isFirst = seed % 10 === 0
     const parts = isFirst ? [[...first, ...second]] : [second]
     const whole = new Machine(seed)
-    const before = isFirst ? whole.run(held)! : whole.run((...on) => advance(...on, first))!
+    const before = isFirst ? whole.run(storedHash)! : whole.run((...on) => advance(...on, first))!
     whole.temper.crashIn = NEVER
     const after = whole.run((...on) => advance(...on, ...parts))!
     const steps = NEVER - whole.temper.crashIn
@@ -108,10 +108,10 @@ function crashes(): void {
     if (seed % 4 === 0) {
       // Crash again while the interrupted checkpoint is being rolled back.
       machine.temper.crashIn = 1 + (seed % 3)
-      machine.run(held)
+      machine.run(storedHash)
       machine.end(seed % 3 > 0)
     }
-    const found = machine.run(held)!
+    const found = machine.run(storedHash)!
     if (done === undefined) cut++
     else finished++
     if (done === undefined) assert.ok(found === before || found === after, `seed ${seed}: a mixture`)

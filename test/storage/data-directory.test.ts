@@ -75,7 +75,7 @@ describe('data directory', () => {
     const start = () =>
       opened(disk, async ({ logStore, starts }) => {
         await logStore.open(ALL)
-        return starts.begin(logStore.batchNumber)
+        return starts.recordStart(logStore.batchNumber)
       })
     const first = await start()
     assert.deepEqual(first, [{ count: 1, random: first[0]!.random, logBatch: 1 }])
@@ -121,7 +121,7 @@ describe('data directory', () => {
   it("does not reopen once it has been abandoned, and reports why", async () => {
     const disk = new MemoryDisk()
     const why = new OlderCopyError('It is an older copy.', { leftBehind: true })
-    await opened(disk, async (directory) => directory.giveUp(why))
+    await opened(disk, async (directory) => directory.retire(why))
     const refused = (error: unknown) =>
       error instanceof OlderCopyError && error.leftBehind && error.finding === 'It is an older copy.'
     await assert.rejects(

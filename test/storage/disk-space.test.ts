@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import { SpaceFinder, type SpaceParts } from '../../src/storage/disk-space.ts'
+import { SpaceProbe, type SpaceProbeDeps } from '../../src/storage/disk-space.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const GIB = 1024 ** 3
@@ -11,8 +11,8 @@ describe("free disk space", () => {
   const mount = { bsize: 1024 ** 2, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
   const right = { freeBytes: 10 * GIB, totalBytes: 100 * GIB }
 
-  function finder(found: object, blockBytes: SpaceParts['blockBytes']): SpaceFinder {
-    return new SpaceFinder('/data', { statfs: () => Promise.resolve({ ...mount, ...found }), blockBytes })
+  function finder(found: object, blockBytes: SpaceProbeDeps['blockBytes']): SpaceProbe {
+    return new SpaceProbe('/data', { statfs: () => Promise.resolve({ ...mount, ...found }), blockBytes })
   }
 
   it("is counted by block size, not transfer size", async () => {
@@ -34,7 +34,7 @@ describe("free disk space", () => {
 
   it("matches what the system reports", async (t) => {
     const folder = temporaryFolder()
-    const { totalBytes, freeBytes } = await new SpaceFinder(folder).space()
+    const { totalBytes, freeBytes } = await new SpaceProbe(folder).space()
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes)
     if (process.platform === 'win32') return t.skip('there is no df')
     const [, line = ''] = execFileSync('df', ['-Pk', folder], { encoding: 'utf8' }).split('\n')

@@ -45,7 +45,7 @@ async function backupOf(directory: string): Promise<Buffer> {
 }
 
 /** Returns a state's ancestor clusters, and a key's value at the given revisions. */
-async function look(directory: string, revisions: readonly number[] = []) {
+async function inspectState(directory: string, revisions: readonly number[] = []) {
   const disk = await NodeDisk.open(directory)
   const { clusterName } = await inspectIdentity(disk)
   const opened = await openDataDirectory(disk, { nodeId: 'n1', clusterName, members: ['n1'], clock })
@@ -66,7 +66,7 @@ describe("a state inherited through several restores", () => {
       ...[string, string, string],
     ]
     const begun = await restore(recorded(3, 'backup'), first, 'first')
-    const one = await look(first)
+    const one = await inspectState(first)
     assert.equal(one.revision, begun)
     const [origin] = one.lineage.ancestors
     assert.equal(origin!.firstRevision, begun)
@@ -85,7 +85,7 @@ describe("a state inherited through several restores", () => {
     const { lastRevision } = origin!
     const last = await restore(await backupOf(second), third, 'third')
     const past = [2, 3, 4, lastRevision, lastRevision + 1]
-    const { lineage, cities } = await look(third, [
+    const { lineage, cities } = await inspectState(third, [
       ...past,
       ...[begun, begun + 1, again, again + 1, forced, forced + 1, last],
     ])
@@ -95,7 +95,7 @@ describe("a state inherited through several restores", () => {
     ])
     assert.equal(lineage.ancestors.length, 4)
     assert.deepEqual(
-      lineage.namedAncestors.slice(2).map(({ clusterId }) => hex(clusterId)),
+      lineage.reportedAncestors.slice(2).map(({ clusterId }) => hex(clusterId)),
       [one.clusterId, hex(origin!.clusterId)],
     )
     assert.deepEqual(
@@ -118,7 +118,7 @@ describe("a state inherited through several restores", () => {
     const found = await examine(disk, clock)
     const { revision } = await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
     await found.close()
-    const state = await look(directory, [2])
+    const state = await inspectState(directory, [2])
     assert.deepEqual(
       [state.revision, state.lineage.ancestors.map(({ clusterId }) => hex(clusterId))],
       [revision, [old]],

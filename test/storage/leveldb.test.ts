@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/errors.ts'
 import { crc32c, maskedCrc32c } from '../../src/storage/leveldb/crc32c.ts'
-import { FileDamage, readLiveFiles } from '../../src/storage/leveldb/files.ts'
+import { CorruptFileError, readLiveFiles } from '../../src/storage/leveldb/files.ts'
 import { BLOCK_SIZE, RecordLogReader, type RecordLog } from '../../src/storage/leveldb/record-log.ts'
-import { expandSnappy, verifyTable } from '../../src/storage/leveldb/table.ts'
+import { decompressSnappy, verifyTable } from '../../src/storage/leveldb/table.ts'
 import { verifyDatabase } from '../../src/storage/leveldb/verify.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
@@ -52,8 +52,8 @@ function slowly(bytes: Uint8Array, start: number, end: number): number {
 describe('Snappy', () => {
   it("expands literals and copies, including overlapping copies", () => {
     const compressed = Buffer.from([11, 0x08, 0x61, 0x62, 0x63, 0x11, 0x03])
-    assert.equal(expandSnappy(compressed).toString(), 'abcabcabcab')
-    assert.equal(expandSnappy(Buffer.from([5, 0x04, 0x78, 0x79, 0x0a, 0x02, 0x00])).toString(), 'xyxyx')
+    assert.equal(decompressSnappy(compressed).toString(), 'abcabcabcab')
+    assert.equal(decompressSnappy(Buffer.from([5, 0x04, 0x78, 0x79, 0x0a, 0x02, 0x00])).toString(), 'xyxyx')
   })
 
   it("rejects invalid input", () => {
@@ -65,7 +65,7 @@ describe('Snappy', () => {
       [8, 0x00, 0x61, 0x01, 0x05],
       [8, 0x00, 0x61, 0x01, 0x00],
     ]) {
-      assert.throws(() => expandSnappy(Buffer.from(bytes)), { name: 'FormatError' }, bytes.join())
+      assert.throws(() => decompressSnappy(Buffer.from(bytes)), { name: 'FormatError' }, bytes.join())
     }
   })
 })
@@ -207,7 +207,7 @@ describe("a LevelDB database", () => {
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       bytes[bit >>> 3]! ^= 1 << (bit & 7)
       writeFileSync(file, bytes)
-      await assert.rejects(verifyDatabase(directory), FileDamage)
+      await assert.rejects(verifyDatabase(directory), CorruptFileError)
       bytes[bit >>> 3]! ^= 1 << (bit & 7)
     }
   })
@@ -263,7 +263,7 @@ describe("a LevelDB database", () => {
 
 function isDamageOf(file: string): (error: unknown) => true {
   return (error) => {
-    assert.ok(error instanceof FileDamage, String(error))
+    assert.ok(error instanceof CorruptFileError, String(error))
     assert.ok(error.message.startsWith(file), error.message)
     return true
   }

@@ -34,14 +34,14 @@ async function written(): Promise<MemoryDisk> {
 }
 
 async function ready(store: LevelLogStore): Promise<void> {
-  for (let turn = 0; turn < 100 && !store.cutReady; turn++)
+  for (let turn = 0; turn < 100 && !store.trimReady; turn++)
     await new Promise((resolve) => setImmediate(resolve))
 }
 
 /** Trims the log through entry 12, one record at a time. */
-async function cut(store: LevelLogStore): Promise<void> {
+async function trimLog(store: LevelLogStore): Promise<void> {
   for (const upTo of [4, 8, 12]) {
-    store.cut(store.cutPoint(upTo, 0)!)
+    store.trim(store.trimPoint(upTo, 0)!)
     await ready(store)
     await store.append([])
   }
@@ -74,7 +74,7 @@ async function crashAnywhere(
 describe("a trimmed log (§5)", () => {
   it("is intact after a crash between any two I/O steps: it starts at a record, preceded by its boundary", async () => {
     const begins = new Set<number>()
-    const crashes = await crashAnywhere(cut, ({ boundary, last, tail }, crashed) => {
+    const crashes = await crashAnywhere(trimLog, ({ boundary, last, tail }, crashed) => {
       begins.add(boundary.index)
       assert.deepEqual(boundary, positionAt(LOG, boundary.index))
       assert.deepEqual(last, positionAt(LOG, 20))
@@ -101,7 +101,7 @@ describe("a trimmed log (§5)", () => {
       const entries = commands(end, 1, 4, 1000)
       await store.append([write(entries)])
       end = endOf(entries)
-      store.cut(store.cutPoint(end.index, 20_000) ?? LOG_START)
+      store.trim(store.trimPoint(end.index, 20_000) ?? LOG_START)
       most = Math.max(most, store.bytes)
     }
     // Appends come back to back, so a trim batch is ready for every second one.
@@ -116,9 +116,9 @@ describe("a trimmed log (§5)", () => {
     await store.open({ ...ALL, cutStepBytes: 20_000 })
     for (const entry of commands(LOG_START, 1, 5000, 40)) await store.append([write([entry])])
     const most = store.bytes
-    store.cut(store.cutPoint(4900, 0)!)
+    store.trim(store.trimPoint(4900, 0)!)
     const gone: number[] = []
-    for (await ready(store); store.cutReady; await ready(store)) {
+    for (await ready(store); store.trimReady; await ready(store)) {
       const before = store.bytes
       await store.append([])
       gone.push(before - store.bytes)
@@ -151,7 +151,7 @@ describe("a trimmed log (§5)", () => {
       const entries = commands(end, 1, 4, 1024 * 1024)
       await store.append([write(entries)])
       end = endOf(entries)
-      store.cut(store.cutPoint(end.index, 8 * 1024 * 1024) ?? LOG_START)
+      store.trim(store.trimPoint(end.index, 8 * 1024 * 1024) ?? LOG_START)
     }
     assert.equal(ranges.length, 2)
     const [[from, upTo]] = ranges as [[Uint8Array, Uint8Array]]
@@ -211,7 +211,7 @@ describe("a trimmed log (§5)", () => {
       const disk = await written()
       const store = await storeOn(disk)
       await store.open(ALL)
-      await cut(store)
+      await trimLog(store)
       await store.close()
       const database = await disk.openDatabase('log', OPTIONS)
       await damage(database)

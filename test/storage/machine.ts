@@ -1,6 +1,6 @@
-import type { CopyingDisk } from '../../src/storage/recovery/copying.ts'
-import { Dice } from '../../campaigns/sim/engine/dice.ts'
-import { SimulatedDisk, soundDisk, type DiskTemper } from '../../campaigns/sim/engine/disk.ts'
+import type { DiskWithCopy } from '../../src/storage/recovery/copying.ts'
+import { Rng } from '../../campaigns/sim/engine/dice.ts'
+import { SimulatedDisk, healthyDisk, type DiskBehavior } from '../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../campaigns/sim/engine/events.ts'
 import { runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'
 import { Process } from '../../campaigns/sim/engine/process.ts'
@@ -8,15 +8,15 @@ import { Process } from '../../campaigns/sim/engine/process.ts'
 /** A simulated machine whose processes can be killed, with or without a power loss. */
 export class Machine {
   readonly events = new Events()
-  readonly temper: DiskTemper
+  readonly temper: DiskBehavior
   readonly disk: SimulatedDisk
   #process = new Process('p', this.events)
 
   constructor(seed: number) {
-    this.temper = soundDisk(1, 10)
-    this.disk = new SimulatedDisk(this.events, Dice.of(seed, 'disk'), this.temper, {
+    this.temper = healthyDisk(1, 10)
+    this.disk = new SimulatedDisk(this.events, Rng.of(seed, 'disk'), this.temper, {
       written() {},
-      did() {},
+      traced() {},
       crashed: () => this.#process.kill(),
     })
   }
@@ -26,7 +26,7 @@ export class Machine {
   }
 
   /** Runs until the work completes or the process dies. Returns undefined if it died. */
-  run<T>(work: (disk: CopyingDisk, process: Process) => Promise<T>): T | undefined {
+  run<T>(work: (disk: DiskWithCopy, process: Process) => Promise<T>): T | undefined {
     let done: { value: T } | { error: unknown } | undefined
     work(this.disk.mount(this.#process), this.#process).then(
       (value) => (done = { value }),

@@ -12,7 +12,7 @@ import type { Disk } from '../../src/storage/disk.ts'
 import { directoryFormat } from '../../src/storage/identity.ts'
 import { MARK_FILE } from '../../src/storage/log/mark.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
-import { convertState, READING } from '../../src/storage/migration/conversion.ts'
+import { convertState, READ_OPTIONS } from '../../src/storage/migration/conversion.ts'
 import { migrateDirectory } from '../../src/storage/migration/migrate.ts'
 import { OldPrefix, readPack } from '../../src/storage/migration/state-with-packs.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
@@ -180,7 +180,7 @@ describe("the conversion of a state with history packs", () => {
     const disk = new MemoryDisk()
     await fill(disk, new Map([['state-1', changed]]))
     const clock = new ManualClock({ realTurns: true })
-    const from = { database: await disk.openDatabase('state-1', READING), bytes: 0 }
+    const from = { database: await disk.openDatabase('state-1', READ_OPTIONS), bytes: 0 }
     await convertState({ disk, clock, from, to: 'state-2' })
     const store = new LevelStateStore({ disk, name: 'state-2', clock, createIfMissing: false })
     await store.open()

@@ -8,7 +8,7 @@ import { configurationOf } from '../../src/raft/configuration.ts'
 import { EntryKind, LOG_START, type Proposal } from '../../src/raft/types.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import type { Disk } from '../../src/storage/disk.ts'
-import type { CopyingDisk } from '../../src/storage/recovery/copying.ts'
+import type { DiskWithCopy } from '../../src/storage/recovery/copying.ts'
 import { examine } from '../../src/storage/recovery/examination.ts'
 import { makeNewCluster } from '../../src/storage/recovery/new-cluster.ts'
 import { encodeCommand, encodeSessionChange } from '../../src/wire/command.ts'
@@ -53,7 +53,7 @@ async function fill(disk: Disk, process: Process): Promise<void> {
   await directory.close()
 }
 
-async function force(disk: CopyingDisk, { clock }: Process): Promise<true> {
+async function force(disk: DiskWithCopy, { clock }: Process): Promise<true> {
   const found = await examine(disk, clock, { former: true })
   assert.equal(found.damage, undefined)
   await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
@@ -62,7 +62,7 @@ async function force(disk: CopyingDisk, { clock }: Process): Promise<true> {
 }
 
 /** Returns what a node finds when it starts on the directory with its original flags. */
-async function look(disk: Disk, process: Process, peers?: string) {
+async function inspectNode(disk: Disk, process: Process, peers?: string) {
   const { directory, machine, members, recovered } = await load(disk, process, peers)
   const { identity, starts } = directory
   assert.ok(machine instanceof KvStateMachine)
@@ -78,7 +78,7 @@ async function look(disk: Disk, process: Process, peers?: string) {
   return { ...found, clusterId: Buffer.from(identity.clusterId).toString('hex'), identity, recovered }
 }
 
-type Found = Awaited<ReturnType<typeof look>>
+type Found = Awaited<ReturnType<typeof inspectNode>>
 
 function isNewCluster(found: Found, before: Found): void {
   const { members, value, before: first, peers, sessions, identity } = found
@@ -95,7 +95,7 @@ function crashes(): Record<string, number> {
   const outcomes = { before: 0, between: 0, after: 0 }
   const first = new Machine(0)
   first.run(fill)
-  const before = first.run(look)!
+  const before = first.run(inspectNode)!
   const image = first.disk.image()
   for (let step = 1; ; step++) {
     const machine = new Machine(step)
@@ -104,7 +104,7 @@ function crashes(): Record<string, number> {
     const done = machine.run(force)
     machine.end(step % 2 === 0)
     try {
-      const found = machine.run(look)!
+      const found = machine.run(inspectNode)!
       if (found.clusterId === before.clusterId) {
         assert.equal(done, undefined)
         assert.deepEqual(found, before)
@@ -119,7 +119,7 @@ function crashes(): Record<string, number> {
       outcomes.between++
       machine.end(false)
       machine.run(force)
-      isNewCluster(machine.run(look)!, before)
+      isNewCluster(machine.run(inspectNode)!, before)
     }
     if (done) return outcomes
   }

@@ -3,11 +3,11 @@ import { before, describe, it } from 'node:test'
 import { DamagedDataError, WrongDirectoryError } from '../../src/errors.ts'
 import { FORMAT_WITH_PACKS } from '../../src/kv/layout.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
-import { partsOf } from '../../src/storage/backup/format.ts'
-import { readBackup, RowsWithPacks } from '../../src/storage/backup/content.ts'
+import { readParts } from '../../src/storage/backup/format.ts'
+import { readBackup, LegacyRowChecker } from '../../src/storage/backup/content.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
-import { convertState, READING } from '../../src/storage/migration/conversion.ts'
-import { nowhere, StateBuilder } from '../../src/storage/snapshot/builder.ts'
+import { convertState, READ_OPTIONS } from '../../src/storage/migration/conversion.ts'
+import { nullDestination, StateBuilder } from '../../src/storage/snapshot/builder.ts'
 import { type SnapshotRow, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
 import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
 import { bytes, LogMaker, put, readAt, succeeded } from '../kv/support.ts'
@@ -21,15 +21,15 @@ async function restored(file: Buffer): Promise<{ store: LevelStateStore; machine
   const clock = new ManualClock({ realTurns: true })
   const store = new LevelStateStore({ disk, name: 'old', clock, createIfMissing: true })
   await store.open()
-  await readBackup(piecesOf(file), { name: 'backup', destination: { ...nowhere(), store } })
-  const from = { database: await disk.openDatabase('old', READING), bytes: 0 }
+  await readBackup(chunksOf(file), { name: 'backup', destination: { ...nullDestination(), store } })
+  const from = { database: await disk.openDatabase('old', READ_OPTIONS), bytes: 0 }
   await convertState({ disk, clock, from, to: 'new' })
   const converted = new LevelStateStore({ disk, name: 'new', clock, createIfMissing: false })
   await converted.open()
   return { store: converted, machine: await KvStateMachine.restore(converted) }
 }
 
-async function* piecesOf(file: Buffer): AsyncGenerator<Buffer> {
+async function* chunksOf(file: Buffer): AsyncGenerator<Buffer> {
   for (let at = 0; at < file.length; at += 1000) yield file.subarray(at, at + 1000)
 }
 
@@ -38,7 +38,7 @@ describe("a backup from the version that stored current values and history separ
   before(() => (file = recorded(2, 'backup')))
 
   it("reports its contents", async () => {
-    const { head, meta, tally } = await readBackup(piecesOf(file), { name: 'backup', destination: nowhere() })
+    const { head, meta, tally } = await readBackup(chunksOf(file), { name: 'backup', destination: nullDestination() })
     assert.deepEqual([head.clusterName, meta.revision, tally.keys, tally.sessions], ['old', 49, 28, 1])
   })
 
@@ -104,7 +104,7 @@ describe("a backup from the version that stored current values and history separ
   it("is rejected if bytes are flipped or it is truncated", async () => {
     const refused = async (damaged: Buffer, at: string): Promise<void> => {
       await assert.rejects(
-        readBackup(piecesOf(damaged), { name: 'backup', destination: nowhere() }),
+        readBackup(chunksOf(damaged), { name: 'backup', destination: nullDestination() }),
         (error) => error instanceof DamagedDataError || error instanceof WrongDirectoryError,
         at,
       )
@@ -126,22 +126,22 @@ describe("a backup from the version that stored current values and history separ
     const rows: SnapshotRow[] = []
     before(async () => {
       const reading = { keys: 0, sessions: 0, finish: () => [] }
-      const add = ({ key, value, present }: SnapshotRow) => {
-        rows.push({ key: Buffer.from(key), value: Buffer.from(value), present })
+      const add = ({ key, value, liveMask }: SnapshotRow) => {
+        rows.push({ key: Buffer.from(key), value: Buffer.from(value), liveMask })
         return []
       }
       let builder: StateBuilder | undefined
-      for await (const part of partsOf(piecesOf(file), 'backup')) {
+      for await (const part of readParts(chunksOf(file), 'backup')) {
         if (part.type === 'head') {
           meta = Buffer.from(part.head.meta, 'base64')
           const described = decodeSnapshotMeta(meta, FORMAT_WITH_PACKS)
-          builder = new StateBuilder(described, nowhere(), { ...reading, add })
+          builder = new StateBuilder(described, nullDestination(), { ...reading, add })
         } else if (part.type === 'chunk') await builder!.add(part.chunk)
       }
     })
 
     function take(changed: readonly SnapshotRow[]): void {
-      const taker = new RowsWithPacks(meta)
+      const taker = new LegacyRowChecker(meta)
       for (const row of changed) taker.add(row)
       taker.finish()
     }

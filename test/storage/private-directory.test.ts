@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { isOpenToAll, makePrivateDirectory } from '../../src/storage/private-directory.ts'
+import { isWorldAccessible, makePrivateDirectory } from '../../src/storage/private-directory.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 describe('a data directory', { skip: process.platform === 'win32' }, () => {
@@ -41,7 +41,7 @@ describe('a data directory', { skip: process.platform === 'win32' }, () => {
     ] as const) {
       chmodSync(join(base, 'above'), above)
       chmodSync(data, own)
-      assert.equal(isOpenToAll(data), isOpen)
+      assert.equal(isWorldAccessible(data), isOpen)
     }
   })
 })

@@ -12,13 +12,13 @@ import { examine } from '../../src/storage/recovery/examination.ts'
 import {
   rebuildFromLog,
   rebuildFromPeer,
-  type ForeignState,
-  type WholeLog,
+  type PeerState,
+  type IntactLog,
 } from '../../src/storage/recovery/rebuild.ts'
 import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
 import { contentOf, load, replay, type Content } from '../../campaigns/damage/content.ts'
 import { append, makeImage } from '../../campaigns/damage/images.ts'
-import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../campaigns/sim/engine/dice.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const CLOCK = systemClock()
@@ -42,7 +42,7 @@ describe('recovery', () => {
   }
 
   /** A node whose log starts after `index`, and whose state is damaged. */
-  async function withCutLog(index: number): Promise<string> {
+  async function withTrimmedLog(index: number): Promise<string> {
     const directory = fresh()
     const loaded = await load(directory)
     await replay(loaded)
@@ -70,12 +70,12 @@ describe('recovery', () => {
   }
 
   /** Another node's state after applying up to `index` of its log, which has `more` additional entries. */
-  async function peerState(index = Infinity, more = 0): Promise<ForeignState & { readonly hash: string }> {
+  async function peerState(index = Infinity, more = 0): Promise<PeerState & { readonly hash: string }> {
     const loaded = await load(fresh())
     await replay(loaded, index)
-    for (let i = 0; i < more; i++) await append(loaded, loaded.machine.applied, 9, Dice.of(i, 'more'))
+    for (let i = 0; i < more; i++) await append(loaded, loaded.machine.applied, 9, Rng.of(i, 'more'))
     await replay(loaded, 0)
-    const snapshot = (await loaded.directory.stateStore.snapshot(loaded.machine.presentRows()))!
+    const snapshot = (await loaded.directory.stateStore.snapshot(loaded.machine.liveRows()))!
     const chunks: Uint8Array[] = []
     for await (const { bytes } of snapshot.chunks()) chunks.push(bytes)
     await snapshot.close()
@@ -85,7 +85,7 @@ describe('recovery', () => {
 
   async function rebuild(
     directory: string,
-    work: (disk: NodeDisk, log: WholeLog) => Promise<string | undefined>,
+    work: (disk: NodeDisk, log: IntactLog) => Promise<string | undefined>,
   ): Promise<string | undefined> {
     const disk = await NodeDisk.open(directory)
     const found = await examine(disk, CLOCK)
@@ -149,7 +149,7 @@ describe('recovery', () => {
     const { last: whereItEnds, hardState: promised } = await recoveredOf(fresh())
     const end = whereItEnds.index
     for (const index of [end - 20, end]) {
-      const directory = await withCutLog(end - 30)
+      const directory = await withTrimmedLog(end - 30)
       const state = await peerState(index)
       const aside = await rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
       assert.equal(aside, 'damaged-1-state-1')
@@ -164,7 +164,7 @@ describe('recovery', () => {
   })
 
   it("continues from a state ahead of its log, without lowering the term or inventing a vote", async () => {
-    const directory = await withCutLog(100)
+    const directory = await withTrimmedLog(100)
     const state = await peerState(Infinity, 2)
     await rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
     const loaded = await load(directory)
@@ -176,7 +176,7 @@ describe('recovery', () => {
   })
 
   it("accepts a state that ends where the log starts, but not an older one", async () => {
-    const directory = await withCutLog(580)
+    const directory = await withTrimmedLog(580)
     const older = await peerState(570)
     await assert.rejects(
       rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, older)),
@@ -189,7 +189,7 @@ describe('recovery', () => {
   })
 
   it("changes nothing if the received state is incomplete", async () => {
-    const directory = await withCutLog(200)
+    const directory = await withTrimmedLog(200)
     const { meta, chunks } = await peerState()
     const all: Uint8Array[] = []
     for await (const chunk of chunks) all.push(chunk)
@@ -218,7 +218,7 @@ describe('recovery', () => {
     assert.deepEqual(readdirSync(directory), names)
     assert.deepEqual(await contentOf(directory), whole)
     // When it replaces another node's damaged state, it is the complete state.
-    const other = await withCutLog(200)
+    const other = await withTrimmedLog(200)
     await rebuild(other, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
     assert.equal((await contentOf(other)).state, whole.state)
   })

@@ -29,7 +29,7 @@ async function build(disk: Disk, process: Process): Promise<void> {
   const store = new LevelStateStore({ disk, name: 'state-1', clock, createIfMissing: false })
   await store.open()
   const machine = await KvStateMachine.restore(store)
-  const snapshot = (await store.snapshot(machine.presentRows()))!
+  const snapshot = (await store.snapshot(machine.liveRows()))!
   const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta: snapshot.meta.encoded })
   for await (const chunk of snapshot.chunks()) await builder.add(chunk.bytes)
   await builder.finish()

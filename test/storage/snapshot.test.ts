@@ -65,7 +65,7 @@ class Machine {
   }
 
   async snapshot(): Promise<StateSnapshot> {
-    const snapshot = await this.store.snapshot(this.machine.presentRows())
+    const snapshot = await this.store.snapshot(this.machine.liveRows())
     assert.ok(snapshot)
     return snapshot
   }
@@ -167,7 +167,7 @@ describe("a state snapshot", () => {
     for (const store of [levelStore(new MemoryDisk(), 'state-1', true), new MemoryStateStore()]) {
       await store.open()
       const machine = await KvStateMachine.restore(store)
-      assert.equal(await store.snapshot(machine.presentRows()), undefined)
+      assert.equal(await store.snapshot(machine.liveRows()), undefined)
       await store.close()
     }
   })
@@ -196,7 +196,7 @@ describe("a state snapshot", () => {
     const { source, chunks } = await filled()
     const snapshot = await source.snapshot()
     assert.ok(
-      chunks.some(({ end }) => end.cutAt > 0),
+      chunks.some(({ end }) => end.valueOffset > 0),
       'a value is cut',
     )
     for (const [position, { end }] of chunks.slice(0, -1).entries()) {
@@ -274,11 +274,11 @@ describe('building a state from a snapshot', () => {
 
   it("is refused if an old change is marked as its key's current one", async () => {
     const { disk, source } = await filled()
-    const before = source.machine.presentRows()
+    const before = source.machine.liveRows()
     source.put('key 5', 'changed')
     await source.checkpoint()
     for (const [present, isRight] of [
-      [source.machine.presentRows(), true],
+      [source.machine.liveRows(), true],
       [before, false],
     ] as const) {
       const snapshot = (await source.store.snapshot(present))!

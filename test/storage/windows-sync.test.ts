@@ -3,7 +3,7 @@ import files from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
-import { FolderStore } from '../../src/archive/stores/folder-store.ts'
+import { DirectoryStore } from '../../src/archive/stores/folder-store.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
@@ -42,7 +42,7 @@ for (const platform of ['win32', 'linux'] as const) {
     await files.mkdir(join(data, 'state'))
     await files.writeFile(join(data, 'state', 'CURRENT'), '')
     await disk.syncDatabase('state')
-    await new FolderStore(join(data, 'archive')).put('segment', [new Uint8Array(1)])
+    await new DirectoryStore(join(data, 'archive')).put('segment', [new Uint8Array(1)])
 
     assert.ok(synced.includes(join(data, 'state', 'CURRENT')))
     for (const directory of [data, join(data, 'state'), join(data, 'archive')])

@@ -25,14 +25,14 @@ export interface ClusterOptions {
 export type Flags = Readonly<Record<string, string>>
 
 /** The environment of a node's process. */
-export interface Surroundings {
+export interface ProcessOptions {
   /** A wrapper program and its arguments, such as a tracer, that runs the node. */
   readonly under?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
 
 /** How a node's process exited. */
-export interface Ended {
+export interface ExitStatus {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
 }
@@ -45,7 +45,7 @@ export class TestNode {
   peerAddress: string
   readonly #flags: Flags
   #process: ChildProcess | undefined
-  #ended: Promise<Ended> | undefined
+  #ended: Promise<ExitStatus> | undefined
   #log = ''
 
   constructor(id: string, dataDir: string, clientAddress: string, peerAddress: string, flags: Flags) {
@@ -78,7 +78,7 @@ export class TestNode {
   /**
    * Starts the node's process, which always exits with the test process. `flags` take precedence over the node's own.
    */
-  start(flags: Flags = {}, { under = [], env = {} }: Surroundings = {}): void {
+  start(flags: Flags = {}, { under = [], env = {} }: ProcessOptions = {}): void {
     assert.equal(this.#process, undefined, `${this.id} runs already`)
     const own = {
       '--id': this.id,
@@ -121,13 +121,13 @@ export class TestNode {
   }
 
   /** Stops the node gracefully. */
-  async stop(): Promise<Ended> {
+  async stop(): Promise<ExitStatus> {
     this.signal('SIGTERM')
     return this.#ended!
   }
 
   /** Resolves when the process exits. */
-  get ended(): Promise<Ended> {
+  get ended(): Promise<ExitStatus> {
     assert.ok(this.#ended, `${this.id} was never started`)
     return this.#ended
   }
@@ -292,8 +292,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Polls until there is a result. On timeout, fails with the nodes' logs. */
-  until<T>(what: string, ask: () => Promise<T | undefined | false> | T | undefined | false): Promise<T> {
-    return until(what, ask, {
+  until<T>(what: string, poll: () => Promise<T | undefined | false> | T | undefined | false): Promise<T> {
+    return until(what, poll, {
       evidence: () => this.nodes.map(({ id, log }) => `\n--- ${id}\n${log.slice(-4000)}`).join(''),
     })
   }

@@ -1,4 +1,4 @@
-import type { AnswerOf, Api, Failure, RequestOf } from '../../src/console/api.ts'
+import type { ResponseOf, Api, Failure, RequestOf } from '../../src/console/api.ts'
 
 /** Calls a method of a node's console, as its page does. Rejects with an error that has the fields of the failure. */
 export async function callConsole<Name extends keyof Api>(
@@ -6,7 +6,7 @@ export async function callConsole<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
   token?: string,
-): Promise<AnswerOf<Name>> {
+): Promise<ResponseOf<Name>> {
   const origin = `http://${address}`
   const headers = { origin, ...(token !== undefined && { authorization: `Bearer ${token}` }) }
   const response = await fetch(`${origin}/console/api/${name}`, {
@@ -15,5 +15,5 @@ export async function callConsole<Name extends keyof Api>(
     body: JSON.stringify(request),
   })
   if (!response.ok) throw Object.assign(new Error(), (await response.json()) as Failure)
-  return (await response.json()) as AnswerOf<Name>
+  return (await response.json()) as ResponseOf<Name>
 }

@@ -50,7 +50,7 @@ export function run(file: string, args: readonly string[], options: RunOptions =
 }
 
 /** Whether a program is installed and runs. */
-export function isThere(file: string, ...args: string[]): Promise<boolean> {
+export function isInstalled(file: string, ...args: string[]): Promise<boolean> {
   return run(file, args).then(
     () => true,
     () => false,

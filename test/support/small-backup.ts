@@ -18,7 +18,7 @@ export async function smallCopy(nodeId = 'n1'): Promise<{ head: BackupHead; chun
   for (const entry of entries) machine.apply(entry)
   await store.writeCheckpoint(machine.freeze()!)
   machine.checkpointWritten()
-  const snapshot = await store.snapshot(machine.presentRows())
+  const snapshot = await store.snapshot(machine.liveRows())
   assert.ok(snapshot, 'there is a checkpoint')
   const chunks: Uint8Array[] = []
   for await (const chunk of snapshot.chunks()) chunks.push(chunk.bytes)

@@ -3,16 +3,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 /** All of this process's temporary files are under one directory, so that none are left behind. */
-const OWN = mkdtempSync(join(tmpdir(), 'balsa-test-'))
+const ROOT_DIR = mkdtempSync(join(tmpdir(), 'balsa-test-'))
 // Each subdirectory is private to its owner unless a test opens it up.
-chmodSync(OWN, 0o711)
+chmodSync(ROOT_DIR, 0o711)
 // A process that is being killed may still write there.
-process.once('exit', () => rmSync(OWN, { recursive: true, force: true, maxRetries: 5 }))
+process.once('exit', () => rmSync(ROOT_DIR, { recursive: true, force: true, maxRetries: 5 }))
 
 /**
  * Creates an empty directory that is removed when this process exits. Tests that use a lot of space may remove it
  * earlier.
  */
 export function temporaryFolder(): string {
-  return mkdtempSync(join(OWN, '/'))
+  return mkdtempSync(join(ROOT_DIR, '/'))
 }

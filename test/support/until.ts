@@ -1,11 +1,11 @@
 import { setTimeout } from 'node:timers/promises'
 
 /** Longer than anything here should take, even on a busy machine. */
-const PATIENCE_MS = 30_000
-const LONGEST_PAUSE_MS = 20
+const TIMEOUT_MS = 30_000
+const MAX_PAUSE_MS = 20
 
 interface UntilOptions {
-  readonly patienceMs?: number
+  readonly timeoutMs?: number
   /** Extra detail for the error message. */
   readonly evidence?: () => string
 }
@@ -17,12 +17,12 @@ interface UntilOptions {
  */
 export async function until<T>(
   what: string,
-  ask: () => Promise<T | undefined | false> | T | undefined | false,
-  { patienceMs = PATIENCE_MS, evidence = () => '' }: UntilOptions = {},
+  poll: () => Promise<T | undefined | false> | T | undefined | false,
+  { timeoutMs = TIMEOUT_MS, evidence = () => '' }: UntilOptions = {},
 ): Promise<T> {
-  const deadline = performance.now() + patienceMs
-  for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-    const answer = await ask()
+  const deadline = performance.now() + timeoutMs
+  for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
+    const answer = await poll()
     if (answer !== undefined && answer !== false) return answer
     if (performance.now() > deadline) throw new Error(`waited in vain for ${what}${evidence()}`)
     await setTimeout(pauseMs)

@@ -23,13 +23,13 @@ const transport = new StreamTransport({
   logger: { info: () => {}, warn: () => {} },
 })
 const server = testServer()
-server.answerStreams(transport.streamHandlers)
+server.addStreamHandlers(transport.streamHandlers)
 const port = await server.listen('127.0.0.1', 0)
 await transport.start({
   snapshots: { offered: async () => ({ type: 'refuse', reason: 'not wanted' }) },
   greeting: () => ({ starts: [], inMajority: false, isNew: false, featureLevel: 0 }),
   admit: async () => undefined,
-  judged: () => {},
+  onVerdict: () => {},
   logBatch: () => 0,
   receive(messages) {
     for (const message of messages) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Interests, keyOf } from '../../src/watch/interests.ts'
+import { IntervalTree, keyOf } from '../../src/watch/interests.ts'
 import { keyAfter, type KeyRange, prefixEnd } from '../../src/wire/range.ts'
 
 const bytes = fc.uint8Array({ maxLength: 3, min: 0xfe })
@@ -19,7 +19,7 @@ describe('interests', () => {
   it('are found for exactly the keys in their ranges', () => {
     fc.assert(
       fc.property(fc.array(range), fc.array(fc.nat(20)), fc.array(bytes), (ranges, removed, keys) => {
-        const interests = new Interests<{ range: (typeof ranges)[number] }>()
+        const interests = new IntervalTree<{ range: (typeof ranges)[number] }>()
         const all = new Set(ranges.map((each) => ({ range: each })))
         const handles = new Map([...all].map((each) => [each, interests.add(each)]))
         for (const number of removed) {
@@ -44,7 +44,7 @@ describe('interests', () => {
 
   it('stay balanced with sorted ranges and with equal starts', () => {
     // A tree that has become a list overflows the stack.
-    const interests = new Interests<{ range: KeyRange }>()
+    const interests = new IntervalTree<{ range: KeyRange }>()
     for (let i = 10_000; i < 30_000; i++) {
       interests.add({ range: { from: Buffer.from(`w${i}`), to: Buffer.from(`w${i}!`) } })
       interests.add({ range: { from: Buffer.from('a'), to: Buffer.from(`a${i}`) } })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { StateMachine } from '../../src/kv/types.ts'
-import type { NewsForm } from '../../src/watch/events.ts'
+import type { EventFormat } from '../../src/watch/events.ts'
 import { type OpenWatch, PROGRESS_MS, Watches } from '../../src/watch/watches.ts'
 import { type WatchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
@@ -11,13 +11,13 @@ import { ManualClock } from '../support/manual-clock.ts'
 /** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {
   user: string | undefined
-  readonly got: string[] = []
+  readonly received: string[] = []
   last: Uint8Array | undefined
   congested = false
-  isOver = false
+  isEnded = false
 
   send(message: Uint8Array): void {
-    assert.ok(!this.isOver)
+    assert.ok(!this.isEnded)
     this.last = message
     const { revision, events, error } = watchResponse.decode(message)
     for (const { entry, previous } of events) {
@@ -26,27 +26,27 @@ class Client {
           .toString()
           .slice(0, 9)
       const now = entry.version === 0 ? ' deleted' : `=${text(entry.value)}`
-      this.got.push(
+      this.received.push(
         `${entry.modRevision} ${text(entry.key)}${now}${previous ? ` was ${text(previous.value)}` : ''}`,
       )
     }
-    this.got.push(error === undefined ? `@${revision}` : error.code)
+    this.received.push(error === undefined ? `@${revision}` : error.code)
   }
 
   end(): void {
-    this.isOver = true
+    this.isEnded = true
   }
 
   /** Returns what has arrived since the last call. */
   take(): string[] {
-    return this.got.splice(0)
+    return this.received.splice(0)
   }
 }
 
 const TUNING = { rowChanges: 3, cacheBytes: 0 }
 
 /** A node with its watches. */
-class Setting {
+class Fixture {
   readonly clock = new ManualClock()
   replica: Replica
   readonly watches: Watches
@@ -64,8 +64,8 @@ class Setting {
     })
   }
 
-  static async create(): Promise<Setting> {
-    return new Setting(await Replica.create({}, TUNING))
+  static async create(): Promise<Fixture> {
+    return new Fixture(await Replica.create({}, TUNING))
   }
 
   get machine(): StateMachine {
@@ -94,7 +94,7 @@ class Setting {
 
 describe('watches', () => {
   it("send events as they happen, and report progress", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     setting.put('a', 'before')
     const all = setting.watch({ previous: true })
     const some = setting.watch({ from: 'b', to: 'c' })
@@ -118,7 +118,7 @@ describe('watches', () => {
   })
 
   it("start in the past and continue with live events", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     for (let i = 2; i <= 50; i++) setting.put(i % 5 === 0 ? 'rare' : 'often', `${i}`)
     const { client } = setting.watch({ from: 'rare', revision: 20 })
     await setting.clock.settle()
@@ -131,7 +131,7 @@ describe('watches', () => {
   })
 
   it('wait for a revision that the node has not applied yet', async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const { client } = setting.watch({ revision: 4 })
     await setting.clock.settle()
     setting.put('a', '2')
@@ -146,7 +146,7 @@ describe('watches', () => {
   })
 
   it("continue after a snapshot, even one that contains the revision they were waiting for", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     setting.put('a', '2')
     const live = setting.watch()
     const early = setting.watch({ revision: 4 })
@@ -161,7 +161,7 @@ describe('watches', () => {
   })
 
   it("buffer nothing for a client that does not read, and resume later without a gap", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const slow = setting.watch()
     const other = setting.watch()
     await setting.clock.settle()
@@ -175,15 +175,15 @@ describe('watches', () => {
     slow.open.drained()
     await setting.clock.settle()
     setting.put('a', '10')
-    const got = slow.client.take().filter((each) => !each.startsWith('@'))
+    const received = slow.client.take().filter((each) => !each.startsWith('@'))
     assert.deepEqual(
-      got,
+      received,
       Array.from({ length: 9 }, (_, i) => `${i + 2} a=${i + 2}`),
     )
   })
 
   it("share history reads if they are behind together", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     setting.put('a', '1')
     const [first, second, other] = [{}, {}, { previous: true }].map((more) =>
       setting.watch({ revision: 1, ...more }),
@@ -199,7 +199,7 @@ describe('watches', () => {
   })
 
   it("resume if another of the client's streams was blocking them", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const { client } = setting.watch()
     await setting.clock.settle()
     client.take()
@@ -211,7 +211,7 @@ describe('watches', () => {
   })
 
   it('end with an error if they fall behind the compaction', async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     for (let i = 2; i <= 9; i++) setting.put('a', `${i}`)
     const slow = setting.watch({ revision: 6 })
     slow.client.congested = true
@@ -221,7 +221,7 @@ describe('watches', () => {
     slow.open.drained()
     await setting.clock.settle()
     assert.deepEqual(slow.client.take(), ['COMPACTED'])
-    assert.ok(slow.client.isOver)
+    assert.ok(slow.client.isEnded)
     assert.equal(setting.watches.size, 0)
     const after = setting.watch({ revision: 7 })
     await setting.clock.settle()
@@ -229,7 +229,7 @@ describe('watches', () => {
   })
 
   it("resume in a restored cluster from inherited history, and end if they have seen more", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     for (let i = 2; i <= 4; i++) setting.put('a', `${i}`)
     setting.replica.checkpoint()
     inherit(setting.replica.store, 1000)
@@ -251,7 +251,7 @@ describe('watches', () => {
   })
 
   it("report a revision only with its last change, however many messages it takes", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const { client } = setting.watch()
     await setting.clock.settle()
     client.take()
@@ -271,7 +271,7 @@ describe('watches', () => {
   })
 
   it("receive a large deletion in batches: live ones together, late ones from their own position", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const names = Array.from({ length: 9000 }, (_, i) => `k${10_000 + i}`)
     setting.replica.run({
       type: 'putMany',
@@ -287,9 +287,9 @@ describe('watches', () => {
       then: [{ type: 'delete', ...range, previous: false }],
     })
     setting.watches.applied()
-    const first = live.client.got.length
+    const first = live.client.received.length
     assert.ok(first > 1000 && first < 8000, `${first} at once`)
-    assert.deepEqual([live.client.got.at(-1), live.open.isLive], ['@2', false])
+    assert.deepEqual([live.client.received.at(-1), live.open.isLive], ['@2', false])
     // One watch that starts midway, one that stops reading for a while, and a change after the deletion.
     const late = setting.watch({ revision: 3 })
     slow.client.congested = true
@@ -300,20 +300,20 @@ describe('watches', () => {
     await setting.clock.settle()
     const events = [...names.map((name) => `3 ${name} deleted`), '4 x=1']
     for (const { client, open } of [live, slow, late]) {
-      const got = client.take()
+      const received = client.take()
       assert.deepEqual(
-        got.filter((line) => !line.startsWith('@')),
+        received.filter((line) => !line.startsWith('@')),
         events,
       )
-      assert.deepEqual([got.at(-1), open.isLive], ['@4', true])
-      const whole = got.findIndex((line) => line === '@3' || line === '@4')
-      assert.ok(whole > got.indexOf('3 k18999 deleted'), 'a revision is named with its last change')
+      assert.deepEqual([received.at(-1), open.isLive], ['@4', true])
+      const whole = received.findIndex((line) => line === '@3' || line === '@4')
+      assert.ok(whole > received.indexOf('3 k18999 deleted'), 'a revision is named with its last change')
     }
     assert.deepEqual(other.client.take(), ['4 x=1', '@4'])
   })
 
   it('end if a compaction overtakes a large deletion that live ones are being sent', async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const puts = Array.from({ length: 9000 }, (_, i) => ({ key: bytes(`k${10_000 + i}`), value: bytes('x') }))
     setting.replica.run({ type: 'putMany', puts })
     setting.watches.applied()
@@ -324,24 +324,24 @@ describe('watches', () => {
       then: [{ type: 'delete', from: bytes('k'), to: undefined, previous: false }],
     })
     setting.watches.applied()
-    assert.equal(client.got.at(-1), '@2')
+    assert.equal(client.received.at(-1), '@2')
     setting.replica.run({ type: 'compact', revision: 3 })
     setting.watches.applied()
     setting.replica.checkpoint()
     // Some nodes would still have the previous values, and others would not.
     setting.replica.cleanUp()
     await setting.clock.settle()
-    assert.equal(client.got.at(-1), 'COMPACTED')
-    assert.ok(client.isOver)
+    assert.equal(client.received.at(-1), 'COMPACTED')
+    assert.ok(client.isEnded)
   })
 
   it("receive previous values from before a compaction immediately, or later if their event format includes them", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const news: string[] = []
-    const form = (beginsAnew: boolean): NewsForm<string> => ({
-      name: `${beginsAnew}`,
-      beginsAnew,
-      begin() {
+    const form = (omitsCompactedPrevious: boolean): EventFormat<string> => ({
+      name: `${omitsCompactedPrevious}`,
+      omitsCompactedPrevious,
+      createBuilder() {
         const events: string[] = []
         return {
           add: ({ entry, previous }) =>
@@ -353,7 +353,7 @@ describe('watches', () => {
           finish: () => events.join(', '),
         }
       },
-      farewell: ({ code }) => code,
+      errorMessage: ({ code }) => code,
     })
     const sink = { user: undefined, congested: false, send: (text: string) => news.push(text), end() {} }
     const watch = async (revision: number, beginsAnew: boolean): Promise<string | undefined> => {
@@ -374,7 +374,7 @@ describe('watches', () => {
   })
 
   it("send progress to idle clients, unless the node knows no leader", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const { client } = setting.watch({ from: 'x', to: 'y' })
     await setting.clock.advance(PROGRESS_MS)
     client.take()
@@ -387,7 +387,7 @@ describe('watches', () => {
   })
 
   it('read the history about once, whatever their ranges and start revisions', async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     for (let i = 0; i < 400; i++) setting.put(`k${i % 100}!`, 'v')
     const { machine } = setting
     const changesFrom = machine.changesFrom.bind(machine)
@@ -408,7 +408,7 @@ describe('watches', () => {
   })
 
   it("are served over several turns if there are many, and not after they have closed", async () => {
-    const setting = await Setting.create()
+    const setting = await Fixture.create()
     const all = Array.from({ length: 100 }, () => setting.watch())
     await setting.clock.settle()
     for (const { client } of all) {
@@ -417,7 +417,7 @@ describe('watches', () => {
       client.send = (message) => (setting.clock.spend(1), send(message))
     }
     setting.put('a', '1')
-    assert.ok(all.filter(({ client }) => client.got.length > 0).length <= 16)
+    assert.ok(all.filter(({ client }) => client.received.length > 0).length <= 16)
     const closed = all.pop()!
     closed.open.close()
     await setting.clock.settle()
@@ -426,7 +426,7 @@ describe('watches', () => {
   })
 
   it('are refused beyond the limit, first on the connections that have many', async () => {
-    const { watches } = await Setting.create()
+    const { watches } = await Fixture.create()
     const request = { from: bytes('a'), to: undefined, revision: 0, previous: false }
     const fill = (connection: number): OpenWatch[] => {
       const opened = []
@@ -464,7 +464,7 @@ describe('watches', () => {
     )
     const scenario = fc.array(action, { minLength: 30, maxLength: 70 })
     const property = fc.asyncProperty(scenario, async (actions) => {
-      const setting = await Setting.create()
+      const setting = await Fixture.create()
       const { clock } = setting
       // Time advances on every clock read, so that work is interrupted at every opportunity.
       let now = 0
@@ -473,7 +473,7 @@ describe('watches', () => {
       clock.soon = (run) => void due.push(run)
       const history: { revision: number; key: string; line: string; was: string }[] = []
       const values = new Map<string, string>()
-      const all: (ReturnType<Setting['watch']> & {
+      const all: (ReturnType<Fixture['watch']> & {
         start: number
         isClosed: boolean
         wanted: () => string[]
@@ -533,7 +533,7 @@ describe('watches', () => {
         const rest = wanted()
         const nextRevision = (): number => (rest.length === 0 ? Infinity : parseInt(rest[0]!))
         let told = 0
-        for (const line of client.got) {
+        for (const line of client.received) {
           if (line === 'COMPACTED') assert.ok(Math.max(start, told + 1) <= setting.machine.compactedRevision)
           else if (line.startsWith('@')) {
             assert.ok(Number(line.slice(1)) >= told, 'progress never goes back')
@@ -541,10 +541,10 @@ describe('watches', () => {
             assert.ok(told < nextRevision(), 'progress never overtakes an event')
           } else assert.equal(line, rest.shift())
         }
-        if (isClosed || client.got.at(-1) === 'COMPACTED') continue
+        if (isClosed || client.received.at(-1) === 'COMPACTED') continue
         assert.deepEqual(rest, [])
         assert.equal(open.isLive, start <= setting.machine.revision + 1)
-        const last = client.got.findLast((line) => !line.startsWith('@'))
+        const last = client.received.findLast((line) => !line.startsWith('@'))
         assert.ok(last === undefined || told >= parseInt(last), 'the last revision is named')
       }
     })

@@ -8,9 +8,9 @@ import fc from 'fast-check'
 import { DamagedDataError } from '../../src/errors.ts'
 import { decodeMeta, META_KEY, sealedRecord } from '../../src/kv/layout.ts'
 import { decodeChecked } from '../../src/storage/checked-file.ts'
-import { expandSnappy } from '../../src/storage/leveldb/table.ts'
-import { nowhere, StateBuilder } from '../../src/storage/snapshot/builder.ts'
-import { chunkChecksum, decodeChunk, startOf, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
+import { decompressSnappy } from '../../src/storage/leveldb/table.ts'
+import { nullDestination, StateBuilder } from '../../src/storage/snapshot/builder.ts'
+import { chunkChecksum, decodeChunk, initialCursor, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
 import { SnapshotError, type SnapshotMeta } from '../../src/storage/snapshot/snapshot.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { decodeClientFrame } from '../../src/wire/frames.ts'
@@ -23,7 +23,7 @@ import { transactionRequest } from '../../src/wire/unary/writes.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
 import { smallCopy } from '../support/small-backup.ts'
 import { DECODERS, type Decoder } from './decoders.ts'
-import { crowds, mutated, towers } from './mutations.ts'
+import { withRepeatedFields, mutated, withNestedFields } from './mutations.ts'
 import { RUNS } from './oracle.ts'
 
 /**
@@ -35,12 +35,12 @@ const SEARCH = GIVEN === undefined ? { ...RUNS, numRuns: 40 } : { numRuns: Numbe
 
 /** A message with `FIELDS` fields may take `MAX_MS` of CPU time. The largest messages have forty times as many. */
 const FIELDS = 200_000
-const MOST_MS = 500
+const MAX_MS = 500
 /**
  * The maximum memory for a decoded value, as a multiple of its encoded size. Overlong lists are rejected and use
  * none.
  */
-const MOST_MEMORY = 10
+const MAX_MEMORY_FACTOR = 10
 
 /** Returns the decoded value, or undefined if the decoder throws one of its declared errors. */
 function survives({ decode, throws }: Decoder, bytes: Uint8Array): unknown {
@@ -65,7 +65,7 @@ function memoryMeter(): () => number {
 /** Appends the correct checksum to the first chunk of a snapshot. */
 function chained(body: Uint8Array, meta: SnapshotMeta): Buffer {
   const bytes = Buffer.concat([body, Buffer.of(0x7d, 0, 0, 0, 0)])
-  bytes.writeUInt32LE(chunkChecksum(bytes, startOf(meta).checksum), bytes.length - 4)
+  bytes.writeUInt32LE(chunkChecksum(bytes, initialCursor(meta).checksum), bytes.length - 4)
   return bytes
 }
 
@@ -92,7 +92,7 @@ describe('bytes from the network and from files', () => {
     const body = chunks[0]!.subarray(0, -5)
     await fc.assert(
       fc.asyncProperty(mutated([body]), async (wrong) => {
-        const builder = new StateBuilder(meta, nowhere())
+        const builder = new StateBuilder(meta, nullDestination())
         try {
           await builder.add(chained(wrong, meta))
           await builder.finish()
@@ -129,16 +129,16 @@ describe('bytes from the network and from files', () => {
     const memory = memoryMeter()
     for (const decoder of DECODERS) {
       for (const valid of decoder.valid) {
-        for (const bytes of towers(valid, 20_000)) survives(decoder, bytes)
-        for (const bytes of crowds(valid, FIELDS)) {
+        for (const bytes of withNestedFields(valid, 20_000)) survives(decoder, bytes)
+        for (const bytes of withRepeatedFields(valid, FIELDS)) {
           const free = memory()
           const before = process.cpuUsage()
           const found = [survives(decoder, bytes)]
           const ms = process.cpuUsage(before).user / 1000
           const start = Buffer.from(bytes.subarray(0, 20)).toString('hex')
-          assert.ok(ms < MOST_MS, `${decoder.name} takes ${ms} ms for ${bytes.length} bytes: ${start}…`)
+          assert.ok(ms < MAX_MS, `${decoder.name} takes ${ms} ms for ${bytes.length} bytes: ${start}…`)
           const times = (memory() - free) / bytes.length
-          assert.ok(times < MOST_MEMORY, `${decoder.name} takes ${times} times the memory of ${start}…`)
+          assert.ok(times < MAX_MEMORY_FACTOR, `${decoder.name} takes ${times} times the memory of ${start}…`)
           found.length = 0 // Keeps it alive until here.
         }
       }
@@ -190,11 +190,11 @@ describe("bad input regressions", () => {
     chunk.uint(3, 1)
     chunk.bool(4, true)
     const bytes = chained(chunk.finish(), meta)
-    await assert.rejects(new StateBuilder(meta, nowhere()).add(bytes), SnapshotError)
+    await assert.rejects(new StateBuilder(meta, nullDestination()).add(bytes), SnapshotError)
   })
 
   it("a five-byte compressed block that claims to hold 250 MB", () => {
-    assert.throws(() => expandSnappy(hex('80 e5 9a 77 00')), /claims to have 250000000 bytes/)
+    assert.throws(() => decompressSnappy(hex('80 e5 9a 77 00')), /claims to have 250000000 bytes/)
   })
 
   it("a file with a correct checksum but invalid JSON", () => {

@@ -28,7 +28,7 @@ import { encodeHello } from '../../src/wire/hello.ts'
 import { decodePeerFrame, encodePeerFrame } from '../../src/wire/message.ts'
 import { WireError } from '../../src/wire/protobuf.ts'
 import type { Command, SessionChange } from '../../src/wire/types.ts'
-import { bytes, holdToContract, text, uint, uint32 } from './oracle.ts'
+import { bytes, testContract, text, uint, uint32 } from './oracle.ts'
 import {
   command,
   configuration,
@@ -44,14 +44,14 @@ import {
 } from './values.ts'
 
 describe("log contents", () => {
-  holdToContract({
+  testContract({
     message: 'Command',
     arbitrary: command,
     encode: encodeCommand,
     decode: decodeCommand,
     plain: plainCommand,
   })
-  holdToContract({
+  testContract({
     message: 'SessionChange',
     arbitrary: fc.oneof<fc.Arbitrary<SessionChange>[]>(
       fc.record({ type: fc.constant('open' as const), ttlMs: uint }),
@@ -61,21 +61,21 @@ describe("log contents", () => {
     decode: decodeSessionChange,
     plain: ({ type, ...body }) => ({ [type]: body }),
   })
-  holdToContract({
+  testContract({
     message: 'TimeStamp',
     arbitrary: uint,
     encode: encodeTimeStamp,
     decode: decodeTimeStamp,
     plain: (clusterTimeMs) => ({ clusterTimeMs }),
   })
-  holdToContract({
+  testContract({
     message: 'Configuration',
     arbitrary: configuration,
     encode: configurationCodec.encode,
     decode: configurationCodec.decode,
     plain: plainConfiguration,
   })
-  holdToContract({
+  testContract({
     message: 'LogState',
     arbitrary: fc.record({
       batchNumber: uint,
@@ -106,13 +106,13 @@ describe("log contents", () => {
 })
 
 describe("responses", () => {
-  holdToContract({
+  testContract({
     message: 'CommandResult',
     arbitrary: result,
     ...commandResult,
     plain: (value) => value,
   })
-  holdToContract({
+  testContract({
     message: 'ErrorDetail',
     arbitrary: errorDetail,
     encode: encodeErrorDetail,
@@ -130,7 +130,7 @@ const VERDICT = {
 }
 
 describe('frames between nodes', () => {
-  holdToContract({
+  testContract({
     message: 'PeerFrame',
     arbitrary: fc.record({ messages: fc.array(message, { maxLength: 5 }), logBatch: uint }),
     encode: ({ messages, logBatch }) => encodePeerFrame(messages, logBatch),
@@ -148,7 +148,7 @@ describe('frames between nodes', () => {
       logBatch: uint,
     }),
   })
-  holdToContract({
+  testContract({
     message: 'PeerFrame',
     arbitrary: fc.record({
       protocolMin: uint32,
@@ -260,7 +260,7 @@ function plainResponse({ id, body }: ServerResponse): object {
 }
 
 describe('frames between clients and nodes', () => {
-  holdToContract({
+  testContract({
     message: 'ClientFrame',
     arbitrary: fc.array(request, { maxLength: 5 }),
     encode: (requests) => encodeClientFrame(requests.map(closed)),
@@ -271,7 +271,7 @@ describe('frames between clients and nodes', () => {
     },
     plain: (requests) => ({ requests: requests.map(plainRequest) }),
   })
-  holdToContract({
+  testContract({
     message: 'ClientFrame',
     arbitrary: fc.record({
       protocolMin: uint32,
@@ -284,14 +284,14 @@ describe('frames between clients and nodes', () => {
     decode: (frame) => present(decodeClientFrame(frame).hello),
     plain: (hello) => ({ hello }),
   })
-  holdToContract({
+  testContract({
     message: 'ServerFrame',
     arbitrary: fc.array(response, { maxLength: 5 }),
     encode: encodeServerFrame,
     decode: (frame) => decodeServerFrame(frame).responses,
     plain: (responses) => ({ responses: responses.map(plainResponse) }),
   })
-  holdToContract({
+  testContract({
     message: 'ServerFrame',
     arbitrary: fc.record({
       protocol: uint32,
@@ -328,7 +328,7 @@ describe("operator requests", () => {
     nextIndex: uint,
     inFlightBytes: uint,
   })
-  holdToContract({
+  testContract({
     message: 'StatusResponse',
     arbitrary: fc.record({
       id: text,

@@ -4,14 +4,14 @@ import { configurationOf } from '../../src/raft/configuration.ts'
 import { decodeFeatureLevel, encodeFeatureLevel } from '../../src/kv/feature-level.ts'
 import { decodeMeta, META_KEY, numberedKey, Prefix, SEAL_SIZE, sealedRecord } from '../../src/kv/layout.ts'
 import { decodeLease, encodeLease, Lease } from '../../src/kv/leases.ts'
-import { Rights } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/rights.ts'
 import { changeSize, RowReader, writeChange } from '../../src/kv/rows/change.ts'
 import { decodeSession, encodeSession, Session } from '../../src/kv/sessions.ts'
 import { FormatError } from '../../src/storage/leveldb/format.ts'
 import { replayManifest } from '../../src/storage/leveldb/files.ts'
-import { expandSnappy } from '../../src/storage/leveldb/table.ts'
+import { decompressSnappy } from '../../src/storage/leveldb/table.ts'
 import { decodeChecked, encodeChecked } from '../../src/storage/checked-file.ts'
-import { ChunkWriter, decodeChunk, startOf, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
+import { ChunkWriter, decodeChunk, initialCursor, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
 import { archiveStatus, setArchiveRequest } from '../../src/wire/archive.ts'
 import * as commands from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'
@@ -95,8 +95,8 @@ const numbers = { revision: 300, createRevision: 3, version: 5, lease: 7n }
 const row = Buffer.alloc(2 * changeSize(entry.key, entry.value, numbers) + SEAL_SIZE)
 writeChange(row, writeChange(row, 0, entry.key, entry.value, numbers), entry.key, entry.value, numbers)
 
-const chunk = new ChunkWriter(startOf({ encoded: Buffer.from('meta') }))
-chunk.add({ key: numberedKey(Prefix.Row, 1), value: row, present: 1 }, 0)
+const chunk = new ChunkWriter(initialCursor({ encoded: Buffer.from('meta') }))
+chunk.add({ key: numberedKey(Prefix.Row, 1), value: row, liveMask: 1 }, 0)
 
 const lease = { id: 7n, ttlMs: 1000, isOwn: true }
 const record = {
@@ -168,7 +168,7 @@ export const DECODERS: readonly Decoder[] = [
     logLevelResponse.encode({ level: 'debug', previous: 'info' }),
   ]),
   onWire('rightsTable', rightsTable.decode, [rights.encoded]),
-  onWire('Rights.decode', (bytes) => Rights.decode(bytes), [rights.encoded]),
+  onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [rights.encoded]),
   onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights/)),
   onWire('changeRightsRequest', changeRightsRequest.decode, recorded(/^command .*: rights/)),
   onWire('changeRightsResponse', changeRightsResponse.decode, recorded(/^Put/)),
@@ -211,7 +211,7 @@ export const DECODERS: readonly Decoder[] = [
   },
   {
     name: 'expandSnappy',
-    decode: (bytes) => expandSnappy(Buffer.from(bytes)),
+    decode: (bytes) => decompressSnappy(Buffer.from(bytes)),
     valid: [Buffer.from('0c086162631503', 'hex')],
     throws: [FormatError],
   },

@@ -140,7 +140,7 @@ function encode(fields: readonly Field[]): Uint8Array {
  * Yields messages that repeat one empty field of this message `times` times, which may cost far more than their size
  * suggests.
  */
-export function* crowds(bytes: Uint8Array, times: number): Generator<Uint8Array> {
+export function* withRepeatedFields(bytes: Uint8Array, times: number): Generator<Uint8Array> {
   for (const { tags } of placesOf(fieldsOf(bytes) ?? [])) {
     const field = encode([{ tag: tags.at(-1)!, content: EMPTY[tags.at(-1)! & 7]! }])
     const crowd: Uint8Array = Buffer.alloc(field.length * times, field)
@@ -152,18 +152,18 @@ export function* crowds(bytes: Uint8Array, times: number): Generator<Uint8Array>
 const EMPTY = [Buffer.alloc(1), Buffer.alloc(8), Buffer.alloc(0), , , Buffer.alloc(4)]
 
 /** Yields messages in which some fields of this message are nested `depth` times. */
-export function* towers(bytes: Uint8Array, depth: number): Generator<Uint8Array> {
+export function* withNestedFields(bytes: Uint8Array, depth: number): Generator<Uint8Array> {
   for (const { tags } of placesOf(fieldsOf(bytes) ?? [])) {
     if ((tags.at(-1)! & 7) !== WireType.Bytes) continue
     for (let from = 0; from < tags.length; from++) {
       const circle = tags.slice(from)
-      yield tower([...tags.slice(0, from), ...Array.from({ length: depth }, () => circle).flat()])
+      yield encodeNested([...tags.slice(0, from), ...Array.from({ length: depth }, () => circle).flat()])
     }
   }
 }
 
 /** Encodes nested empty fields, outermost first. */
-function tower(tags: readonly number[]): Uint8Array {
+function encodeNested(tags: readonly number[]): Uint8Array {
   // Build from the inside out, that is, from the end to the start.
   const heads: Buffer[] = []
   let length = 0

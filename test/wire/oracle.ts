@@ -76,7 +76,7 @@ export function normal(value: unknown): unknown {
 }
 
 /** The tests that every codec has to pass. */
-export function holdToContract<T>(contract: Contract<T>): void {
+export function testContract<T>(contract: Contract<T>): void {
   const { message, arbitrary, encode, decode, plain } = contract
   const oracle = oracleOf(message)
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { createHmac } from 'node:crypto'
 import { describe, it } from 'node:test'
-import { isOfToken, tokenFor, type TokenUser, userOfToken } from '../../src/wire/token.ts'
+import { isTokenLease, tokenFor, type TokenUser, verifyToken } from '../../src/wire/token.ts'
 
 const NOW = 1_800_000_000_000
 const END = NOW + 60_000
@@ -12,8 +12,8 @@ const STORED = new Map<string, Uint8Array>([
   ['certified', Buffer.alloc(0)],
 ])
 
-const userOf = (token: string, nowMs = NOW, stored = STORED): ReturnType<typeof userOfToken> =>
-  userOfToken(token, (name) => stored.get(name), nowMs)
+const userOf = (token: string, nowMs = NOW, stored = STORED): ReturnType<typeof verifyToken> =>
+  verifyToken(token, (name) => stored.get(name), nowMs)
 
 /** Returns the token with one part changed. */
 function changed(token: string, part: number, change: (text: string) => string): string {
@@ -36,13 +36,13 @@ describe('a token', () => {
     const renewed = tokenFor('anne', annes, END, true)
     const { lease } = userOf(renewed) as TokenUser
     const later = (held: bigint | undefined, stored = annes) =>
-      userOfToken(
+      verifyToken(
         renewed,
         () => stored,
         END + 1,
         (id) => id === held,
       )
-    assert.ok(isOfToken(lease!) && lease! < 2n ** 63n)
+    assert.ok(isTokenLease(lease!) && lease! < 2n ** 63n)
     assert.deepEqual(later(lease), { name: 'anne', expiresAtMs: END, lease })
     assert.equal(later(undefined), 'expired')
     assert.equal(later(lease, bens), 'wrong')

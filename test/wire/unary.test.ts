@@ -41,7 +41,7 @@ import {
   revokeLeaseRequest,
   revokeLeaseResponse,
 } from '../../src/wire/unary/leases.ts'
-import { bytes, holdToContract, normal, oracleOf, text, uint } from './oracle.ts'
+import { bytes, testContract, normal, oracleOf, text, uint } from './oracle.ts'
 import {
   commandOf,
   consistency,
@@ -66,37 +66,37 @@ const asIs = <T extends object>(value: T): object => value
 const CONSISTENCY: Record<Consistency, number> = { linearizable: 0, stale: 1, lease: 2 }
 
 describe('unary reads', () => {
-  holdToContract({
+  testContract({
     message: 'GetRequest',
     arbitrary: fc.record({ key: bytes, consistency, revision: uint }),
     ...getRequest,
     plain: ({ consistency, ...rest }) => ({ ...rest, consistency: CONSISTENCY[consistency] }),
   })
-  holdToContract({
+  testContract({
     message: 'GetResponse',
     arbitrary: fc.record({ revision: uint, entry: maybeEntry }),
     ...getResponse,
     plain: asIs,
   })
-  holdToContract({
+  testContract({
     message: 'GetManyRequest',
     arbitrary: fc.record({ keys: fc.array(bytes, { maxLength: 5 }), consistency, revision: uint }),
     ...getManyRequest,
     plain: ({ consistency, ...rest }) => ({ ...rest, consistency: CONSISTENCY[consistency] }),
   })
-  holdToContract({
+  testContract({
     message: 'GetManyResponse',
     arbitrary: readResult,
     ...getManyResponse,
     plain: ({ revision, entries }) => ({ revision, entries: Array.from(entries, (entry) => ({ entry })) }),
   })
-  holdToContract({
+  testContract({
     message: 'RangeRequest',
     arbitrary: fc.record({ keys: fc.constant([]), range: rangeQuery, consistency, revision: uint }),
     ...rangeRequest,
     plain: ({ range, consistency, revision }) => ({ range, revision, consistency: CONSISTENCY[consistency] }),
   })
-  holdToContract({
+  testContract({
     message: 'RangeResponse',
     arbitrary: fc.record({
       revision: uint,
@@ -117,7 +117,7 @@ const inSession = <T extends Command>(command: fc.Arbitrary<T>): fc.Arbitrary<T>
   command.filter(({ session }) => session > 0)
 
 describe('unary writes', () => {
-  holdToContract({
+  testContract({
     message: 'PutRequest',
     arbitrary: inSession(commandOf(operations.put)),
     ...putRequest,
@@ -126,13 +126,13 @@ describe('unary writes', () => {
       return { key, value, lease, previous, ttlMs, ...header(command) }
     },
   })
-  holdToContract({
+  testContract({
     message: 'PutManyRequest',
     arbitrary: inSession(commandOf(operations.putMany)),
     ...putManyRequest,
     plain: (command) => ({ pairs: command.operation.puts, ...header(command) }),
   })
-  holdToContract({
+  testContract({
     message: 'DeleteRequest',
     arbitrary: inSession(commandOf(operations.delete)),
     ...deleteRequest,
@@ -141,7 +141,7 @@ describe('unary writes', () => {
       return { key, previous, ...header(command) }
     },
   })
-  holdToContract({
+  testContract({
     message: 'CompareAndSwapRequest',
     arbitrary: inSession(commandOf(operations.cas)),
     ...compareAndSwapRequest,
@@ -150,13 +150,13 @@ describe('unary writes', () => {
       return { key, newValue, lease, previous, ...plainExpectation(expected), ...header(command) }
     },
   })
-  holdToContract({
+  testContract({
     message: 'CompactRequest',
     arbitrary: inSession(commandOf(operations.compact)),
     ...compactRequest,
     plain: (command) => ({ revision: command.operation.revision, ...header(command) }),
   })
-  holdToContract({
+  testContract({
     message: 'TransactionRequest',
     arbitrary: inSession(commandOf(operations.transaction)).filter(
       ({ operation }) => operation.maxAnswerBytes > 0,
@@ -169,21 +169,21 @@ describe('unary writes', () => {
     }),
   })
   const revision = { arbitrary: fc.record({ revision: uint }), plain: asIs }
-  holdToContract({
+  testContract({
     message: 'PutResponse',
     arbitrary: fc.record({ revision: uint, current: maybeEntry }),
     ...putResponse,
     plain: ({ revision, current: previous }) => ({ revision, previous }),
   })
-  holdToContract({ message: 'PutManyResponse', ...revision, ...putManyResponse })
-  holdToContract({ message: 'CompactResponse', ...revision, ...compactResponse })
-  holdToContract({
+  testContract({ message: 'PutManyResponse', ...revision, ...putManyResponse })
+  testContract({ message: 'CompactResponse', ...revision, ...compactResponse })
+  testContract({
     message: 'DeleteResponse',
     arbitrary: fc.record({ revision: uint, succeeded: fc.boolean(), current: maybeEntry }),
     ...deleteResponse,
     plain: ({ revision, succeeded: deleted, current: previous }) => ({ revision, deleted, previous }),
   })
-  holdToContract({
+  testContract({
     message: 'CompareAndSwapResponse',
     arbitrary: fc.record({ revision: uint, succeeded: fc.boolean(), current: maybeEntry }),
     ...compareAndSwapResponse,
@@ -203,7 +203,7 @@ describe('unary writes', () => {
 })
 
 describe("unary lease calls", () => {
-  holdToContract({
+  testContract({
     message: 'GrantLeaseRequest',
     arbitrary: inSession(commandOf(operations.grantLease)),
     ...grantLeaseRequest,
@@ -212,20 +212,20 @@ describe("unary lease calls", () => {
       return { lease, ttlMs, ...header(command) }
     },
   })
-  holdToContract({
+  testContract({
     message: 'RevokeLeaseRequest',
     arbitrary: inSession(commandOf(operations.revokeLease)),
     ...revokeLeaseRequest,
     plain: (command) => ({ lease: command.operation.lease, ...header(command) }),
   })
-  holdToContract({
+  testContract({
     message: 'RevokeLeaseResponse',
     arbitrary: fc.record({ revision: uint, succeeded: fc.boolean() }),
     ...revokeLeaseResponse,
     plain: ({ revision, succeeded: revoked }) => ({ revision, revoked }),
   })
-  holdToContract({ message: 'LeaseQuery', arbitrary: leaseQuery, ...leasesRequest, plain: asIs })
-  holdToContract({
+  testContract({ message: 'LeaseQuery', arbitrary: leaseQuery, ...leasesRequest, plain: asIs })
+  testContract({
     message: 'KeepLeaseAliveResponse',
     arbitrary: fc.record({ leases: fc.array(leaseStatus, { maxLength: 4 }) }),
     ...leasesResponse,
@@ -240,7 +240,7 @@ describe("unary lease calls", () => {
 
 describe('watches', () => {
   const eventLease = fc.record({ id: fc.bigInt(0n, 2n ** 63n - 1n), ttlMs: uint, isOwn: fc.boolean() })
-  holdToContract({
+  testContract({
     message: 'WatchRequest',
     arbitrary: fc.record(
       {
@@ -252,7 +252,7 @@ describe('watches', () => {
     ...watchRequest,
     plain: asIs,
   })
-  holdToContract({
+  testContract({
     message: 'WatchResponse',
     arbitrary: fc.record(
       {
@@ -282,15 +282,15 @@ describe('watches', () => {
 
 describe('unary sessions', () => {
   const session = { arbitrary: fc.record({ session: uint }), plain: asIs }
-  holdToContract({
+  testContract({
     message: 'OpenSessionRequest',
     arbitrary: fc.record({ ttlMs: uint }),
     ...openSessionRequest,
     plain: asIs,
   })
-  holdToContract({ message: 'OpenSessionResponse', ...session, ...openSessionResponse })
-  holdToContract({ message: 'CloseSessionRequest', ...session, ...closeSessionRequest })
-  holdToContract({
+  testContract({ message: 'OpenSessionResponse', ...session, ...openSessionResponse })
+  testContract({ message: 'CloseSessionRequest', ...session, ...closeSessionRequest })
+  testContract({
     message: 'CloseSessionResponse',
     arbitrary: fc.constant({}),
     ...closeSessionResponse,
@@ -299,13 +299,13 @@ describe('unary sessions', () => {
 })
 
 describe('tokens', () => {
-  holdToContract({
+  testContract({
     message: 'IssueTokenRequest',
     arbitrary: fc.record({ ttlSeconds: uint }),
     ...issueTokenRequest,
     plain: asIs,
   })
-  holdToContract({
+  testContract({
     message: 'IssueTokenResponse',
     arbitrary: fc.record({ token: text, expiresAtMs: uint }),
     ...issueTokenResponse,

@@ -1,11 +1,11 @@
 import { cycleAnomalies } from './cycles.ts'
 import { dependenciesOf } from './dependencies.ts'
-import { tell, type Anomaly, type Transaction } from './history.ts'
+import { formatTransaction, type Anomaly, type Transaction } from './history.ts'
 import { listsOf } from './lists.ts'
 import { valueAnomalies } from './values.ts'
 
 /** Further anomalies are only counted. */
-const MOST_TOLD = 5
+const MAX_REPORTED = 5
 
 /**
  * Checks that list transactions are strictly serializable, meaning that each could have taken effect atomically
@@ -22,8 +22,8 @@ export function anomaliesOf(history: readonly Transaction[]): readonly Anomaly[]
 
 /** Describes anomalies and the transactions involved. */
 export function explain(history: readonly Transaction[], anomalies: readonly Anomaly[]): string {
-  const told = anomalies.slice(0, MOST_TOLD).map(({ name, explanation, transactions }) => {
-    const each = [...new Set(transactions)].map((place) => `\n  T${place}: ${tell(history[place]!)}`)
+  const told = anomalies.slice(0, MAX_REPORTED).map(({ name, explanation, transactions }) => {
+    const each = [...new Set(transactions)].map((place) => `\n  T${place}: ${formatTransaction(history[place]!)}`)
     return `${name}: ${explanation}.${each.join('')}`
   })
   const more = anomalies.length - told.length

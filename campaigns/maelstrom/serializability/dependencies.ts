@@ -14,7 +14,7 @@ export interface Dependency extends Edge {
 }
 
 /** The writer of a value that was never appended. No transaction has this index. */
-const NOBODY = -1
+const NO_WRITER = -1
 
 /** A history's dependencies: the edges from each transaction to later ones. */
 export function dependenciesOf(
@@ -40,7 +40,7 @@ function happenedIn(history: readonly Transaction[], lists: readonly List[]): Re
   })
   for (const { order, appends } of lists) {
     for (const value of order) {
-      const by = appends.get(value)?.by ?? NOBODY
+      const by = appends.get(value)?.by ?? NO_WRITER
       if (history[by]?.outcome === 'unknown') happened.add(by)
     }
   }
@@ -48,7 +48,7 @@ function happenedIn(history: readonly Transaction[], lists: readonly List[]): Re
 }
 
 function* dependenciesOn({ key, appends, reads, order }: List): Iterable<Dependency> {
-  const writerOf = (value: number): number => appends.get(value)?.by ?? NOBODY
+  const writerOf = (value: number): number => appends.get(value)?.by ?? NO_WRITER
   const read = new Set(order)
   // Unread values came after all values that were read, in an unknown order.
   const unread = [...appends.keys()].filter((value) => !read.has(value))

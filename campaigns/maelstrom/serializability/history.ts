@@ -24,18 +24,18 @@ export interface Anomaly {
 }
 
 /** Longer lists show only their last values. */
-const MOST_VALUES = 10
+const MAX_VALUES = 10
 
-export function tellList(list: readonly number[]): string {
-  return `[${list.length > MOST_VALUES ? '… ' : ''}${list.slice(-MOST_VALUES).join(' ')}]`
+export function formatList(list: readonly number[]): string {
+  return `[${list.length > MAX_VALUES ? '… ' : ''}${list.slice(-MAX_VALUES).join(' ')}]`
 }
 
-export function tell({ client, operations, outcome }: Transaction): string {
+export function formatTransaction({ client, operations, outcome }: Transaction): string {
   const told = operations.map(([type, key, value]) =>
     type === 'append'
       ? `append ${value} to ${key}`
       : outcome === 'ok'
-        ? `read ${key}: ${tellList(value ?? [])}`
+        ? `read ${key}: ${formatList(value ?? [])}`
         : `read ${key}`,
   )
   return `${client}, ${outcome}: ${told.join(', ')}`

@@ -1,7 +1,7 @@
 import { tests, type Mutant } from '../mutant.ts'
 
 /** Access control bugs. */
-export const RIGHTS: readonly Mutant[] = [
+export const PERMISSIONS: readonly Mutant[] = [
   {
     name: 'other-way-unchecked',
     mistake: "A transaction needs no permissions for its else branch",

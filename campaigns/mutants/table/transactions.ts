@@ -1,7 +1,7 @@
 import { tests, type Mutant } from '../mutant.ts'
 
 const MODEL = tests('kv/transaction-model')
-const ANSWERS = tests('kv/transactions')
+const RESPONSES = tests('kv/transactions')
 
 /** Bugs in transactions and range reads. */
 export const TRANSACTIONS: readonly Mutant[] = [
@@ -51,7 +51,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
         replace: `? 0 : step.limit`,
       },
     ],
-    caughtBy: ANSWERS,
+    caughtBy: RESPONSES,
   },
   {
     name: 'results-lost-in-a-restart',
@@ -63,7 +63,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
         replace: `writer.bytes(5, results.subarray(0, 0))`,
       },
     ],
-    caughtBy: ANSWERS,
+    caughtBy: RESPONSES,
   },
   {
     name: 'deletion-before-the-compaction-listed',

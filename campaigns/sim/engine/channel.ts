@@ -15,15 +15,15 @@ export function simulatedChannel(dial: Dial, address: string): PeerChannel {
       const stream = dial(address, path, {
         message: (bytes) => listener.message(bytes),
         left: (bytes) => listener.left?.(bytes),
-        closed: (why) => open.delete(stream) && listener.closed(why),
+        closed: (reason) => open.delete(stream) && listener.closed(reason),
       })
       open.set(stream, () => listener.closed(CLOSED))
       return stream
     },
     call(path, request, _timeoutMs, listener, headers = []) {
       const call = callOver(dial, address, path, request, headers, {
-        answered: (response, trailers) => open.delete(call) && listener.answered(response, trailers),
-        failed: (why, trailers) => open.delete(call) && listener.failed(why, trailers),
+        succeeded: (response, trailers) => open.delete(call) && listener.succeeded(response, trailers),
+        failed: (reason, trailers) => open.delete(call) && listener.failed(reason, trailers),
       })
       open.set(call, () => listener.failed(CLOSED, undefined))
       return { abort: () => open.delete(call) && call.abort() }

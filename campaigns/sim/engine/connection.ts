@@ -22,12 +22,12 @@ export class Connection {
   readonly farHost: string
   readonly network: Network
   readonly path: string
-  readonly #patienceMs: number
+  readonly #stallTimeoutMs: number
   far: End | undefined
-  isOver = false
+  isClosed = false
   /** True if it was never established, so nothing sent on it was delivered. */
   isRefused = false
-  #starving = false
+  #stalled = false
 
   constructor(
     network: Network,
@@ -35,12 +35,12 @@ export class Connection {
     host: string,
     farHost: string,
     path: string,
-    patienceMs: number,
+    stallTimeoutMs: number,
   ) {
     this.network = network
     this.path = path
     this.farHost = farHost
-    this.#patienceMs = patienceMs
+    this.#stallTimeoutMs = stallTimeoutMs
     this.near = new End(this, process, host, farHost)
   }
 
@@ -59,54 +59,54 @@ export class Connection {
   }
 
   /** The link is blocked in one or both directions. If it stays blocked, both ends time out. */
-  starve(): void {
-    if (this.#starving) return
-    this.#starving = true
-    this.network.events.after(this.#patienceMs * this.network.dice.between(1, 1.4), () => {
-      const passes = this.network.passes(this.near.host, this.farHost)
-      if (this.#starving && !passes) this.break('the connection timed out')
-      this.#starving = false
+  stall(): void {
+    if (this.#stalled) return
+    this.#stalled = true
+    this.network.events.after(this.#stallTimeoutMs * this.network.rng.between(1, 1.4), () => {
+      const passes = this.network.isReachable(this.near.host, this.farHost)
+      if (this.#stalled && !passes) this.break('the connection timed out')
+      this.#stalled = false
     })
   }
 
   /** Delivers what was held back while the link was blocked. */
   release(): void {
-    if (this.network.passes(this.near.host, this.farHost)) this.#starving = false
+    if (this.network.isReachable(this.near.host, this.farHost)) this.#stalled = false
     this.near.release()
     this.far?.release()
   }
 
   /** Notifies both ends that the connection is closed. Frames in flight are either lost or delivered first. */
   break(reason: string): void {
-    if (this.isOver) return
+    if (this.isClosed) return
     this.finish()
     for (const end of [this.near, this.far]) {
       if (end === undefined) continue
-      const keep = this.network.dice.chance(0.5)
+      const keep = this.network.rng.chance(0.5)
       end.sever(keep)
-      this.other(end)?.over(reason)
+      this.other(end)?.notifyClosed(reason)
     }
-    if (this.far === undefined) this.near.over(reason)
+    if (this.far === undefined) this.near.notifyClosed(reason)
   }
 
   died(process: Process, power: boolean): void {
     const [dead, other] = this.near.process === process ? [this.near, this.far] : [this.far, this.near]
-    if (dead?.process !== process || this.isOver) return
+    if (dead?.process !== process || this.isClosed) return
     this.finish()
-    const { dice, events } = this.network
-    dead.sever(!power && dice.chance(0.8))
+    const { rng, events } = this.network
+    dead.sever(!power && rng.chance(0.8))
     if (other === undefined) return
     if (power) {
-      const wait = this.#patienceMs * dice.between(1, 1.4)
-      events.after(wait, () => other.over('the connection timed out'))
+      const wait = this.#stallTimeoutMs * rng.between(1, 1.4)
+      events.after(wait, () => other.notifyClosed('the connection timed out'))
     } else {
-      other.over('the connection was reset')
+      other.notifyClosed('the connection was reset')
     }
   }
 
   finish(): void {
-    this.isOver = true
-    this.network.over(this)
+    this.isClosed = true
+    this.network.remove(this)
   }
 }
 
@@ -127,7 +127,7 @@ export class End implements IncomingStream {
   #held: Arrival[] = []
   #severed = false
   #closed = false
-  #deaf = false
+  #stoppedReading = false
 
   constructor(connection: Connection, process: Process, host: string, to: string) {
     this.#connection = connection
@@ -141,34 +141,34 @@ export class End implements IncomingStream {
     return this.#connection.path === watchMethod.path && this.unsentBytes > SLOW_BYTES
   }
 
-  hear(listener: IncomingListener | MessageListener): void {
+  listen(listener: IncomingListener | MessageListener): void {
     this.#listener = listener
   }
 
   send(frame: Uint8Array): void {
     if (this.#closed || !this.process.alive) return
     // Raft tolerates reordered and lost messages, so faults may do both. Hellos always arrive in order.
-    const loose = this.#connection.path === connectMethod.path && frame.length > 0 && frame[0] !== HELLO
+    const mayDisorder = this.#connection.path === connectMethod.path && frame.length > 0 && frame[0] !== HELLO
     const { network } = this.#connection
     const link = this.#link
     this.unsentBytes += frame.length
-    if (loose && network.dice.chance(link.loss)) {
+    if (mayDisorder && network.rng.chance(link.loss)) {
       this.unsentBytes -= frame.length
       network.watcher.lost(this.host, this.#to, frame)
       return
     }
     const run = (): void =>
-      this.#connection.other(this)?.take(this.host, frame, () => this.#taken(frame.length))
-    if (loose && network.dice.chance(link.reordering)) {
-      const late = network.delay(link) * network.dice.between(1, 30)
-      network.events.after(late, () => this.#pass({ isFrame: true, run }))
+      this.#connection.other(this)?.receive(this.host, frame, () => this.#onRead(frame.length))
+    if (mayDisorder && network.rng.chance(link.reordering)) {
+      const late = network.delay(link) * network.rng.between(1, 30)
+      network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run }))
     } else {
       this.arrive({ isFrame: true, run })
     }
-    if (loose && network.dice.chance(link.duplication)) {
-      const again = (): void => this.#connection.other(this)?.take(this.host, frame)
-      const late = network.delay(link) * network.dice.between(1, 100)
-      network.events.after(late, () => this.#pass({ isFrame: true, run: again }))
+    if (mayDisorder && network.rng.chance(link.duplication)) {
+      const duplicate = (): void => this.#connection.other(this)?.receive(this.host, frame)
+      const late = network.delay(link) * network.rng.between(1, 100)
+      network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run: duplicate }))
     }
   }
 
@@ -176,14 +176,14 @@ export class End implements IncomingStream {
   end(): void {
     if (this.#closed) return
     this.#closed = true
-    if (this !== this.#connection.near) return this.#leave()
-    this.arrive({ isFrame: false, run: () => this.#connection.far?.readAll() })
+    if (this !== this.#connection.near) return this.#closeAfterPending()
+    this.arrive({ isFrame: false, run: () => this.#connection.far?.remoteEnded() })
   }
 
   /** Closes the connection once everything sent has arrived. */
-  #leave(): void {
+  #closeAfterPending(): void {
     const run = (): void => {
-      this.#connection.other(this)?.over('the other side closed the connection')
+      this.#connection.other(this)?.notifyClosed('the other side closed the connection')
       this.#connection.finish()
     }
     this.arrive({ isFrame: false, run })
@@ -200,11 +200,11 @@ export class End implements IncomingStream {
 
   /** Closes the connection immediately. Frames already sent may still arrive. */
   abort(): void {
-    this.#deaf = true
-    if (this.#connection.isOver) return
+    this.#stoppedReading = true
+    if (this.#connection.isClosed) return
     this.#closed = true
-    this.#severed = this.#connection.network.dice.chance(0.5)
-    this.#leave()
+    this.#severed = this.#connection.network.rng.chance(0.5)
+    this.#closeAfterPending()
   }
 
   /** @internal Schedules an arrival at the other side, after everything sent earlier. */
@@ -212,7 +212,7 @@ export class End implements IncomingStream {
     const { network } = this.#connection
     const delay = network.delay(this.#link)
     this.#lastArrival = Math.max(this.#lastArrival, network.events.now + delay)
-    network.events.schedule(this.#lastArrival, () => this.#pass(arrival))
+    network.events.schedule(this.#lastArrival, () => this.#deliverOrHold(arrival))
   }
 
   /**
@@ -236,38 +236,38 @@ export class End implements IncomingStream {
     this.#held = []
   }
 
-  #taken(bytes: number): void {
+  #onRead(bytes: number): void {
     this.unsentBytes -= bytes
     this.process.deliver(() => {
-      if (!this.#deaf) this.#listener?.left?.(bytes)
+      if (!this.#stoppedReading) this.#listener?.left?.(bytes)
     })
   }
 
   /** @internal */
-  take(from: string, frame: Uint8Array, taken?: () => void): void {
+  receive(from: string, frame: Uint8Array, onRead?: () => void): void {
     this.process.deliver(() => {
-      taken?.()
-      if (this.#deaf) return
+      onRead?.()
+      if (this.#stoppedReading) return
       this.#connection.network.watcher.delivered(from, this.host, frame, this.#connection.path)
       this.#listener?.message(frame)
     })
   }
 
   /** @internal The other side has finished sending. */
-  readAll(): void {
+  remoteEnded(): void {
     this.process.deliver(() => {
-      if (!this.#deaf) this.#listener?.ended?.()
+      if (!this.#stoppedReading) this.#listener?.ended?.()
     })
   }
 
   /** @internal Reports that the connection is closed, after all other arrivals. */
-  over(reason: string): void {
+  notifyClosed(reason: string): void {
     this.#closed = true
     const { events } = this.#connection.network
     events.schedule(Math.max(events.now, this.#connection.other(this)?.lastArrival ?? 0), () =>
       this.process.deliver(() => {
-        if (this.#deaf) return
-        this.#deaf = true
+        if (this.#stoppedReading) return
+        this.#stoppedReading = true
         const unprocessed = this.#connection.isRefused
         this.#listener?.closed({ code: status.UNAVAILABLE, details: reason, unprocessed })
       }),
@@ -279,7 +279,7 @@ export class End implements IncomingStream {
     return this.#severed ? 0 : this.#lastArrival
   }
 
-  #pass(arrival: Arrival): void {
+  #deliverOrHold(arrival: Arrival): void {
     if (this.#severed && arrival.isFrame) return
     if (this.#link.blocked > 0 || this.#held.length > 0) this.#held.push(arrival)
     else arrival.run()

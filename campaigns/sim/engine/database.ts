@@ -6,7 +6,7 @@ import type {
   DatabaseRange,
   DatabaseSnapshot,
 } from '../../../src/storage/disk.ts'
-import type { Dice } from './dice.ts'
+import type { Rng } from './dice.ts'
 import type { Change, Io } from './disk.ts'
 import { Rows, textOf } from './rows.ts'
 
@@ -30,15 +30,15 @@ export class DatabaseFiles {
       this.#unsynced.push(changes)
     } else if (this.#durable !== undefined) {
       // Only the current write-ahead file is synced, so writes to an older one can still be lost.
-      change(this.#durable, changes)
+      applyChanges(this.#durable, changes)
     }
-    change(this.rows, changes)
+    applyChanges(this.rows, changes)
   }
 
   /** Any subset of the unsynced batches may be lost, not just the most recent ones. */
-  losePower(dice: Dice): void {
+  losePower(rng: Rng): void {
     if (this.#durable === undefined) return
-    for (const changes of this.#unsynced) if (dice.chance(0.5)) change(this.#durable, changes)
+    for (const changes of this.#unsynced) if (rng.chance(0.5)) applyChanges(this.#durable, changes)
     this.rows = this.#durable
     this.recover()
   }
@@ -50,7 +50,7 @@ export class DatabaseFiles {
   }
 }
 
-function change(rows: Rows, changes: readonly Change[]): void {
+function applyChanges(rows: Rows, changes: readonly Change[]): void {
   for (const [key, value] of changes) {
     if (value === undefined) rows.delete(key)
     else rows.set(key, value)
@@ -106,7 +106,7 @@ export class SimulatedDatabase implements Database {
         return batch
       },
       write({ sync }) {
-        io.begins(name, changes)
+        io.beforeBatch(name, changes)
         return io.write(sync ? io.syncMs : 0.05, `${name} cannot be written`, {
           sync,
           done: (durable) => {

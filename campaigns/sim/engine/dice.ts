@@ -1,7 +1,7 @@
 import { Random } from '../../../src/raft/random.ts'
 
 /** A seeded random number generator with the distributions that a simulation needs. */
-export class Dice {
+export class Rng {
   readonly #random: Random
 
   constructor(seed: number) {
@@ -9,10 +9,10 @@ export class Dice {
   }
 
   /** Derives an independent stream for each part of a run, so that one part's draws do not affect the others. */
-  static of(seed: number, name: string): Dice {
+  static of(seed: number, name: string): Rng {
     let mixed = Math.imul(seed ^ 0x9e3779b9, 0x85ebca6b) ^ (seed / 0x1_0000_0000)
     for (let i = 0; i < name.length; i++) mixed = Math.imul(mixed ^ name.charCodeAt(i), 0x01000193)
-    return new Dice(mixed >>> 0)
+    return new Rng(mixed >>> 0)
   }
 
   /** An integer in [0, `bound`). */
@@ -40,8 +40,8 @@ export class Dice {
   }
 
   /** A sample from a Pareto distribution: usually near `min`, occasionally far above it, and capped at `max`. */
-  heavyTailed(least: number, shape: number, most: number): number {
-    return rounded(Math.min(most, least * Math.exp(-Math.log(1 - this.unit()) / shape)))
+  heavyTailed(min: number, shape: number, max: number): number {
+    return rounded(Math.min(max, min * Math.exp(-Math.log(1 - this.unit()) / shape)))
   }
 
   bytes(count: number): Uint8Array {
@@ -55,10 +55,10 @@ export class Dice {
   /** Picks one of the choices, with a probability proportional to its weight. */
   weighted<T>(choices: readonly T[], weightOf: (choice: T) => number): T {
     const total = choices.reduce((sum, choice) => sum + weightOf(choice), 0)
-    let left = this.unit() * total
+    let remaining = this.unit() * total
     for (const choice of choices) {
-      left -= weightOf(choice)
-      if (left < 0) return choice
+      remaining -= weightOf(choice)
+      if (remaining < 0) return choice
     }
     return choices[choices.length - 1]!
   }

@@ -1,8 +1,8 @@
 import { WrongDirectoryError } from '../../../src/errors.ts'
 import { damaged, openFailure, writeFailure } from '../../../src/storage/disk-failure.ts'
 import type { Database, DatabaseOptions, DiskSpace, SlotFile } from '../../../src/storage/disk.ts'
-import type { CopyingDisk } from '../../../src/storage/recovery/copying.ts'
-import type { Dice } from './dice.ts'
+import type { DiskWithCopy } from '../../../src/storage/recovery/copying.ts'
+import type { Rng } from './dice.ts'
 import { DatabaseFiles, SimulatedDatabase } from './database.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
@@ -10,16 +10,16 @@ import type { Rows } from './rows.ts'
 import { SlotFileContent } from './slot-file.ts'
 
 /** The maximum duration of an operation, however slow the disk is. */
-const SLOWEST_MS = 3000
+const MAX_LATENCY_MS = 3000
 
 /** The interval at which a write to a hung disk is rechecked. */
-const HANG_MS = 20
+const HANG_POLL_MS = 20
 
 /** How a disk behaves. Faults change this while the simulation runs. */
-export interface DiskTemper {
+export interface DiskBehavior {
   /** The typical and the maximum duration of a synced write, in milliseconds. */
   syncMs: number
-  slowestMs: number
+  maxSyncMs: number
   /** Multiplies the duration of every operation. */
   slowness: number
   /** No space is left. */
@@ -37,10 +37,10 @@ export interface DiskTemper {
 }
 
 /** The behavior of a disk without faults. */
-export function soundDisk(syncMs: number, slowestMs: number): DiskTemper {
+export function healthyDisk(syncMs: number, maxSyncMs: number): DiskBehavior {
   return {
     syncMs,
-    slowestMs,
+    maxSyncMs,
     slowness: 1,
     full: false,
     hangs: false,
@@ -58,7 +58,7 @@ export interface DiskWatcher {
    */
   written(database: string, changes: readonly Change[], durable: boolean): void
   /** Describes any other operation, for the trace. */
-  did(what: string): void
+  traced(what: string): void
   /** The process that uses the disk crashes at this step. */
   crashed(): void
 }
@@ -74,24 +74,24 @@ export type Change = readonly [key: string, value: Uint8Array | undefined]
  * everything that a reopen finds in the logs becomes durable.
  */
 export class SimulatedDisk {
-  readonly temper: DiskTemper
+  readonly behavior: DiskBehavior
   readonly events: Events
-  readonly dice: Dice
+  readonly rng: Rng
   readonly watcher: DiskWatcher
   readonly #databases = new Map<string, DatabaseFiles>()
   readonly #files = new Map<string, Uint8Array>()
   readonly #slotFiles = new Map<string, SlotFileContent>()
   /** Writes in progress. Each callback decides the fate of its write when the process or the machine crashes. */
-  readonly underWay = new Set<(power: boolean) => void>()
+  readonly inFlight = new Set<(power: boolean) => void>()
 
-  constructor(events: Events, dice: Dice, temper: DiskTemper, watcher: DiskWatcher) {
+  constructor(events: Events, rng: Rng, behavior: DiskBehavior, watcher: DiskWatcher) {
     this.events = events
-    this.dice = dice
-    this.temper = temper
+    this.rng = rng
+    this.behavior = behavior
     this.watcher = watcher
   }
 
-  mount(process: Process): CopyingDisk {
+  mount(process: Process): DiskWithCopy {
     return new Mount(this, process, this.#databases, this.#files, this.#slotFiles)
   }
 
@@ -113,11 +113,11 @@ export class SimulatedDisk {
 
   /** The process has crashed. With `power`, so has the machine, and unsynced data may be lost. */
   crash(power: boolean): void {
-    for (const ending of this.underWay) ending(power)
-    this.underWay.clear()
+    for (const onCrash of this.inFlight) onCrash(power)
+    this.inFlight.clear()
     if (!power) return
-    for (const database of this.#databases.values()) database.losePower(this.dice)
-    for (const file of this.#slotFiles.values()) file.losePower(this.dice)
+    for (const database of this.#databases.values()) database.losePower(this.rng)
+    for (const file of this.#slotFiles.values()) file.losePower(this.rng)
   }
 
   /** The current rows of a database. */
@@ -126,9 +126,9 @@ export class SimulatedDisk {
   }
 
   /** How long an operation takes, in milliseconds. */
-  latency(least: number): number {
-    const { slowestMs, slowness } = this.temper
-    return Math.min(this.dice.heavyTailed(least, 1.8, slowestMs) * slowness, SLOWEST_MS)
+  latency(minMs: number): number {
+    const { maxSyncMs, slowness } = this.behavior
+    return Math.min(this.rng.heavyTailed(minMs, 1.8, maxSyncMs) * slowness, MAX_LATENCY_MS)
   }
 }
 
@@ -148,7 +148,7 @@ function replace<T>(files: Map<string, T>, others: ReadonlyMap<string, T>): void
   for (const [name, file] of others) files.set(name, file)
 }
 
-class Mount implements CopyingDisk {
+class Mount implements DiskWithCopy {
   readonly path: string
   readonly #disk: SimulatedDisk
   readonly #process: Process
@@ -182,7 +182,7 @@ class Mount implements CopyingDisk {
       if (!options.createIfMissing) throw damaged(`${this.path}/${name} is missing`)
       files = new DatabaseFiles()
     }
-    if (this.#disk.temper.full) throw openFailure(noSpace(), `${this.path}/${name}`)
+    if (this.#disk.behavior.full) throw openFailure(noSpace(), `${this.path}/${name}`)
     if (!this.#process.alive) return new Promise(() => {})
     this.#databases.set(name, files)
     files.recover()
@@ -202,7 +202,7 @@ class Mount implements CopyingDisk {
 
   async replaceFile(name: string, content: Uint8Array): Promise<void> {
     const copy = new Uint8Array(content)
-    await this.#io.write(this.#disk.temper.syncMs * 3, `${this.path}/${name} cannot be written`, {
+    await this.#io.write(this.#disk.behavior.syncMs * 3, `${this.path}/${name} cannot be written`, {
       sync: true,
       done: () => this.#files.set(name, copy),
       what: () => `replaces the file ${name}`,
@@ -213,18 +213,18 @@ class Mount implements CopyingDisk {
     await this.#io.wait(0.2)
     let file = this.#slotFiles.get(name)
     if (file === undefined) {
-      if (this.#disk.temper.full) throw writeFailure(noSpace(), `${this.path}/${name} cannot be written`)
+      if (this.#disk.behavior.full) throw writeFailure(noSpace(), `${this.path}/${name} cannot be written`)
       file = new SlotFileContent(size)
       if (this.#process.alive) this.#slotFiles.set(name, file)
     }
-    const [content, io, temper] = [file, this.#io, this.#disk.temper]
+    const [content, io, behavior] = [file, this.#io, this.#disk.behavior]
     return {
       write(offset, bytes) {
         if (io.step()) content.write(offset, bytes)
       },
       async sync() {
         const version = content.version
-        await io.write(temper.syncMs, `${name} cannot be synced`, {
+        await io.write(behavior.syncMs, `${name} cannot be synced`, {
           sync: true,
           done: () => content.synced(version),
           what: () => `syncs ${name}`,
@@ -235,7 +235,7 @@ class Mount implements CopyingDisk {
   }
 
   async syncDatabase(name: string): Promise<void> {
-    await this.#io.write(this.#disk.temper.syncMs * 3, `${this.path}/${name} cannot be synced`, {
+    await this.#io.write(this.#disk.behavior.syncMs * 3, `${this.path}/${name} cannot be synced`, {
       sync: true,
       done: (durable) => {
         if (durable) this.#databases.get(name)?.recover()
@@ -245,7 +245,7 @@ class Mount implements CopyingDisk {
   }
 
   async copyDatabase(name: string, copy: string): Promise<void> {
-    await this.#io.write(this.#disk.temper.syncMs, `${this.path}/${name} cannot be copied`, {
+    await this.#io.write(this.#disk.behavior.syncMs, `${this.path}/${name} cannot be copied`, {
       sync: false,
       done: () => this.#databases.set(copy, this.#databases.get(name)!.clone()),
       what: () => `copies the database ${name} to ${copy}`,
@@ -258,7 +258,7 @@ class Mount implements CopyingDisk {
   }
 
   async space(): Promise<DiskSpace> {
-    const { full, freeBytes } = this.#disk.temper
+    const { full, freeBytes } = this.#disk.behavior
     return { freeBytes: full ? 0 : freeBytes, totalBytes: 2 ** 40 }
   }
 
@@ -267,7 +267,7 @@ class Mount implements CopyingDisk {
   }
 }
 
-interface WriteWork {
+interface PendingWrite {
   readonly sync: boolean
   /** Applies the write when it completes. If `durable`, a power loss cannot undo it. */
   done(durable: boolean): void
@@ -279,7 +279,7 @@ export class Io {
   readonly #disk: SimulatedDisk
   readonly #process: Process
   /** Once a write has failed, every later write fails too, until the process exits. */
-  #broken: Error | undefined
+  #writeError: Error | undefined
 
   constructor(disk: SimulatedDisk, process: Process) {
     this.#disk = disk
@@ -291,55 +291,55 @@ export class Io {
   }
 
   get syncMs(): number {
-    return this.#disk.temper.syncMs
+    return this.#disk.behavior.syncMs
   }
 
   /** Takes one I/O step. Returns false if the process is dead, possibly because of this step. */
   step(): boolean {
     if (!this.#process.alive) return false
-    const { temper, watcher } = this.#disk
-    if (temper.crashIn === undefined || --temper.crashIn > 0) return true
-    temper.crashIn = undefined
+    const { behavior, watcher } = this.#disk
+    if (behavior.crashIn === undefined || --behavior.crashIn > 0) return true
+    behavior.crashIn = undefined
     watcher.crashed()
     return false
   }
 
   /** Called before a batch is written. If it matches `crashAt`, the process crashes during the write. */
-  begins(database: string, changes: readonly Change[]): void {
-    const { temper, events, watcher } = this.#disk
-    if (!this.#process.alive || temper.crashAt?.(database, changes) !== true) return
-    temper.crashAt = undefined
+  beforeBatch(database: string, changes: readonly Change[]): void {
+    const { behavior, events, watcher } = this.#disk
+    if (!this.#process.alive || behavior.crashAt?.(database, changes) !== true) return
+    behavior.crashAt = undefined
     events.after(0, () => this.#process.alive && watcher.crashed())
   }
 
   /** Simulates the latency of a read. */
-  wait(least: number): Promise<void> {
+  wait(minMs: number): Promise<void> {
     return new Promise((resolve) => {
-      const time = this.#disk.latency(least)
+      const time = this.#disk.latency(minMs)
       this.#disk.events.after(time, () => this.#process.deliver(resolve))
     })
   }
 
   /** A write or a sync. It takes time and may fail. If a crash interrupts it, it may or may not take effect. */
-  write(least: number, failure: string, work: WriteWork): Promise<void> {
-    const { events, underWay, dice, temper } = this.#disk
+  write(minMs: number, failure: string, work: PendingWrite): Promise<void> {
+    const { events, inFlight, rng, behavior } = this.#disk
     return new Promise((resolve, reject) => {
       if (!this.step()) return
-      const ending = (power: boolean): void => {
+      const onCrash = (power: boolean): void => {
         event.cancelled = true
         // A write that reached the page cache survives a process crash, but not necessarily a power loss.
-        if (dice.chance(0.5)) work.done(power && work.sync)
+        if (rng.chance(0.5)) work.done(power && work.sync)
       }
       const end = (): void => {
-        if (temper.hangs) {
-          event = events.after(HANG_MS, end)
+        if (behavior.hangs) {
+          event = events.after(HANG_POLL_MS, end)
           return
         }
-        underWay.delete(ending)
-        const error = this.#failureNow(work, temper)
+        inFlight.delete(onCrash)
+        const error = this.#failureNow(work, behavior)
         if (error === undefined) {
           work.done(work.sync)
-          this.#disk.watcher.did(work.what())
+          this.#disk.watcher.traced(work.what())
         }
         if (this.step()) {
           this.#process.deliver(() => {
@@ -348,24 +348,24 @@ export class Io {
           })
         }
       }
-      let event = events.after(this.#disk.latency(least), end)
-      underWay.add(ending)
+      let event = events.after(this.#disk.latency(minMs), end)
+      inFlight.add(onCrash)
     })
   }
 
-  #failureNow(work: WriteWork, temper: DiskTemper): Error | undefined {
-    if (this.#broken !== undefined) return this.#broken
-    if (temper.full) {
-      this.#disk.watcher.did(`fails because the disk is full: ${work.what()}`)
-      this.#broken = noSpace()
-    } else if (temper.failNext !== undefined) {
+  #failureNow(work: PendingWrite, behavior: DiskBehavior): Error | undefined {
+    if (this.#writeError !== undefined) return this.#writeError
+    if (behavior.full) {
+      this.#disk.watcher.traced(`fails because the disk is full: ${work.what()}`)
+      this.#writeError = noSpace()
+    } else if (behavior.failNext !== undefined) {
       // After a failed sync, the bytes are in the page cache, marked clean, and may never reach the disk.
-      if (temper.failNext === 'sync' && this.#disk.dice.chance(0.6)) work.done(false)
-      this.#disk.watcher.did(`gets a ${temper.failNext} error: ${work.what()}`)
-      temper.failNext = undefined
-      this.#broken = Object.assign(new Error('IO error: Input/output error'), { code: 'LEVEL_IO_ERROR' })
+      if (behavior.failNext === 'sync' && this.#disk.rng.chance(0.6)) work.done(false)
+      this.#disk.watcher.traced(`gets a ${behavior.failNext} error: ${work.what()}`)
+      behavior.failNext = undefined
+      this.#writeError = Object.assign(new Error('IO error: Input/output error'), { code: 'LEVEL_IO_ERROR' })
     }
-    return this.#broken
+    return this.#writeError
   }
 }
 

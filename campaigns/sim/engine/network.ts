@@ -1,5 +1,5 @@
 import type { Dial, StreamHandler } from '../../../src/rpc/message-stream.ts'
-import type { Dice } from './dice.ts'
+import type { Rng } from './dice.ts'
 import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
@@ -28,7 +28,7 @@ interface Listener {
 }
 
 /** How long a stalled client connection stays open, in milliseconds. The client protocol has no pings. */
-export const CLIENT_PATIENCE_MS = 6000
+export const CLIENT_STALL_TIMEOUT_MS = 6000
 
 /** How long a connection attempt to an unreachable host takes, in milliseconds. */
 const CONNECT_TIMEOUT_MS = 1000
@@ -39,7 +39,7 @@ const CONNECT_TIMEOUT_MS = 1000
  */
 export class Network {
   readonly events: Events
-  readonly dice: Dice
+  readonly rng: Rng
   readonly watcher: NetworkWatcher
   /** The minimum latency of a frame, in milliseconds. */
   readonly latencyMs: number
@@ -48,9 +48,9 @@ export class Network {
   readonly #listeners = new Map<string, Listener>()
   readonly #connections = new Set<Connection>()
 
-  constructor(events: Events, dice: Dice, latencyMs: number, watcher: NetworkWatcher) {
+  constructor(events: Events, rng: Rng, latencyMs: number, watcher: NetworkWatcher) {
     this.events = events
-    this.dice = dice
+    this.rng = rng
     this.latencyMs = latencyMs
     this.watcher = watcher
   }
@@ -75,13 +75,13 @@ export class Network {
    *
    * @param stallTimeoutMs how long a stalled connection stays open
    */
-  dialer(process: Process, patienceMs: number): Dial {
+  dialer(process: Process, stallTimeoutMs: number): Dial {
     return (address, path, listener) => {
       const host = process.name
       const far = address.slice(0, address.indexOf(':'))
-      const connection = new Connection(this, process, host, far, path, patienceMs)
+      const connection = new Connection(this, process, host, far, path, stallTimeoutMs)
       this.#connections.add(connection)
-      connection.near.hear(listener)
+      connection.near.listen(listener)
       connection.near.arrive({ isFrame: false, run: () => this.#connect(connection, address) })
       return connection.near
     }
@@ -91,7 +91,7 @@ export class Network {
   block(from: string, to: string): void {
     this.link(from, to).blocked++
     for (const connection of this.#connections) {
-      if (connection.joins(from, to)) connection.starve()
+      if (connection.joins(from, to)) connection.stall()
     }
   }
 
@@ -105,7 +105,7 @@ export class Network {
   }
 
   /** True if frames can pass in both directions. */
-  passes(one: string, other: string): boolean {
+  isReachable(one: string, other: string): boolean {
     return this.link(one, other).blocked === 0 && this.link(other, one).blocked === 0
   }
 
@@ -126,21 +126,21 @@ export class Network {
 
   /** The latency of the next frame, in milliseconds. */
   delay(link: Link): number {
-    const usual = this.latencyMs + this.dice.exponential(this.latencyMs)
-    return link.slowMs === 0 ? usual : usual + this.dice.heavyTailed(link.slowMs, 1.1, 4000)
+    const usual = this.latencyMs + this.rng.exponential(this.latencyMs)
+    return link.slowMs === 0 ? usual : usual + this.rng.heavyTailed(link.slowMs, 1.1, 4000)
   }
 
   /** @internal */
-  over(connection: Connection): void {
+  remove(connection: Connection): void {
     this.#connections.delete(connection)
   }
 
   #connect(connection: Connection, address: string): void {
     const listener = this.#listeners.get(address + connection.path)
     const { near, farHost } = connection
-    if (!this.passes(near.host, farHost) || (listener === undefined && this.dice.chance(0.3))) {
+    if (!this.isReachable(near.host, farHost) || (listener === undefined && this.rng.chance(0.3))) {
       connection.isRefused = true
-      this.events.after(CONNECT_TIMEOUT_MS * this.dice.between(0.5, 1.5), () =>
+      this.events.after(CONNECT_TIMEOUT_MS * this.rng.between(0.5, 1.5), () =>
         connection.break(`${address} is unreachable`),
       )
     } else if (listener === undefined || !listener.process.alive) {

@@ -74,7 +74,7 @@ class SimulatedClock implements Clock {
   readonly #timers = new Set<SimulatedTimer>()
   #rate = 1
   #since: number
-  #then = 0
+  #baseMs = 0
 
   constructor(events: Events, process: Process) {
     this.#events = events
@@ -83,7 +83,7 @@ class SimulatedClock implements Clock {
   }
 
   now(): number {
-    return this.#then + (this.#events.now - this.#since) * this.#rate
+    return this.#baseMs + (this.#events.now - this.#since) * this.#rate
   }
 
   timeOfDay(): number {
@@ -103,7 +103,7 @@ class SimulatedClock implements Clock {
 
   /** Sets how many milliseconds the clock advances per millisecond of virtual time. */
   setRate(rate: number): void {
-    this.#then = this.now()
+    this.#baseMs = this.now()
     this.#since = this.#events.now
     this.#rate = rate
     for (const timer of this.#timers) this.#arm(timer)
@@ -111,7 +111,7 @@ class SimulatedClock implements Clock {
 
   /** Jumps forward, as after a machine wakes from sleep. */
   jump(milliseconds: number): void {
-    this.#then += milliseconds
+    this.#baseMs += milliseconds
     for (const timer of this.#timers) this.#arm(timer)
   }
 
@@ -121,11 +121,11 @@ class SimulatedClock implements Clock {
 
   #arm(timer: SimulatedTimer): void {
     if (timer.event !== undefined) timer.event.cancelled = true
-    const left = timer.due - this.now()
+    const remaining = timer.due - this.now()
     // Events happen at whole time units, so with a drifting clock a timer may fire slightly early and be set again
     // for the remainder.
-    const wait = left <= 0 ? 0 : Math.max(TIME_UNIT_MS, left / this.#rate)
-    timer.event = this.#events.after(wait, timer.ring)
+    const wait = remaining <= 0 ? 0 : Math.max(TIME_UNIT_MS, remaining / this.#rate)
+    timer.event = this.#events.after(wait, timer.onDue)
     this.#timers.add(timer)
   }
 }
@@ -136,7 +136,7 @@ class SimulatedTimer implements Timer {
   readonly #process: Process
   readonly #run: () => void
   event: Event | undefined
-  #over = false
+  #done = false
 
   constructor(due: number, all: Set<SimulatedTimer>, process: Process, run: () => void) {
     this.due = due
@@ -146,19 +146,19 @@ class SimulatedTimer implements Timer {
   }
 
   /** Called when the timer is due. It fires immediately unless the process is paused. */
-  readonly ring = (): void => {
+  readonly onDue = (): void => {
     if (this.#process.paused) this.#process.deliver(() => this.#fire())
     else if (this.#process.alive) this.#fire()
   }
 
   #fire(): void {
-    if (this.#over) return
+    if (this.#done) return
     this.cancel()
     this.#run()
   }
 
   cancel(): void {
-    this.#over = true
+    this.#done = true
     this.#all.delete(this)
     if (this.event !== undefined) this.event.cancelled = true
   }

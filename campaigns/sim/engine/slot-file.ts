@@ -1,4 +1,4 @@
-import type { Dice } from './dice.ts'
+import type { Rng } from './dice.ts'
 
 /** A write that may not have reached the device yet. */
 interface Pending {
@@ -46,16 +46,16 @@ export class SlotFileContent {
    * The kernel writes back each offset independently and at any time, so each may hold any of the versions written
    * since the last sync. One write may also be torn, if the device was partway through it.
    */
-  losePower(dice: Dice): void {
+  losePower(rng: Rng): void {
     const offsets = new Set(this.#pending.map(({ offset }) => offset))
-    const torn = dice.chance(0.25) ? dice.pick([...offsets, -1]) : -1
+    const torn = rng.chance(0.25) ? rng.pick([...offsets, -1]) : -1
     for (const offset of offsets) {
       const versions = this.#pending.filter((write) => write.offset === offset)
-      const reached = dice.below(versions.length + 1)
+      const reached = rng.below(versions.length + 1)
       for (const write of versions.slice(0, reached)) this.#writeBack(write)
       const next = versions[reached]
       if (offset === torn && next !== undefined) {
-        const half = dice.below(next.bytes.length)
+        const half = rng.below(next.bytes.length)
         this.#durable.set(next.bytes.subarray(0, half), offset)
       }
     }

@@ -2,7 +2,7 @@ import { needsLeader } from '../../../src/rpc/caller-headers.ts'
 import type { CallListener } from '../../../src/rpc/channel.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders, type Field, HeaderDecoder } from '../../../src/rpc/http2/hpack.ts'
-import { whole } from '../../../src/rpc/message-framing.ts'
+import { concatParts } from '../../../src/rpc/message-framing.ts'
 import type { Dial, MessageStream, StreamHandler } from '../../../src/rpc/message-stream.ts'
 import { status } from '../../../src/rpc/status.ts'
 import { OK_TRAILERS, trailers } from '../../../src/rpc/trailers.ts'
@@ -28,11 +28,11 @@ export function callOver(
       hasResponse = true
       const [last, response] = unpack(frame)
       const code = Number(last.get('grpc-status'))
-      if (code === status.OK) listener.answered(response, last)
+      if (code === status.OK) listener.succeeded(response, last)
       else listener.failed({ code, details: decodeURI(last.get('grpc-message') ?? '') }, last)
     },
-    closed(why = { code: status.INTERNAL, details: 'the response has no message' }) {
-      if (!hasResponse) listener.failed(why, undefined)
+    closed(reason = { code: status.INTERNAL, details: 'the response has no message' }) {
+      if (!hasResponse) listener.failed(reason, undefined)
     },
   })
   stream.send(pack(encodeHeaders(headers), request))
@@ -47,15 +47,15 @@ export function callOver(
  */
 export function serveCalls(path: string, handler: UnaryHandler, forwarded: boolean): StreamHandler {
   return (stream) => {
-    let isOver = false
-    let cancelled: (() => void) | undefined
+    let isDone = false
+    let onCancel: (() => void) | undefined
     const respond = (last: Buffer, response: Uint8Array): void => {
-      if (isOver) return
-      isOver = true
+      if (isDone) return
+      isDone = true
       stream.send(pack(last, response))
       stream.end()
     }
-    stream.hear({
+    stream.listen({
       message(frame) {
         const [headers, request] = unpack(frame)
         handler({
@@ -65,18 +65,18 @@ export function serveCalls(path: string, handler: UnaryHandler, forwarded: boole
           deadline: Infinity,
           needsLeader: needsLeader(headers),
           get congested() {
-            return isOver
+            return isDone
           },
-          answer: (response, last = OK_TRAILERS) => respond(last, whole(response)),
-          fail: (why) => respond(trailers(why), NO_BYTES),
-          whenCancelled: (run) => void (cancelled = run),
+          respond: (response, last = OK_TRAILERS) => respond(last, concatParts(response)),
+          fail: (reason) => respond(trailers(reason), NO_BYTES),
+          onCancel: (run) => void (onCancel = run),
         })
       },
       ended() {},
       closed() {
-        if (isOver) return
-        isOver = true
-        cancelled?.()
+        if (isDone) return
+        isDone = true
+        onCancel?.()
       },
     })
   }

@@ -1,13 +1,13 @@
-import type { Ending, Fault } from './fault.ts'
+import type { Undo, Fault } from './fault.ts'
 
 function failing(name: string, failNext: 'write' | 'sync'): Fault {
   return {
     name,
     weight: 2,
-    leastNodes: 1,
-    lastsMs: 0,
-    apply(world, dice) {
-      world.node(world.leaderOrAny(dice)).disk.temper.failNext = failNext
+    minNodes: 1,
+    durationMs: 0,
+    apply(world, rng) {
+      world.node(world.leaderOrAny(rng)).disk.behavior.failNext = failNext
       return undefined
     },
   }
@@ -16,14 +16,14 @@ function failing(name: string, failNext: 'write' | 'sync'): Fault {
 const slow: Fault = {
   name: 'slow-disk',
   weight: 3,
-  leastNodes: 1,
-  lastsMs: 3000,
-  apply(world, dice): Ending {
-    const { temper } = world.node(world.leaderOrAny(dice)).disk
-    const slowness = dice.heavyTailed(5, 0.7, 500)
-    temper.slowness *= slowness
+  minNodes: 1,
+  durationMs: 3000,
+  apply(world, rng): Undo {
+    const { behavior } = world.node(world.leaderOrAny(rng)).disk
+    const slowness = rng.heavyTailed(5, 0.7, 500)
+    behavior.slowness *= slowness
     return () => {
-      temper.slowness /= slowness
+      behavior.slowness /= slowness
     }
   },
 }
@@ -32,13 +32,13 @@ const slow: Fault = {
 const full: Fault = {
   name: 'full-disk',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 2000,
-  apply(world, dice): Ending {
-    const { temper } = world.node(world.leaderOrAny(dice)).disk
-    temper.full = true
+  minNodes: 1,
+  durationMs: 2000,
+  apply(world, rng): Undo {
+    const { behavior } = world.node(world.leaderOrAny(rng)).disk
+    behavior.full = true
     return () => {
-      temper.full = false
+      behavior.full = false
     }
   },
 }

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../src/raft/types.ts'
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { SimulatedNode } from '../node.ts'
@@ -13,8 +13,8 @@ export interface FaultTarget {
   /** The hosts that connect to it. */
   readonly clientNames: readonly string[]
   node(id: NodeId): SimulatedNode
-  anyNode(dice: Dice): NodeId
-  leaderOrAny(dice: Dice): NodeId
+  anyNode(rng: Rng): NodeId
+  leaderOrAny(rng: Rng): NodeId
 }
 
 /** A fault that can be injected. To add one, just list it in `index.ts`. */
@@ -23,16 +23,16 @@ export interface Fault<Target = FaultTarget> {
   /** The relative probability of being chosen. */
   readonly weight: number
   /** The smallest cluster that the fault applies to. */
-  readonly leastNodes: number
+  readonly minNodes: number
   /** The typical duration, in milliseconds. */
-  readonly lastsMs: number
+  readonly durationMs: number
   /**
    * Injects the fault.
    *
    * @returns a function that ends it, or undefined if it is instantaneous or could not be applied
    */
-  apply(world: Target, dice: Dice): Ending | undefined
+  apply(world: Target, rng: Rng): Undo | undefined
 }
 
 /** Reverts a fault. Called once. */
-export type Ending = () => void
+export type Undo = () => void

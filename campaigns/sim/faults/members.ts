@@ -1,7 +1,7 @@
 import type { MemberAction, MemberChangeRequest } from '../../../src/wire/members.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { peerAddress } from '../engine/addresses.ts'
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 
@@ -21,24 +21,24 @@ function change(action: MemberAction, id: NodeId): MemberChangeRequest {
  * Requests membership changes from the leader, which refuses those that are invalid or too early. A leader on an
  * older release does not support these requests.
  */
-function ask(world: World, changes: readonly MemberChangeRequest[], force: boolean): void {
+function requestChanges(world: World, changes: readonly MemberChangeRequest[], force: boolean): void {
   const leader = world.leader === undefined ? undefined : world.node(world.leader)
   if (leader?.isOld === false) void leader.replica?.memberChanges.change({ changes, force })
 }
 
-function drawn(world: World, dice: Dice): MemberChangeRequest {
-  return change(dice.pick(['remove', 'remove', 'learner', 'voter']), world.leaderOrAny(dice))
+function randomChange(world: World, rng: Rng): MemberChangeRequest {
+  return change(rng.pick(['remove', 'remove', 'learner', 'voter']), world.leaderOrAny(rng))
 }
 
 /** Nodes leave the cluster, rejoin as learners, and become voters again. */
 const members: Fault<World> = {
   name: 'members',
   weight: 6,
-  leastNodes: 3,
-  lastsMs: 3000,
-  apply(world, dice) {
-    const changes = Array.from({ length: 1 + dice.below(3) }, () => drawn(world, dice))
-    ask(world, changes, dice.chance(0.5))
+  minNodes: 3,
+  durationMs: 3000,
+  apply(world, rng) {
+    const changes = Array.from({ length: 1 + rng.below(3) }, () => randomChange(world, rng))
+    requestChanges(world, changes, rng.chance(0.5))
     return () => repair(world)
   },
 }
@@ -47,13 +47,13 @@ const members: Fault<World> = {
 const learners: Fault<World> = {
   name: 'learners',
   weight: 4,
-  leastNodes: 3,
-  lastsMs: 8000,
-  apply(world, dice) {
+  minNodes: 3,
+  durationMs: 8000,
+  apply(world, rng) {
     if (world.readReplicas.size > 0) return undefined
-    const followers = dice.shuffled(world.ids.filter((id) => id !== world.leader))
-    const demoted = followers.slice(0, 1 + dice.below(followers.length / 2))
-    ask(
+    const followers = rng.shuffled(world.ids.filter((id) => id !== world.leader))
+    const demoted = followers.slice(0, 1 + rng.below(followers.length / 2))
+    requestChanges(
       world,
       demoted.map((id) => change('learner', id)),
       true,
@@ -71,18 +71,18 @@ const learners: Fault<World> = {
  *
  * @param completeSince the time since which no node has been missing
  */
-function repair(world: World, wholeSince?: number): void {
+function repair(world: World, completeSince?: number): void {
   const { leader } = world
   const listed = leader === undefined ? undefined : world.node(leader).replica?.memberChanges.list()
   const isInPlace = (id: NodeId): boolean =>
     listed?.some((member) => member.id === id && (member.voter || world.readReplicas.has(id))) === true
   const missing = world.ids.filter((id) => !isInPlace(id))
   const { now } = world.events
-  const since = missing.length > 0 ? undefined : (wholeSince ?? now)
+  const since = missing.length > 0 ? undefined : (completeSince ?? now)
   if (since !== undefined && now - since >= STALE_MS) return
   if (listed !== undefined && missing.length > 0) {
     const isMember = (id: NodeId): boolean => listed.some((member) => member.id === id)
-    ask(
+    requestChanges(
       world,
       missing.map((id) => change(isMember(id) ? 'voter' : 'learner', id)),
       true,

@@ -1,20 +1,20 @@
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 import type { SimulatedNode } from '../node.ts'
 import { cleans } from '../stored.ts'
-import type { Ending, Fault, FaultTarget } from './fault.ts'
+import type { Undo, Fault, FaultTarget } from './fault.ts'
 
-function target(world: FaultTarget, dice: Dice): SimulatedNode {
-  return world.node(world.leaderOrAny(dice))
+function target(world: FaultTarget, rng: Rng): SimulatedNode {
+  return world.node(world.leaderOrAny(rng))
 }
 
 function crash(name: string, weight: number, power: boolean): Fault {
   return {
     name,
     weight,
-    leastNodes: 1,
-    lastsMs: 1500,
-    apply(world, dice): Ending | undefined {
-      const node = target(world, dice)
+    minNodes: 1,
+    durationMs: 1500,
+    apply(world, rng): Undo | undefined {
+      const node = target(world, rng)
       return node.crash(power) ? () => node.start() : undefined
     },
   }
@@ -24,11 +24,11 @@ function crash(name: string, weight: number, power: boolean): Fault {
 const crashAtIo: Fault = {
   name: 'crash-at-io',
   weight: 4,
-  leastNodes: 1,
-  lastsMs: 1500,
-  apply(world, dice): Ending {
-    const node = target(world, dice)
-    node.crashAtIo(1 + dice.below(12), dice.chance(0.5))
+  minNodes: 1,
+  durationMs: 1500,
+  apply(world, rng): Undo {
+    const node = target(world, rng)
+    node.crashAtIo(1 + rng.below(12), rng.chance(0.5))
     return () => node.start()
   },
 }
@@ -37,15 +37,15 @@ const crashAtIo: Fault = {
 const crashInCleaning: Fault = {
   name: 'crash-in-cleaning',
   weight: 4,
-  leastNodes: 1,
-  lastsMs: 6000,
-  apply(world, dice): Ending {
-    const node = target(world, dice)
+  minNodes: 1,
+  durationMs: 6000,
+  apply(world, rng): Undo {
+    const node = target(world, rng)
     node.crashAtWrite((database, changes) => {
-      const isMeant = cleans(database, changes)
-      if (isMeant) node.startIn(dice.between(100, 1500))
-      return isMeant
-    }, dice.chance(0.5))
+      const matches = cleans(database, changes)
+      if (matches) node.startIn(rng.between(100, 1500))
+      return matches
+    }, rng.chance(0.5))
     return () => node.start()
   },
 }
@@ -54,14 +54,14 @@ const crashInCleaning: Fault = {
 const blackout: Fault = {
   name: 'crash-all',
   weight: 2,
-  leastNodes: 3,
-  lastsMs: 800,
-  apply(world, dice): Ending {
-    const power = dice.chance(0.7)
-    const all = dice.chance(0.6)
-    const nodes = world.nodes.filter((node) => (all || dice.chance(0.6)) && node.crash(power))
+  minNodes: 3,
+  durationMs: 800,
+  apply(world, rng): Undo {
+    const power = rng.chance(0.7)
+    const all = rng.chance(0.6)
+    const nodes = world.nodes.filter((node) => (all || rng.chance(0.6)) && node.crash(power))
     return () => {
-      for (const node of dice.shuffled(nodes)) node.startIn(dice.between(0, 600))
+      for (const node of rng.shuffled(nodes)) node.startIn(rng.between(0, 600))
     }
   },
 }
@@ -70,10 +70,10 @@ const blackout: Fault = {
 const restart: Fault = {
   name: 'restart',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 800,
-  apply(world, dice): Ending {
-    const node = target(world, dice)
+  minNodes: 1,
+  durationMs: 800,
+  apply(world, rng): Undo {
+    const node = target(world, rng)
     node.stop()
     return () => node.start()
   },
@@ -83,12 +83,12 @@ const restart: Fault = {
 const transfer: Fault = {
   name: 'transfer',
   weight: 4,
-  leastNodes: 3,
-  lastsMs: 0,
-  apply(world, dice) {
-    for (let again = dice.below(4), at = 0; again >= 0; again--, at += dice.between(0, 400)) {
-      const to = dice.chance(0.5) ? world.anyNode(dice) : undefined
-      world.events.after(at, () => world.node(world.leaderOrAny(dice)).transferLeadership(to))
+  minNodes: 3,
+  durationMs: 0,
+  apply(world, rng) {
+    for (let remaining = rng.below(4), at = 0; remaining >= 0; remaining--, at += rng.between(0, 400)) {
+      const to = rng.chance(0.5) ? world.anyNode(rng) : undefined
+      world.events.after(at, () => world.node(world.leaderOrAny(rng)).transferLeadership(to))
     }
     return undefined
   },
@@ -98,23 +98,23 @@ const transfer: Fault = {
 const pause: Fault = {
   name: 'pause',
   weight: 4,
-  leastNodes: 1,
-  lastsMs: 2500,
-  apply(world, dice): Ending | undefined {
-    const node = target(world, dice)
+  minNodes: 1,
+  durationMs: 2500,
+  apply(world, rng): Undo | undefined {
+    const node = target(world, rng)
     return node.pause() ? () => node.resume() : undefined
   },
 }
 
-function clock(name: string, weight: number, rate: (dice: Dice) => number): Fault {
+function clock(name: string, weight: number, rate: (rng: Rng) => number): Fault {
   return {
     name,
     weight,
-    leastNodes: 1,
-    lastsMs: 5000,
-    apply(world, dice): Ending {
-      const node = target(world, dice)
-      node.setClockRate(rate(dice))
+    minNodes: 1,
+    durationMs: 5000,
+    apply(world, rng): Undo {
+      const node = target(world, rng)
+      node.setClockRate(rate(rng))
       return () => node.setClockRate(1)
     },
   }
@@ -123,10 +123,10 @@ function clock(name: string, weight: number, rate: (dice: Dice) => number): Faul
 const clockJump: Fault = {
   name: 'clock-jump',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 0,
-  apply(world, dice) {
-    target(world, dice).jumpClock(dice.heavyTailed(300, 0.8, 60_000))
+  minNodes: 1,
+  durationMs: 0,
+  apply(world, rng) {
+    target(world, rng).jumpClock(rng.heavyTailed(300, 0.8, 60_000))
     return undefined
   },
 }
@@ -140,7 +140,7 @@ export const NODE_FAULTS: readonly Fault[] = [
   restart,
   transfer,
   pause,
-  clock('clock-fast', 1, (dice) => dice.between(1.05, 4)),
-  clock('clock-slow', 1, (dice) => dice.between(0.2, 0.95)),
+  clock('clock-fast', 1, (rng) => rng.between(1.05, 4)),
+  clock('clock-slow', 1, (rng) => rng.between(0.2, 0.95)),
   clockJump,
 ]

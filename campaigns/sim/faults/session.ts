@@ -5,11 +5,11 @@ import type { Fault } from './fault.ts'
 const closed: Fault<World> = {
   name: 'session-closed',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 0,
-  apply(world, dice) {
-    const store = world.node(world.leaderOrAny(dice)).store
-    const session = world.anySession(dice)
+  minNodes: 1,
+  durationMs: 0,
+  apply(world, rng) {
+    const store = world.node(world.leaderOrAny(rng)).store
+    const session = world.anySession(rng)
     if (store === undefined || session === undefined) return undefined
     store.changeSession({ type: 'close', session }, { succeed() {}, fail() {} })
     return undefined
@@ -20,12 +20,12 @@ const closed: Fault<World> = {
 const idle: Fault<World> = {
   name: 'idle-client',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 4000,
-  apply(world, dice) {
-    const client = dice.pick(world.clients)
+  minNodes: 1,
+  durationMs: 4000,
+  apply(world, rng) {
+    const client = rng.pick(world.clients)
     client.rest()
-    return () => client.goOn()
+    return () => client.resumeWorkload()
   },
 }
 
@@ -33,10 +33,10 @@ const idle: Fault<World> = {
 const paused: Fault<World> = {
   name: 'client-pause',
   weight: 2,
-  leastNodes: 1,
-  lastsMs: 2000,
-  apply(world, dice) {
-    const client = dice.pick([...world.clients, ...world.takers])
+  minNodes: 1,
+  durationMs: 2000,
+  apply(world, rng) {
+    const client = rng.pick([...world.clients, ...world.takers])
     client.pause()
     return () => client.resume()
   },

@@ -1,24 +1,24 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Lock } from '../../../src/client/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import { Process } from '../engine/process.ts'
 import { clockRateOf } from '../plan.ts'
-import { libraryIn } from '../workload/library.ts'
-import { LONGEST_TTL_MS } from '../workload/lease-holder.ts'
+import { createClient } from '../workload/library.ts'
+import { MAX_TTL_MS } from '../workload/lease-holder.ts'
 import type { World } from '../world.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'
 
 /** The mean time for which a lock is held while faults are active, in milliseconds. */
 const HOLD_MS = 1500
 /** The mean time after which a waiter gives up while faults are active, in milliseconds. */
-const PATIENCE_MS = 6000
+const WAIT_MS = 6000
 
 /** The mean time between writes under a lock, in milliseconds. */
-const WRITE_EVERY_MS = 200
+const WRITE_INTERVAL_MS = 200
 
 /** Any other error indicates a bug in the library. */
-const EXCUSABLE: readonly ErrorCode[] = [
+const EXPECTED_ERRORS: readonly ErrorCode[] = [
   'ABORTED',
   'OUTCOME_UNKNOWN',
   'RESOURCE_EXHAUSTED',
@@ -34,22 +34,22 @@ const EXCUSABLE: readonly ErrorCode[] = [
 export class LockTaker {
   readonly name: string
   readonly #world: World
-  readonly #dice: Dice
+  readonly #rng: Rng
   #process: Process
   #client: BalsaClient
   /** The locks that it still has to acquire after the faults have ended. */
   readonly #wanted = new Set<WatchedLock>()
   #isTakingTurns = false
-  #over = false
+  #stopped = false
 
   constructor(world: World, name: string) {
     this.name = name
     this.#world = world
-    this.#dice = Dice.of(world.plan.seed, `lock taker ${name}`)
-    ;[this.#process, this.#client] = this.#newLife()
+    this.#rng = Rng.of(world.plan.seed, `lock taker ${name}`)
+    ;[this.#process, this.#client] = this.#spawn()
   }
 
-  begin(): void {
+  start(): void {
     this.#isTakingTurns = true
     void this.#takeTurns()
   }
@@ -66,10 +66,10 @@ export class LockTaker {
   heal(): void {
     this.resume()
     if (!this.#process.alive) this.#restart()
-    this.#over = true
+    this.#stopped = true
     for (const lock of this.#world.locks) {
       this.#wanted.add(lock)
-      void this.#takeAtLast(lock)
+      void this.#acquireEventually(lock)
     }
   }
 
@@ -87,57 +87,57 @@ export class LockTaker {
   #stall(): Promise<void> {
     this.#count('pauses')
     this.pause()
-    this.#world.events.after(this.#dice.exponential(LONGEST_TTL_MS), () => this.resume())
+    this.#world.events.after(this.#rng.exponential(MAX_TTL_MS), () => this.resume())
     return this.#sleep(0)
   }
 
-  #newLife(): [Process, BalsaClient] {
+  #spawn(): [Process, BalsaClient] {
     const { events, plan, ids } = this.#world
     const process = new Process(this.name, events)
     process.clock.setRate(clockRateOf(plan, this.name))
-    return [process, libraryIn(process, this.#world, ids, this.#dice)]
+    return [process, createClient(process, this.#world, ids, this.#rng)]
   }
 
   #restart(): void {
     if (this.#process.alive) return
-    ;[this.#process, this.#client] = this.#newLife()
-    this.begin()
+    ;[this.#process, this.#client] = this.#spawn()
+    this.start()
   }
 
   /** Kills the process without any cleanup. */
   #die(): void {
     this.#count('holders dead')
     this.#process.kill()
-    this.#world.network.died(this.#process, this.#dice.chance(0.3))
-    this.#world.events.after(this.#dice.exponential(1000), () => this.#restart())
+    this.#world.network.died(this.#process, this.#rng.chance(0.3))
+    this.#world.events.after(this.#rng.exponential(1000), () => this.#restart())
   }
 
   async #takeTurns(): Promise<void> {
-    while (!this.#over) {
-      await this.#take(this.#dice.pick(this.#world.locks))
-      await this.#sleep(this.#dice.exponential(300))
+    while (!this.#stopped) {
+      await this.#acquire(this.#rng.pick(this.#world.locks))
+      await this.#sleep(this.#rng.exponential(300))
     }
     this.#isTakingTurns = false
   }
 
-  async #takeAtLast(wanted: WatchedLock): Promise<void> {
-    while (!(await this.#take(wanted))) await this.#sleep(100)
+  async #acquireEventually(wanted: WatchedLock): Promise<void> {
+    while (!(await this.#acquire(wanted))) await this.#sleep(100)
     this.#wanted.delete(wanted)
   }
 
   /** Waits for a lock and does some work while holding it. Returns false if it could not be acquired. */
-  async #take(wanted: WatchedLock): Promise<boolean> {
-    const patience = new AbortController()
+  async #acquire(wanted: WatchedLock): Promise<boolean> {
+    const controller = new AbortController()
     const giveUp = (): void => {
-      if (this.#world.isTroubled) patience.abort()
+      if (this.#world.isInjectingFaults) controller.abort()
     }
-    const timer = this.#process.clock.after(this.#dice.exponential(PATIENCE_MS), giveUp)
-    const ttlMs = Math.round(this.#dice.between(1000, LONGEST_TTL_MS))
+    const timer = this.#process.clock.after(this.#rng.exponential(WAIT_MS), giveUp)
+    const ttlMs = Math.round(this.#rng.between(1000, MAX_TTL_MS))
     try {
-      const lock = await this.#client.lock(wanted.name, { ttlMs, signal: patience.signal })
+      const lock = await this.#client.lock(wanted.name, { ttlMs, signal: controller.signal })
       timer.cancel()
-      await this.#workUnder(lock, wanted)
-      await this.#letGo(lock)
+      await this.#workWhileHolding(lock, wanted)
+      await this.#release(lock)
       return true
     } catch (error) {
       timer.cancel()
@@ -146,19 +146,19 @@ export class LockTaker {
     }
   }
 
-  async #workUnder({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
+  async #workWhileHolding({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
     const grant: Grant = { holder: this.name, process: this.#process, key, token, signal }
     this.#count('granted')
     this.#world.trace.note(this.name, () => `acquires ${lock.name} with token ${token}`)
     lock.granted(grant)
     const { clock } = this.#process
-    const end = clock.now() + this.#dice.exponential(HOLD_MS)
+    const end = clock.now() + this.#rng.exponential(HOLD_MS)
     do {
-      if (this.#world.isTroubled && this.#dice.chance(0.03)) await this.#stall()
-      lock.writeOutside(grant)
+      if (this.#world.isInjectingFaults && this.#rng.chance(0.03)) await this.#stall()
+      lock.writeExternal(grant)
       await this.#write(lock, grant)
-      await this.#sleep(this.#dice.exponential(WRITE_EVERY_MS))
-    } while (this.#world.isTroubled && clock.now() < end && !signal.aborted)
+      await this.#sleep(this.#rng.exponential(WRITE_INTERVAL_MS))
+    } while (this.#world.isInjectingFaults && clock.now() < end && !signal.aborted)
     if (!signal.aborted) return
     const { code, message } = signal.reason as BalsaError
     this.#count(`lost ${code}`)
@@ -174,15 +174,15 @@ export class LockTaker {
         if: [{ key, createRevision: token }],
         then: [{ put: lock.guarded, value: `${token}` }],
       })
-      lock.answered(grant, succeeded)
+      lock.writeCompleted(grant, succeeded)
       this.#count(succeeded ? 'writes' : 'late writes refused')
     } catch (error) {
       this.#failed(error)
     }
   }
 
-  async #letGo(lock: Lock): Promise<void> {
-    if (!this.#world.isTroubled || this.#dice.chance(0.7)) return lock.release()
+  async #release(lock: Lock): Promise<void> {
+    if (!this.#world.isInjectingFaults || this.#rng.chance(0.7)) return lock.release()
     this.#die()
     // Never resolves, because the process is dead.
     return this.#sleep(0)
@@ -190,7 +190,7 @@ export class LockTaker {
 
   #failed(error: unknown): void {
     if (!(error instanceof BalsaError)) throw error
-    if (!EXCUSABLE.includes(error.code)) this.#world.broken('locks', `${this.name}: ${String(error)}`)
+    if (!EXPECTED_ERRORS.includes(error.code)) this.#world.broken('locks', `${this.name}: ${String(error)}`)
     this.#count(`failed ${error.code}`)
   }
 

@@ -25,7 +25,7 @@ export class WatchedLock {
   /** All grants that a holder may still rely on. */
   readonly #grants = new Set<Grant>()
   /** The highest token that an external store has seen. */
-  #greatest = 0
+  #highestToken = 0
 
   constructor(name: string, broken: (rule: string, what: string) => void) {
     this.name = name
@@ -46,7 +46,7 @@ export class WatchedLock {
   granted(grant: Grant): void {
     for (const other of this.#grants) {
       if (other.signal.aborted) this.#grants.delete(other)
-      else if (countsOnIt(other) && countsOnIt(grant))
+      else if (reliesOnLock(other) && reliesOnLock(grant))
         this.#broken(`${nameOf(grant)} acquired it while ${nameOf(other)} still relies on it`)
     }
     this.#grants.add(grant)
@@ -59,19 +59,19 @@ export class WatchedLock {
   }
 
   /** A holder's write to Balsa completed. It is refused if the holder no longer has the lock. */
-  answered(grant: Grant, succeeded: boolean): void {
-    if (!succeeded && countsOnIt(grant)) this.#broken(`a write by ${nameOf(grant)} was refused`)
+  writeCompleted(grant: Grant, succeeded: boolean): void {
+    if (!succeeded && reliesOnLock(grant)) this.#broken(`a write by ${nameOf(grant)} was refused`)
   }
 
   /** Writes to an external store, which rejects any token lower than the highest it has seen. */
-  writeOutside(grant: Grant): void {
-    if (grant.token >= this.#greatest) this.#greatest = grant.token
-    else if (countsOnIt(grant))
-      this.#broken(`${nameOf(grant)} was rejected by the external store, which has seen token ${this.#greatest}`)
+  writeExternal(grant: Grant): void {
+    if (grant.token >= this.#highestToken) this.#highestToken = grant.token
+    else if (reliesOnLock(grant))
+      this.#broken(`${nameOf(grant)} was rejected by the external store, which has seen token ${this.#highestToken}`)
   }
 
   #checkTurn(grant: Grant): void {
-    if (!countsOnIt(grant)) return
+    if (!reliesOnLock(grant)) return
     const [first] = this.#queue.keys()
     if (first === grant.key) return
     if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
@@ -84,7 +84,7 @@ export class WatchedLock {
   }
 }
 
-function countsOnIt({ process, signal }: Grant): boolean {
+function reliesOnLock({ process, signal }: Grant): boolean {
   return process.awake && !signal.aborted
 }
 

@@ -4,9 +4,9 @@ import { BalsaError } from '../../../src/errors.ts'
 import { ROOT } from '../../../src/kv/rights.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import { Process } from '../engine/process.ts'
-import { libraryIn } from '../workload/library.ts'
+import { createClient } from '../workload/library.ts'
 import type { Cluster } from './cluster.ts'
 import type { RecoveryWorld } from './world.ts'
 
@@ -27,7 +27,7 @@ export class Application {
   readonly home: Cluster
   readonly #world: RecoveryWorld
   readonly #process: Process
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #client: BalsaClient
   #hasWritten = false
   #values = 0
@@ -37,12 +37,12 @@ export class Application {
     this.home = home
     this.name = `app${world.clusters.indexOf(home) + 1}`
     this.#process = new Process(this.name, world.events)
-    this.#dice = Dice.of(world.plan.seed, this.name)
-    const dialer = (process: Process, patienceMs: number): Dial => {
-      const dial = world.network.dialer(process, patienceMs)
+    this.#rng = Rng.of(world.plan.seed, this.name)
+    const dialer = (process: Process, stallTimeoutMs: number): Dial => {
+      const dial = world.network.dialer(process, stallTimeoutMs)
       return (address, path, listener) => dial(this.#resolve(address), path, listener)
     }
-    this.#client = libraryIn(this.#process, { plan: world.plan, network: { dialer } }, ENDPOINTS, this.#dice)
+    this.#client = createClient(this.#process, { plan: world.plan, network: { dialer } }, ENDPOINTS, this.#rng)
     world.applications.push(this)
     for (let i = 0; i < 2; i++) this.#work(2000 / world.plan.rate).catch((error) => world.threw(error))
   }
@@ -64,17 +64,17 @@ export class Application {
   }
 
   #resolve(address: string): string {
-    const place = ENDPOINTS.map(clientAddress).indexOf(address)
-    if (place === -1) return address
+    const index = ENDPOINTS.map(clientAddress).indexOf(address)
+    if (index === -1) return address
     const { primary, running } = this.#world
-    const isStale = running.length > 0 && this.#dice.chance(0.3)
-    const { ids } = !this.#hasWritten ? this.home : isStale ? this.#dice.pick(running) : primary
-    return clientAddress(ids[place % ids.length]!)
+    const isStale = running.length > 0 && this.#rng.chance(0.3)
+    const { ids } = !this.#hasWritten ? this.home : isStale ? this.#rng.pick(running) : primary
+    return clientAddress(ids[index % ids.length]!)
   }
 
   async #work(thinkMs: number): Promise<void> {
     for (;;) {
-      await this.#process.sleep(this.#dice.exponential(thinkMs))
+      await this.#process.sleep(this.#rng.exponential(thinkMs))
       try {
         await this.#next()
       } catch (error) {
@@ -84,20 +84,20 @@ export class Application {
   }
 
   async #next(): Promise<unknown> {
-    const [client, dice] = [this.#client, this.#dice]
+    const [client, rng] = [this.#client, this.#rng]
     // The only writes that a standby accepts are access control changes and compactions.
     const isStandby = !this.#hasWritten && this.home !== this.#world.primary
-    if (this.home !== this.#world.primary && dice.chance(0.6)) return undefined
-    const kind = dice.below(isStandby ? 5 : 24)
-    if (kind < 4) return client.changeRights(this.#rightsChange())
-    if (kind < 5) return dice.chance(0.3) && client.compact((await client.read([PREFIX])).revision)
+    if (this.home !== this.#world.primary && rng.chance(0.6)) return undefined
+    const kind = rng.below(isStandby ? 5 : 24)
+    if (kind < 4) return client.changeRights(this.#accessControlChange())
+    if (kind < 5) return rng.chance(0.3) && client.compact((await client.read([PREFIX])).revision)
     if (kind < 10) return this.#put()
     if (kind < 15) return this.#put({ ttlMs: this.#ttlMs() })
-    if (kind < 17) return client.put(dice.pick(KEYS), this.#value(), { fast: true })
-    if (kind < 18) return client.delete(dice.pick(KEYS))
-    if (kind < 19) return client.deleteRange({ prefix: dice.pick(['a/', 'b/']) })
+    if (kind < 17) return client.put(rng.pick(KEYS), this.#value(), { fast: true })
+    if (kind < 18) return client.delete(rng.pick(KEYS))
+    if (kind < 19) return client.deleteRange({ prefix: rng.pick(['a/', 'b/']) })
     if (kind < 20) {
-      const keys = dice.shuffled(KEYS).slice(0, 3)
+      const keys = rng.shuffled(KEYS).slice(0, 3)
       return client.transaction({
         then: keys.map((put) => ({ put, value: this.#value(), ttlMs: this.#ttlMs() })),
       })
@@ -105,16 +105,16 @@ export class Application {
     if (kind < 22) {
       const lease = await client.lease({ ttlMs: this.#ttlMs() })
       this.#later(() => lease.revoke())
-      return dice.chance(0.7) && this.#put({ leaseId: lease.id })
+      return rng.chance(0.7) && this.#put({ leaseId: lease.id })
     }
-    const lock = await client.lock(dice.pick(['a/lock', 'b/lock']), { ttlMs: 2000, waitMs: 0 })
+    const lock = await client.lock(rng.pick(['a/lock', 'b/lock']), { ttlMs: 2000, waitMs: 0 })
     this.#world.count('clients: locks')
     return this.#later(() => lock.release())
   }
 
   async #put(options?: { ttlMs?: number; leaseId?: string }): Promise<void> {
     const value = this.#value()
-    await this.#client.put(this.#dice.pick(KEYS), value, options)
+    await this.#client.put(this.#rng.pick(KEYS), value, options)
     this.#hasWritten = true
     this.#world.lineages.acknowledged(this.name, value)
   }
@@ -127,23 +127,23 @@ export class Application {
   }
 
   #ttlMs(): number {
-    return (this.#dice.chance(0.5) ? HOUR_MS : 300) + this.#dice.below(1500)
+    return (this.#rng.chance(0.5) ? HOUR_MS : 300) + this.#rng.below(1500)
   }
 
   #later(release: () => Promise<unknown>): void {
-    this.#process.clock.after(this.#dice.between(0, 1500), () => void release().catch(() => {}))
+    this.#process.clock.after(this.#rng.between(0, 1500), () => void release().catch(() => {}))
   }
 
-  #rightsChange(): RightsChange {
-    const dice = this.#dice
-    const [user, role] = [dice.pick(['ann', 'bob']), 'dev']
-    const range = { key: dice.pick(KEYS) }
-    return dice.pick<RightsChange>([
+  #accessControlChange(): RightsChange {
+    const rng = this.#rng
+    const [user, role] = [rng.pick(['ann', 'bob']), 'dev']
+    const range = { key: rng.pick(KEYS) }
+    return rng.pick<RightsChange>([
       { action: 'addUser', user: ROOT },
-      { action: dice.chance(0.7) ? 'enable' : 'disable' },
+      { action: rng.chance(0.7) ? 'enable' : 'disable' },
       { action: 'addUser', user },
       { action: 'deleteUser', user },
-      { action: dice.chance(0.7) ? 'addRole' : 'deleteRole', role },
+      { action: rng.chance(0.7) ? 'addRole' : 'deleteRole', role },
       { action: 'grantRole', user, role },
       { action: 'grantPermission', role, range, read: true },
     ])

@@ -1,7 +1,7 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
 import type { Mirroring } from '../../../src/wire/mirroring.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { FaultTarget } from '../faults/fault.ts'
@@ -33,7 +33,7 @@ export interface ClusterSetup {
   /** If true, some nodes may start on the previous release. */
   readonly mayBeOld?: boolean
   /** Called with the state that the first node loads, before it is recorded. */
-  readonly began?: (machine: StateMachine) => void
+  readonly onLoad?: (machine: StateMachine) => void
 }
 
 /** One cluster, from its creation or restore until its machines are wiped. */
@@ -58,12 +58,12 @@ export class Cluster implements FaultTarget, NodeHost {
   identifiedAt = Infinity
   identifiedAtMs = Infinity
   isRunning = false
-  readonly #began: ClusterSetup['began']
+  readonly #onLoad: ClusterSetup['onLoad']
   readonly #hashes = new Map<number, string>()
 
   constructor(
     world: RecoveryWorld,
-    { site, name = site, ids = world.idsAt(site), mayBeOld, began }: ClusterSetup,
+    { site, name = site, ids = world.idsAt(site), mayBeOld, onLoad }: ClusterSetup,
   ) {
     this.world = world
     this.events = world.events
@@ -73,14 +73,14 @@ export class Cluster implements FaultTarget, NodeHost {
     this.name = name
     this.label = `${name}#${world.clusters.push(this)}`
     this.ids = ids
-    this.#began = began
-    const dice = Dice.of(world.plan.seed, this.label)
+    this.#onLoad = onLoad
+    const rng = Rng.of(world.plan.seed, this.label)
     const { oldUntilMs } = world.plan
     const old = ids.filter(
-      (_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || dice.chance(0.5)),
+      (_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)),
     )
-    const upgrades = new Map(old.map((id) => [id, oldUntilMs + dice.between(0, 3000)]))
-    this.plan = { ...world.plan, seed: dice.below(2 ** 32), upgrades }
+    const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
+    this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
     this.nodes = ids.map((id) => new RecoveryNode(this, id))
   }
 
@@ -127,13 +127,13 @@ export class Cluster implements FaultTarget, NodeHost {
     return this.nodes[this.ids.indexOf(id)]!
   }
 
-  anyNode(dice: Dice): NodeId {
-    return dice.pick(this.ids)
+  anyNode(rng: Rng): NodeId {
+    return rng.pick(this.ids)
   }
 
-  leaderOrAny(dice: Dice): NodeId {
+  leaderOrAny(rng: Rng): NodeId {
     const { leader } = this
-    return leader !== undefined && dice.chance(0.6) ? leader.id : this.anyNode(dice)
+    return leader !== undefined && rng.chance(0.6) ? leader.id : this.anyNode(rng)
   }
 
   broken(rule: string, what: string): void {
@@ -143,10 +143,10 @@ export class Cluster implements FaultTarget, NodeHost {
   /** A node has read its data directory. */
   loaded(machine: StateMachine): void {
     if (this.step !== undefined) return
-    this.#began?.(machine)
+    this.#onLoad?.(machine)
     this.step = stepOf(machine)
     this.history.add(this.step.state)
-    this.world.archives.began(this, this.step)
+    this.world.archives.track(this, this.step)
   }
 
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {

@@ -116,8 +116,8 @@ export function differenceOf(found: State, expected: State): string | undefined 
     ['users and roles', found.rights, expected.rights],
     ['leases', expected.leases && leasesText(found), expected.leases && leasesText(expected)],
   ]
-  const [what, is, shouldBe] = parts.find(([, one, other]) => one !== other) ?? []
-  return what && `its ${what} are {${is}} instead of {${shouldBe}}`
+  const [what, actual, wanted] = parts.find(([, one, other]) => one !== other) ?? []
+  return what && `its ${what} are {${actual}} instead of {${wanted}}`
 }
 
 /** The keys with a prefix. */

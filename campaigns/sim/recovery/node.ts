@@ -1,5 +1,5 @@
 import { Archiver } from '../../../src/archive/writer/archiver.ts'
-import { Archiving } from '../../../src/archive/writer/archiving.ts'
+import { ArchiveManager } from '../../../src/archive/writer/archiving.ts'
 import { journalPage, type JournalStore } from '../../../src/archive/writer/journal-file.ts'
 import { tryTarget } from '../../../src/archive/writer/target.ts'
 import type { BaseAuthor } from '../../../src/archive/writer/base.ts'
@@ -8,7 +8,7 @@ import { Level } from '../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../src/kv/rights.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import type { Process } from '../engine/process.ts'
 import { SILENT, SimulatedNode } from '../node.ts'
 import type { Cluster } from './cluster.ts'
@@ -20,14 +20,14 @@ export interface Services {
   readonly process: Process
   readonly replica: Replica
   readonly author: BaseAuthor
-  readonly archiving: Archiving
+  readonly archiving: ArchiveManager
   readonly standby: Standby
 }
 
 /** A node with archive and standby support, wired as in `src/server/node.ts`. */
 export class RecoveryNode extends SimulatedNode {
   readonly #cluster: Cluster
-  readonly #dice: Dice
+  readonly #rng: Rng
   /** The pages of the archive's journal, which are never synced. */
   readonly #pages: Uint8Array[] = []
   #services: Services | undefined
@@ -36,7 +36,7 @@ export class RecoveryNode extends SimulatedNode {
     // Password hashing runs on other threads, so every caller is treated as root.
     super(cluster, id, { clusterName: cluster.name, oldLevel: Level.EtcdRules, user: ROOT })
     this.#cluster = cluster
-    this.#dice = Dice.of(cluster.plan.seed, `services ${id}`)
+    this.#rng = Rng.of(cluster.plan.seed, `services ${id}`)
   }
 
   /** Undefined while the node is down. */
@@ -49,7 +49,7 @@ export class RecoveryNode extends SimulatedNode {
   }
 
   override crash(power: boolean): boolean {
-    if (power) this.#pages.length = Math.max(0, this.#pages.length - this.#dice.below(6))
+    if (power) this.#pages.length = Math.max(0, this.#pages.length - this.#rng.below(6))
     return super.crash(power)
   }
 
@@ -58,13 +58,13 @@ export class RecoveryNode extends SimulatedNode {
     void services?.archiving.flush().then(() => services.process.alive && super.stop())
   }
 
-  protected override async equip(replica: Replica, process: Process): Promise<void> {
+  protected override async addComponents(replica: Replica, process: Process): Promise<void> {
     const { world, name } = this.#cluster
     const { clusterId } = replica.cluster
-    const parts = { replica, clock: process.clock, logger: SILENT }
+    const deps = { replica, clock: process.clock, logger: SILENT }
     const author = { clusterId, clusterName: name, nodeId: this.id, version: 'simulated' }
-    const archiving = new Archiving({
-      ...parts,
+    const archiving = new ArchiveManager({
+      ...deps,
       author,
       dataDir: `/data/${this.id}`,
       journal: this.#journalOf(process),
@@ -76,9 +76,9 @@ export class RecoveryNode extends SimulatedNode {
       }),
     })
     const standby = new Standby({
-      ...parts,
+      ...deps,
       clusterId,
-      openSource: async (site, prefix) => openSource(world, process, site, prefix, this.#dice),
+      openSource: async (site, prefix) => openSource(world, process, site, prefix, this.#rng),
     })
     this.#services = { process, replica, author, archiving, standby }
     const loaded = replica.machine

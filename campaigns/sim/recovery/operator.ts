@@ -1,15 +1,15 @@
-import { materialOf } from '../../../src/archive/reader/rebuilding.ts'
+import { openRestorePoint } from '../../../src/archive/reader/rebuilding.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { encodeBackup } from '../../../src/storage/backup/content.ts'
-import { type Restoring, restoreBackup } from '../../../src/storage/backup/restoring.ts'
+import { type RestoreOptions, restoreBackup } from '../../../src/storage/backup/restoring.ts'
 import { examine } from '../../../src/storage/recovery/examination.ts'
 import { makeNewCluster } from '../../../src/storage/recovery/new-cluster.ts'
 import type { FollowRequest } from '../../../src/wire/follow.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import type { DiskImage } from '../engine/disk.ts'
 import { Process } from '../engine/process.ts'
-import { isExcusable } from '../node.ts'
+import { isDiskFailure } from '../node.ts'
 import { Application, PREFIX } from './application.ts'
 import { isStopped } from './checks/standbys.ts'
 import { Cluster, type Step } from './cluster.ts'
@@ -28,7 +28,7 @@ interface Origin {
   readonly reached?: number | undefined
   /** See `History.mismatch`. */
   readonly mustBeLast: boolean
-  read(): Pick<Restoring, 'changes' | 'name' | 'source'>
+  read(): Pick<RestoreOptions, 'changes' | 'name' | 'source'>
 }
 
 /** The disks of a cluster at one instant. */
@@ -40,13 +40,13 @@ interface Images {
 }
 
 /** A command is retried after this many milliseconds without a response. */
-const COMMAND_MS = 2000
+const COMMAND_TIMEOUT_MS = 2000
 
 /** A simulated operator that keeps setting up standbys, failing over and restoring, one action at a time. */
 export class Operator {
   readonly process: Process
   readonly #world: RecoveryWorld
-  readonly #dice: Dice
+  readonly #rng: Rng
   #standby: Cluster | undefined
   /** The site of the primary before the last promotion. */
   #failedOverFrom: string | undefined
@@ -57,24 +57,24 @@ export class Operator {
   constructor(world: RecoveryWorld) {
     this.#world = world
     this.process = new Process('operator', world.events)
-    this.#dice = Dice.of(world.plan.seed, 'operator')
+    this.#rng = Rng.of(world.plan.seed, 'operator')
   }
 
   /** Resolves once the faults have ended and the last action is complete. */
   async work(): Promise<void> {
-    const dice = this.#dice
+    const rng = this.#rng
     this.#switchTo(this.#start(new Cluster(this.#world, { site: SITES[0]!, mayBeOld: true })))
-    const calmMs = dice.pick([2000, 4000, 8000])
+    const pauseMs = rng.pick([2000, 4000, 8000])
     for (;;) {
-      await this.process.sleep(dice.between(500, 500 + calmMs))
-      if (!this.#world.isTroubled) return
-      const [, move] = dice.weighted(this.#moves(), ([weight]) => weight || 0)
-      await move()
+      await this.process.sleep(rng.between(500, 500 + pauseMs))
+      if (!this.#world.isInjectingFaults) return
+      const [, action] = rng.weighted(this.#actions(), ([weight]) => weight || 0)
+      await action()
     }
   }
 
   /** The possible actions, with their weights. */
-  #moves(): [weight: number | false, move: () => unknown][] {
+  #actions(): [weight: number | false, move: () => unknown][] {
     const { primary } = this.#world
     const standby = this.#standby?.step
     const following = standby?.mirroring.following
@@ -92,7 +92,7 @@ export class Operator {
       [!isEtcd && 3, () => this.#restoreAny()],
       [this.#restored !== undefined && 2, () => this.#restore(this.#restored!.origin, this.#restored!.site)],
       [hasData && !isEtcd && 1.5, () => this.#forceNewCluster()],
-      [following !== undefined && 1.5, () => this.#foundAgain()],
+      [following !== undefined && 1.5, () => this.#recreate()],
       [
         hasData && isEtcd && 5,
         () => (this.#images?.cluster === primary ? this.#rewind() : this.#takeImages()),
@@ -105,18 +105,18 @@ export class Operator {
 
   #addStandby(): void {
     const world = this.#world
-    const failback = this.#freeSites().find((site) => site === this.#failedOverFrom && this.#dice.chance(0.7))
+    const failback = this.#freeSites().find((site) => site === this.#failedOverFrom && this.#rng.chance(0.7))
     const site = failback ?? this.#freeSites()[0]
     if (site === undefined) return
     const standby = (this.#standby = this.#start(new Cluster(world, { site, mayBeOld: true })))
-    const prefix = Buffer.from(this.#dice.chance(0.4) ? PREFIX : '')
-    this.#did(`follow ${prefix.length > 0 ? 'a prefix' : 'everything'}`, standby)
-    if (failback !== undefined) this.#did('fail back under the old name', standby)
+    const prefix = Buffer.from(this.#rng.chance(0.4) ? PREFIX : '')
+    this.#record(`follow ${prefix.length > 0 ? 'a prefix' : 'everything'}`, standby)
+    if (failback !== undefined) this.#record('fail back under the old name', standby)
     const follow = ({ standby: service }: Services): Promise<unknown> => {
       world.standbys.follows(standby, world.primary.site, false)
-      return service.answer({ ...NO_REQUEST, source: world.primary.site, prefix })
+      return service.handle({ ...EMPTY_REQUEST, source: world.primary.site, prefix })
     }
-    this.#insist(
+    this.#retryUntil(
       standby,
       follow,
       ({ mirroring }) => mirroring.following !== undefined || standby.revision > 1,
@@ -131,10 +131,10 @@ export class Operator {
     const standby = this.#standby!
     const recopy = isStopped(standby.step!)
     const { prefix } = standby.step!.mirroring.following!
-    this.#did(recopy ? 'ask for a new copy' : 'change the source', standby)
+    this.#record(recopy ? 'ask for a new copy' : 'change the source', standby)
     standbys.follows(standby, primary.site, recopy)
-    await this.#ask(standby, (node) =>
-      node.standby.answer({ ...NO_REQUEST, source: primary.site, prefix, recopy }),
+    await this.#runOnLeader(standby, (node) =>
+      node.standby.handle({ ...EMPTY_REQUEST, source: primary.site, prefix, recopy }),
     )
   }
 
@@ -143,13 +143,13 @@ export class Operator {
     const { primary, lineages } = this.#world
     // Its initial copy is still in progress.
     if (standby.revision === 1) return
-    this.#did('promote', standby)
-    if (this.#dice.chance(0.4)) primary.destroy()
-    lineages.succeeds(standby, standby.revision)
+    this.#record('promote', standby)
+    if (this.#rng.chance(0.4)) primary.destroy()
+    lineages.recordSuccessor(standby, standby.revision)
     let attempts = 0
-    await this.#insist(
+    await this.#retryUntil(
       standby,
-      (node) => node.standby.answer({ ...NO_REQUEST, promote: true, force: ++attempts > 5 }),
+      (node) => node.standby.handle({ ...EMPTY_REQUEST, promote: true, force: ++attempts > 5 }),
       ({ mirroring }) => mirroring.following === undefined,
     )
     this.#standby = undefined
@@ -160,37 +160,37 @@ export class Operator {
   // ---- restores ----
 
   async #takeBackup(): Promise<void> {
-    const cluster = this.#dice.pick(this.#world.running)
+    const cluster = this.#rng.pick(this.#world.running)
     if (this.#world.isEtcd(cluster.site)) return
-    await this.#ask(cluster, async ({ replica, author, process }) => {
+    await this.#runOnLeader(cluster, async ({ replica, author, process }) => {
       const snapshot = await replica.snapshot(0)
       async function* chunks(): AsyncGenerator<Uint8Array> {
         for await (const { bytes } of snapshot.chunks()) yield bytes
       }
       const head = { ...author, meta: snapshot.meta.encoded, estimatedBytes: 0 }
       const createdAt = new Date(process.clock.timeOfDay())
-      const pieces: Uint8Array[] = []
-      for await (const piece of encodeBackup({ head, chunks: chunks(), createdAt })) pieces.push(piece)
+      const encoded: Uint8Array[] = []
+      for await (const chunk of encodeBackup({ head, chunks: chunks(), createdAt })) encoded.push(chunk)
       await snapshot.close()
-      const read = () => ({ name: 'backup', source: NO_COMPRESSION.gunzip(pieces) })
+      const read = () => ({ name: 'backup', source: NO_COMPRESSION.gunzip(encoded) })
       this.#backup = { kind: 'a backup', cluster, revision: snapshot.meta.revision, mustBeLast: false, read }
     })
   }
 
   async #restoreAny(): Promise<void> {
     const { archives, primary } = this.#world
-    const sample = this.#backup && this.#dice.chance(0.5) ? undefined : await archives.sample(this.#dice)
+    const sample = this.#backup && this.#rng.chance(0.5) ? undefined : await archives.sample(this.#rng)
     const origin = sample
       ? {
           ...sample,
           kind: 'an archive',
-          revision: sample.moment.revision,
-          reached: sample.moment.reached,
-          read: () => materialOf(sample.archive, sample.moment, () => {}),
+          revision: sample.restorePoint.revision,
+          reached: sample.restorePoint.reached,
+          read: () => openRestorePoint(sample.archive, sample.restorePoint, () => {}),
         }
       : this.#backup
     if (origin !== undefined)
-      await this.#restore(origin, this.#dice.pick([primary.site, ...this.#freeSites()]))
+      await this.#restore(origin, this.#rng.pick([primary.site, ...this.#freeSites()]))
   }
 
   /** Restores each node separately, as `balsa restore --node` does. */
@@ -198,15 +198,15 @@ export class Operator {
     if (site === this.#standby?.site) return
     const { revision, mustBeLast } = origin
     const name = `${origin.cluster.name}-r`
-    const began = (machine: StateMachine): void => {
+    const onLoad = (machine: StateMachine): void => {
       this.#world.lineages.restored(cluster, machine.featureLevel)
       const mismatch = origin.cluster.history.mismatch(stateOf(machine), revision, mustBeLast)
       if (mismatch !== undefined) cluster.broken('restores', `at revision ${revision}, ${mismatch}`)
     }
-    const isAgain = this.#world.clusters.some((other) => other.site === site && other.name === name)
-    const cluster: Cluster = new Cluster(this.#world, { site, name, began })
-    this.#did(`restore ${origin.kind}`, cluster)
-    if (isAgain) this.#did('restore twice under one name', cluster)
+    const isRepeat = this.#world.clusters.some((other) => other.site === site && other.name === name)
+    const cluster: Cluster = new Cluster(this.#world, { site, name, onLoad })
+    this.#record(`restore ${origin.kind}`, cluster)
+    if (isRepeat) this.#record('restore twice under one name', cluster)
     this.#inherit(cluster, origin.cluster, revision, origin.reached)
     for (const { id, disk } of cluster.nodes) {
       await restoreBackup({
@@ -225,11 +225,11 @@ export class Operator {
 
   async #forceNewCluster(): Promise<void> {
     const old = this.#world.primary
-    const survivor = this.#dice.pick(old.nodes)
+    const survivor = this.#rng.pick(old.nodes)
     const { revision = 0, mirroring } = survivor.replica?.machine ?? {}
     if (revision <= 1) return
     old.destroy()
-    const began = (machine: StateMachine): void => {
+    const onLoad = (machine: StateMachine): void => {
       const { lastRevision } = machine.lineage.ancestors.at(-1)!
       if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
       if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
@@ -249,9 +249,9 @@ export class Operator {
       site: old.site,
       name: old.name,
       ids: [survivor.id],
-      began,
+      onLoad,
     })
-    this.#did('force a new cluster', cluster)
+    this.#record('force a new cluster', cluster)
     this.#inherit(cluster, old, revision)
     const { disk } = cluster.node(survivor.id)
     disk.restore(survivor.disk.image())
@@ -271,23 +271,23 @@ export class Operator {
   #inherit(cluster: Cluster, parent: Cluster, upTo: number, known = upTo): void {
     cluster.parents.add(parent)
     cluster.history.inherited = { from: parent.history, upTo }
-    this.#world.lineages.succeeds(cluster, known)
+    this.#world.lineages.recordSuccessor(cluster, known)
   }
 
   get #randomness(): { drawIncarnation: () => number; randomBytes: (count: number) => Uint8Array } {
     return {
-      drawIncarnation: () => 1 + this.#dice.below(2 ** 31),
-      randomBytes: (count) => this.#dice.bytes(count),
+      drawIncarnation: () => 1 + this.#rng.below(2 ** 31),
+      randomBytes: (count) => this.#rng.bytes(count),
     }
   }
 
   // ---- sources that roll back ----
 
-  #foundAgain(): void {
+  #recreate(): void {
     const { site, name } = this.#world.primary
     const cluster = new Cluster(this.#world, { site, name, mayBeOld: true })
-    this.#did('wipe and found again', cluster)
-    this.#goBack(cluster)
+    this.#record('wipe and found again', cluster)
+    this.#rollBackTo(cluster)
   }
 
   #takeImages(): void {
@@ -300,28 +300,28 @@ export class Operator {
   #rewind(): void {
     const { cluster: old, step, states, disks } = this.#images!
     const cluster = new Cluster(this.#world, { site: old.site })
-    this.#did('rewind etcd', cluster)
+    this.#record('rewind etcd', cluster)
     cluster.step = step
     cluster.history.states.push(...old.history.states.slice(0, states))
     for (const [i, { disk }] of cluster.nodes.entries()) disk.restore(disks[i]!)
     // Their sessions would be ahead of the cluster.
     for (const application of [...this.#world.applications])
       if (application.home.site === old.site) application.kill()
-    this.#goBack(cluster)
+    this.#rollBackTo(cluster)
   }
 
   /** Often makes the new source pass the standby's revision before the standby notices that it was behind. */
-  #goBack(cluster: Cluster): void {
+  #rollBackTo(cluster: Cluster): void {
     const behind = (this.#standby?.revision ?? 0) - cluster.revision
     this.#switchTo(this.#start(cluster))
-    if (behind < 150 && this.#dice.chance(0.7)) this.#world.applications.at(-1)!.burst(behind + 5)
+    if (behind < 150 && this.#rng.chance(0.7)) this.#world.applications.at(-1)!.burst(behind + 5)
   }
 
   // ---- common steps ----
 
   #freeSites(): string[] {
     const taken = [this.#world.primary.site, this.#standby?.site]
-    return this.#dice.shuffled(SITES).filter((site) => !taken.includes(site) && !this.#world.isEtcd(site))
+    return this.#rng.shuffled(SITES).filter((site) => !taken.includes(site) && !this.#world.isEtcd(site))
   }
 
   #start(cluster: Cluster): Cluster {
@@ -337,9 +337,9 @@ export class Operator {
     world.primary = cluster
     const spare = world.running.filter((other) => other !== cluster && other !== this.#standby)
     for (const other of spare) if (other !== old) other.destroy()
-    if (old?.isRunning) world.events.after(this.#dice.between(1000, 12_000), () => old.destroy())
+    if (old?.isRunning) world.events.after(this.#rng.between(1000, 12_000), () => old.destroy())
     const older = world.applications.filter(({ home }) => home !== cluster && home !== this.#standby)
-    for (const application of this.#dice.shuffled(older).slice(1)) application.kill()
+    for (const application of this.#rng.shuffled(older).slice(1)) application.kill()
     // Otherwise they would stay connected to the old primary for as long as it responds.
     for (const id of old?.isRunning ? old.ids : []) {
       for (const { name } of older) {
@@ -353,8 +353,8 @@ export class Operator {
 
   async #startArchive(cluster: Cluster): Promise<void> {
     const { lagMs, keepMs } = this.#world.plan
-    if (this.#world.isEtcd(cluster.site) || this.#dice.chance(0.15)) return
-    await this.#insist(
+    if (this.#world.isEtcd(cluster.site) || this.#rng.chance(0.15)) return
+    await this.#retryUntil(
       cluster,
       ({ archiving }) => archiving.set({ location: LOCATION, lagMs, keepMs }),
       ({ mirroring }) => mirroring.archive !== undefined,
@@ -362,26 +362,26 @@ export class Operator {
   }
 
   /** Retries a command until it takes effect or the cluster is lost. */
-  async #insist(
+  async #retryUntil(
     cluster: Cluster,
     command: (node: Services) => Promise<unknown>,
     isDone: (step: Step) => boolean,
   ): Promise<void> {
-    const isDue = (): boolean => cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
-    while (isDue()) {
-      await this.#ask(cluster, command)
-      if (isDue()) await this.process.sleep(300)
+    const isPending = (): boolean => cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
+    while (isPending()) {
+      await this.#runOnLeader(cluster, command)
+      if (isPending()) await this.process.sleep(300)
     }
   }
 
   /** Runs a command on the leader, if there is one. It may fail, or take effect after this has resolved. */
-  #ask(cluster: Cluster, command: (node: Services) => Promise<unknown>): Promise<void> {
+  #runOnLeader(cluster: Cluster, command: (node: Services) => Promise<unknown>): Promise<void> {
     return new Promise((resolve) => {
       const node = cluster.leader?.services
       if (node === undefined) return resolve()
-      this.process.clock.after(COMMAND_MS, resolve)
+      this.process.clock.after(COMMAND_TIMEOUT_MS, resolve)
       const failed = (error: unknown): void =>
-        void (error instanceof BalsaError || isExcusable(error) || this.#world.threw(error))
+        void (error instanceof BalsaError || isDiskFailure(error) || this.#world.threw(error))
       node.process.deliver(
         () =>
           void command(node)
@@ -391,13 +391,13 @@ export class Operator {
     })
   }
 
-  #did(move: string, { label }: Cluster): void {
-    this.#world.trace.note('operator', () => `${label}: ${move}`)
-    this.#world.count(`operator: ${move}`)
+  #record(action: string, { label }: Cluster): void {
+    this.#world.trace.note('operator', () => `${label}: ${action}`)
+    this.#world.count(`operator: ${action}`)
   }
 }
 
-const NO_REQUEST: FollowRequest = Object.freeze({
+const EMPTY_REQUEST: FollowRequest = Object.freeze({
   source: '',
   prefix: new Uint8Array(0),
   promote: false,

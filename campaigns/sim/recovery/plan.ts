@@ -1,5 +1,5 @@
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import type { Fault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
 import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from '../plan.ts'
@@ -39,35 +39,35 @@ export interface RecoveryPlan extends Omit<Plan, 'faults'> {
 
 /** Derives the plan from a seed. */
 export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan {
-  const dice = Dice.of(seed, 'recovery')
+  const rng = Rng.of(seed, 'recovery')
   const { troubleMs = 14_000, only } = options
-  const usual = planOf(seed, { ...options, faults: [], troubleMs })
-  const sizes = new Map(SITES.map((site) => [site, dice.pick(options.nodes)]))
+  const base = planOf(seed, { ...options, faults: [], troubleMs })
+  const sizes = new Map(SITES.map((site) => [site, rng.pick(options.nodes)]))
   const nodes = Math.max(...sizes.values())
   const faults = faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options)
   return {
-    ...usual,
+    ...base,
     nodes,
     sizes,
     faults: faults.filter(({ number }) => only?.includes(number) ?? true),
     // Heartbeats and ticks would otherwise dominate the run time.
     heartbeatMs: 250,
     electionMs: 750,
-    checkpointIntervalMs: dice.pick([500, 2000, 5000]),
-    cacheBytes: dice.pick([0, 4096]),
-    timeoutMs: dice.pick([1000, 3000]),
-    limits: { ...KV_LIMITS, ...(dice.chance(0.15) && { maxUnarchivedEvents: 4 }) },
+    checkpointIntervalMs: rng.pick([500, 2000, 5000]),
+    cacheBytes: rng.pick([0, 4096]),
+    timeoutMs: rng.pick([1000, 3000]),
+    limits: { ...KV_LIMITS, ...(rng.chance(0.15) && { maxUnarchivedEvents: 4 }) },
     history: {
-      historyRevisions: dice.pick([5, 30, 10_000]),
-      historyMs: dice.pick([1, 3000]),
-      maxHistoryBytes: dice.pick([2048, 1024 * 1024, 1024 * 1024]),
+      historyRevisions: rng.pick([5, 30, 10_000]),
+      historyMs: rng.pick([1, 3000]),
+      maxHistoryBytes: rng.pick([2048, 1024 * 1024, 1024 * 1024]),
     },
     // Segments are merged once their minute or hour has passed, so make one end during the run.
-    epochMs: Date.UTC(2026, 5, 1, 12, dice.below(2)) - dice.below(troubleMs),
+    epochMs: Date.UTC(2026, 5, 1, 12, rng.below(2)) - rng.below(troubleMs),
     rate: options.rate ?? 5,
-    lagMs: dice.pick([200, 400, 1000]),
-    keepMs: dice.pick([2000, 6000, 86_400_000]),
-    isEtcd: dice.chance(0.15),
-    oldUntilMs: dice.chance(0.15) ? dice.between(3000, troubleMs) : 0,
+    lagMs: rng.pick([200, 400, 1000]),
+    keepMs: rng.pick([2000, 6000, 86_400_000]),
+    isEtcd: rng.chance(0.15),
+    oldUntilMs: rng.chance(0.15) ? rng.between(3000, troubleMs) : 0,
   }
 }

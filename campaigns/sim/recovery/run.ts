@@ -18,11 +18,11 @@ const RECOVERY_MS = 40_000
 /** Runs a recovery plan to completion or to the first violation. */
 export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => void): Promise<RunResult> {
   return outsidePromises(() => {
-    const began = performance.now()
+    const startedAt = performance.now()
     const world = new RecoveryWorld(plan, write)
     const operator = new Operator(world)
     /** Starts a task and returns a function that reports whether it has finished. */
-    const begin = (task: Promise<void>): (() => boolean) => {
+    const startTask = (task: Promise<void>): (() => boolean) => {
       let isDone = false
       task.then(
         () => (isDone = true),
@@ -32,11 +32,11 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
       return () => isDone
     }
 
-    world.schedule(plan.faults, ({ leastNodes }, dice) => {
-      const clusters = world.running.filter(({ ids }) => ids.length >= leastNodes)
-      return clusters.length === 0 ? undefined : dice.pick(clusters)
+    world.schedule(plan.faults, ({ minNodes }, rng) => {
+      const clusters = world.running.filter(({ ids }) => ids.length >= minNodes)
+      return clusters.length === 0 ? undefined : rng.pick(clusters)
     })
-    const hasFinished = begin(operator.work())
+    const hasFinished = startTask(operator.work())
     for (let at = CHECK_MS; at < plan.troubleMs; at += CHECK_MS)
       world.events.schedule(
         at,
@@ -49,14 +49,14 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
     runMicrotasks()
     if (!world.until(world.events.now + RECOVERY_MS, hasFinished))
       world.broken('liveness', "the operator's last action did not finish")
-    if (!world.until(world.events.now + 2 * RECOVERY_MS, begin(expectCopies(world, operator))))
+    if (!world.until(world.events.now + 2 * RECOVERY_MS, startTask(expectCatchUp(world, operator))))
       world.broken('liveness', 'the final checks did not finish')
-    return resultOf(world, performance.now() - began)
+    return resultOf(world, performance.now() - startedAt)
   })
 }
 
 /** Once writes stop, every archive and standby must catch up. */
-async function expectCopies(world: RecoveryWorld, { process }: Operator): Promise<void> {
+async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promise<void> {
   const { archives, events, standbys } = world
   const lagOf = async (cluster: Cluster): Promise<string | undefined> => {
     const { leader, step } = cluster

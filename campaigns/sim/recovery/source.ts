@@ -1,9 +1,9 @@
 import { BalsaSource } from '../../../src/follow/balsa-source.ts'
 import type { Source } from '../../../src/follow/source.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 import type { Process } from '../engine/process.ts'
-import { libraryIn } from '../workload/library.ts'
+import { createClient } from '../workload/library.ts'
 import type { RecoveryWorld } from './world.ts'
 
 /** Opens whichever cluster runs at a site, as the source of a standby. */
@@ -12,12 +12,12 @@ export function openSource(
   process: Process,
   site: string,
   prefix: Uint8Array,
-  dice: Dice,
+  rng: Rng,
 ): Source {
   const { plan, network } = world
   const open = (dialer: typeof network.dialer): Source =>
     new BalsaSource(
-      libraryIn(process, { plan, network: { dialer } }, world.idsAt(site), dice),
+      createClient(process, { plan, network: { dialer } }, world.idsAt(site), rng),
       prefix,
       process.clock,
     )
@@ -36,17 +36,17 @@ export function openSource(
         isConnected = true
         listener.message(bytes)
       },
-      closed(why) {
+      closed(reason) {
         if (isConnected) fail()
-        listener.closed(why)
+        listener.closed(reason)
       },
     })
   })
-  return withoutProof(source)
+  return asEtcdSource(source)
 }
 
 /** Hides what etcd cannot report: the cluster's identity, and the TTLs of past changes. */
-function withoutProof(source: Source): Source {
+function asEtcdSource(source: Source): Source {
   return {
     async head() {
       const { clusterId, revision } = await source.head()

@@ -8,7 +8,7 @@ import {
   type StoredObject,
 } from '../../../src/archive/stores/object-store.ts'
 import { UnavailableError } from '../../../src/errors.ts'
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 import type { Process } from '../engine/process.ts'
 import type { Fault } from '../faults/fault.ts'
 import type { Cluster } from './cluster.ts'
@@ -40,11 +40,11 @@ export class Target {
   readonly outages = new Set<Outage>()
   readonly #objects = new Map<string, Uint8Array>()
   readonly #world: RecoveryWorld
-  readonly #dice: Dice
+  readonly #rng: Rng
 
-  constructor(world: RecoveryWorld, dice: Dice) {
+  constructor(world: RecoveryWorld, rng: Rng) {
     this.#world = world
-    this.#dice = dice
+    this.#rng = rng
   }
 
   /** Opens the bucket for a process. */
@@ -56,16 +56,16 @@ export class Target {
   }
 
   /** A copy of one archive directory's current contents. Reading it takes no virtual time. */
-  archive(folder: string): Archive {
+  archive(dir: string): Archive {
     const store = new MemoryStore(new Map(this.#objects), async (_what, work) => work())
-    return new Archive(store, folder, { compression: NO_COMPRESSION })
+    return new Archive(store, dir, { compression: NO_COMPRESSION })
   }
 
   #request<T>(process: Process, what: string, work: () => T): Promise<T> {
     const { events, trace } = this.#world
     const has = (kind: Outage['kind']): boolean =>
       [...this.outages].some((each) => each.kind === kind && (each.host ?? process.name) === process.name)
-    const delay = (): number => this.#dice.heavyTailed(has('slow') ? 300 : 3, 1.2, has('slow') ? 5000 : 100)
+    const delay = (): number => this.#rng.heavyTailed(has('slow') ? 300 : 3, 1.2, has('slow') ? 5000 : 100)
     return new Promise((resolve, reject) => {
       if (!process.alive) return
       events.after(delay(), () => {
@@ -75,7 +75,7 @@ export class Target {
           trace.note(process.name, () => what)
           const [, change] = /^((?:put|delete) (?:base|changes))-/.exec(what.replace(/\S+\//, '')) ?? []
           if (change !== undefined) this.#world.count(`target: ${change}`)
-          if (has('loses-acks') && this.#dice.chance(0.6)) this.#world.count('target: lost acknowledgments')
+          if (has('loses-acks') && this.#rng.chance(0.6)) this.#world.count('target: lost acknowledgments')
           else respond = () => resolve(result)
         }
         events.after(delay(), () => process.deliver(respond))
@@ -98,9 +98,9 @@ class MemoryStore implements ObjectStore {
   }
 
   async put(name: string, content: Content): Promise<void> {
-    const pieces: Uint8Array[] = []
-    for await (const piece of content) pieces.push(piece)
-    await this.#send(`put ${name}`, () => this.#objects.set(name, Buffer.concat(pieces)))
+    const chunks: Uint8Array[] = []
+    for await (const chunk of content) chunks.push(chunk)
+    await this.#send(`put ${name}`, () => this.#objects.set(name, Buffer.concat(chunks)))
   }
 
   async *get(name: string): AsyncGenerator<Uint8Array> {
@@ -109,15 +109,15 @@ class MemoryStore implements ObjectStore {
     yield content
   }
 
-  list(folder: string): Promise<StoredObject[]> {
-    return this.#send(`list ${folder}`, () =>
+  list(dir: string): Promise<StoredObject[]> {
+    return this.#send(`list ${dir}`, () =>
       [...this.#objects]
-        .filter(([name]) => posix.dirname(name) === (folder || '.'))
+        .filter(([name]) => posix.dirname(name) === (dir || '.'))
         .map(([name, { length }]) => ({ name, bytes: length })),
     )
   }
 
-  async folders(): Promise<string[]> {
+  async directories(): Promise<string[]> {
     throw new Error('listing directories is not simulated')
   }
 
@@ -130,13 +130,13 @@ function outage(kind: Outage['kind'], weight: number): Fault<Cluster> {
   return {
     name: `target-${kind}`,
     weight,
-    leastNodes: 1,
-    lastsMs: 4000,
-    apply(cluster, dice) {
+    minNodes: 1,
+    durationMs: 4000,
+    apply(cluster, rng) {
       const { outages } = cluster.world.target
-      const begun = { kind, host: dice.chance(0.3) ? cluster.leaderOrAny(dice) : undefined }
-      outages.add(begun)
-      return () => void outages.delete(begun)
+      const active = { kind, host: rng.chance(0.3) ? cluster.leaderOrAny(rng) : undefined }
+      outages.add(active)
+      return () => void outages.delete(active)
     },
   }
 }
@@ -155,19 +155,19 @@ export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
 export const LAGGING_SUCCESSOR: Fault<Cluster> = {
   name: 'lagging-successor',
   weight: 4,
-  leastNodes: 3,
-  lastsMs: 4000,
-  apply(cluster, dice) {
+  minNodes: 3,
+  durationMs: 4000,
+  apply(cluster, rng) {
     const { outages } = cluster.world.target
     if (outages.size > 0 || cluster.step?.mirroring.archive === undefined) return undefined
-    const follower = dice.pick(cluster.nodes.filter((node) => node !== cluster.leader))
-    const away = { kind: 'away', host: undefined } as const
-    outages.add(away)
+    const follower = rng.pick(cluster.nodes.filter((node) => node !== cluster.leader))
+    const unreachable = { kind: 'away', host: undefined } as const
+    outages.add(unreachable)
     follower.crash(false)
     return () => {
       follower.start()
       cluster.events.after(600, () => cluster.leader?.transferLeadership(follower.id))
-      cluster.events.after(1000, () => outages.delete(away))
+      cluster.events.after(1000, () => outages.delete(unreachable))
     }
   },
 }

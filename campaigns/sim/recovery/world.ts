@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../src/raft/types.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import { Network } from '../engine/network.ts'
 import { Stage } from '../stage.ts'
 import type { TraceLine } from '../trace.ts'
@@ -32,12 +32,12 @@ export class RecoveryWorld extends Stage {
     super(write)
     this.plan = plan
     this.events.epochMs = plan.epochMs
-    this.network = new Network(this.events, Dice.of(plan.seed, 'network'), plan.latencyMs, {
+    this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame) => this.trace.frame(from, to, frame),
       lost: (from, to, frame) => this.trace.lost(from, to, frame),
     })
-    this.target = new Target(this, Dice.of(plan.seed, 'target'))
-    this.archives = new ArchiveChecks(this, Dice.of(plan.seed, 'archives'))
+    this.target = new Target(this, Rng.of(plan.seed, 'target'))
+    this.archives = new ArchiveChecks(this, Rng.of(plan.seed, 'archives'))
   }
 
   get running(): Cluster[] {

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../src/clock.ts'
-import type { Dice } from '../engine/dice.ts'
+import type { Rng } from '../engine/dice.ts'
 
 /**
  * An open-loop workload: operations arrive at random times, whether or not earlier ones have completed. A struggling
@@ -8,39 +8,39 @@ import type { Dice } from '../engine/dice.ts'
 export class Arrivals {
   readonly #clock: Clock
   readonly #gapMs: number
-  readonly #dice: Dice
+  readonly #rng: Rng
   /** When the next operation arrives. */
   #due: number
   /** The number of operations that have arrived but have not been picked up. */
-  #waiting = 0
+  #backlog = 0
   /** The workers waiting for an operation, in order. */
-  readonly #takers: (() => void)[] = []
+  readonly #waiters: (() => void)[] = []
 
   /** @param rate the mean number of operations per second */
-  constructor(clock: Clock, rate: number, dice: Dice) {
+  constructor(clock: Clock, rate: number, rng: Rng) {
     this.#clock = clock
     this.#gapMs = 1000 / rate
-    this.#dice = dice
+    this.#rng = rng
     this.#due = clock.now()
     this.#arm()
   }
 
   /** Resolves when there is an operation for the caller to run. */
   next(): Promise<void> {
-    if (this.#waiting > 0) {
-      this.#waiting--
+    if (this.#backlog > 0) {
+      this.#backlog--
       return Promise.resolve()
     }
-    return new Promise((resolve) => this.#takers.push(resolve))
+    return new Promise((resolve) => this.#waiters.push(resolve))
   }
 
   /** Schedules relative to the previous due time, so that no arrivals are skipped after a pause. */
   #arm(): void {
-    this.#due += this.#dice.exponential(this.#gapMs)
+    this.#due += this.#rng.exponential(this.#gapMs)
     this.#clock.after(Math.max(0, this.#due - this.#clock.now()), () => {
-      const take = this.#takers.shift()
-      if (take === undefined) this.#waiting++
-      else take()
+      const waiter = this.#waiters.shift()
+      if (waiter === undefined) this.#backlog++
+      else waiter()
       this.#arm()
     })
   }

@@ -11,7 +11,7 @@ export class ExpectedChanges {
   readonly #watched: Watched
   #revision: number
   /** The index within the current revision at which to look for the next change. */
-  #place = 0
+  #index = 0
 
   /** @param first the first revision whose changes are expected */
   constructor(ledger: Ledger, watched: Watched, first: number) {
@@ -22,10 +22,10 @@ export class ExpectedChanges {
 
   /** The next change, or undefined if there is none yet. */
   get next(): LedgerChange | undefined {
-    for (; this.#revision <= this.#ledger.revision; this.#revision++, this.#place = 0) {
+    for (; this.#revision <= this.#ledger.revision; this.#revision++, this.#index = 0) {
       const changes = this.#ledger.changesOf(this.#revision)
-      for (; this.#place < changes.length; this.#place++) {
-        const change = changes[this.#place]!
+      for (; this.#index < changes.length; this.#index++) {
+        const change = changes[this.#index]!
         if (this.#isWanted(change.key)) return change
       }
     }
@@ -33,8 +33,8 @@ export class ExpectedChanges {
   }
 
   /** Marks the next change as delivered. */
-  pass(): void {
-    this.#place++
+  advance(): void {
+    this.#index++
   }
 
   #isWanted(key: string): boolean {
@@ -43,7 +43,7 @@ export class ExpectedChanges {
 }
 
 /** A version of a key, in a form common to the library and the ledger. */
-interface Told {
+interface KeyVersion {
   readonly value: string
   readonly createRevision: number
   readonly version: number
@@ -52,21 +52,21 @@ interface Told {
 
 /** Describes a change reported by the library. */
 export function describeChange({ key, revision, entry, previous }: Change): string {
-  const told = (found: Change['entry']): Told | undefined =>
+  const toVersion = (found: Change['entry']): KeyVersion | undefined =>
     found && { ...found, value: found.text(), revision: found.modRevision }
-  return inWords(Buffer.from(key).toString(), revision, told(entry), told(previous))
+  return formatChange(Buffer.from(key).toString(), revision, toVersion(entry), toVersion(previous))
 }
 
 /** Describes a change in the ledger, in the same format. */
 export function describeExpected({ key, now, before }: LedgerChange, withPrevious: boolean): string {
-  const told = (version: LedgerChange['before']): Told | undefined =>
+  const toVersion = (version: LedgerChange['before']): KeyVersion | undefined =>
     version?.value === undefined ? undefined : { ...version, value: version.value }
-  return inWords(key, now.revision, told(now), withPrevious ? told(before) : undefined)
+  return formatChange(key, now.revision, toVersion(now), withPrevious ? toVersion(before) : undefined)
 }
 
-function inWords(key: string, revision: number, now: Told | undefined, before: Told | undefined): string {
-  const words = (told: Told): string =>
-    `${told.value} (created ${told.createRevision}, changed ${told.revision}, version ${told.version})`
-  const previous = before === undefined ? '' : `, was ${words(before)}`
-  return `${revision}: ${key} ${now === undefined ? 'deleted' : `= ${words(now)}`}${previous}`
+function formatChange(key: string, revision: number, now: KeyVersion | undefined, before: KeyVersion | undefined): string {
+  const formatVersion = (version: KeyVersion): string =>
+    `${version.value} (created ${version.createRevision}, changed ${version.revision}, version ${version.version})`
+  const previous = before === undefined ? '' : `, was ${formatVersion(before)}`
+  return `${revision}: ${key} ${now === undefined ? 'deleted' : `= ${formatVersion(now)}`}${previous}`
 }

@@ -1,16 +1,16 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Lease } from '../../../src/client/leases.ts'
 import { BalsaError } from '../../../src/errors.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import { Process } from '../engine/process.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { clockRateOf } from '../plan.ts'
 import type { World } from '../world.ts'
-import { libraryIn } from './library.ts'
-import { APART } from './operation.ts'
+import { createClient } from './library.ts'
+import { UNTRACKED_PREFIX } from './operation.ts'
 
 /** The maximum TTL of a lease, in milliseconds. */
-export const LONGEST_TTL_MS = 4000
+export const MAX_TTL_MS = 4000
 
 /**
  * Repeatedly acquires a lease, attaches a key, and then revokes or abandons the lease. It also puts keys with a TTL.
@@ -21,28 +21,28 @@ export class LeaseHolder {
   readonly #world: World
   readonly #process: Process
   readonly #client: BalsaClient
-  readonly #dice: Dice
+  readonly #rng: Rng
   /** For each key that was put, whether it may have expired by now. */
   readonly #mayExpire = new Map<string, () => boolean>()
-  #over = false
+  #stopped = false
 
   constructor(world: World, name: string) {
     this.name = name
     this.#world = world
-    this.#dice = Dice.of(world.plan.seed, `lease holder ${name}`)
+    this.#rng = Rng.of(world.plan.seed, `lease holder ${name}`)
     this.#process = new Process(name, world.events)
     this.#process.clock.setRate(clockRateOf(world.plan, name))
-    this.#client = libraryIn(this.#process, world, world.ids, this.#dice)
+    this.#client = createClient(this.#process, world, world.ids, this.#rng)
   }
 
-  begin(): void {
+  start(): void {
     void this.#hold()
-    void this.#putForATime()
+    void this.#putExpiringKeys()
   }
 
   /** Stops acquiring leases and keeping them alive. */
   end(): void {
-    this.#over = true
+    this.#stopped = true
     void this.#client.close()
   }
 
@@ -55,32 +55,32 @@ export class LeaseHolder {
   }
 
   async #hold(): Promise<void> {
-    for (let number = 1; !this.#over; number++) {
-      const ttlMs = Math.round(this.#dice.between(1000, LONGEST_TTL_MS))
+    for (let number = 1; !this.#stopped; number++) {
+      const ttlMs = Math.round(this.#rng.between(1000, MAX_TTL_MS))
       await this.#try(async () => {
         const lease = await this.#client.lease({ ttlMs })
-        const key = `${APART}${this.name}-${number}`
+        const key = `${UNTRACKED_PREFIX}${this.name}-${number}`
         this.#mayExpire.set(key, () => lease.signal.aborted)
         await this.#client.put(key, key, { leaseId: lease.id })
-        await this.#sleep(this.#dice.exponential(2 * LONGEST_TTL_MS))
-        await this.#letGo(lease)
+        await this.#sleep(this.#rng.exponential(2 * MAX_TTL_MS))
+        await this.#release(lease)
       })
     }
   }
 
-  async #letGo(lease: Lease): Promise<void> {
-    if (this.#dice.chance(0.5)) await lease.revoke()
+  async #release(lease: Lease): Promise<void> {
+    if (this.#rng.chance(0.5)) await lease.revoke()
   }
 
-  async #putForATime(): Promise<void> {
-    for (let number = 1; !this.#over; number++) {
-      const ttlMs = Math.round(this.#dice.between(10, LONGEST_TTL_MS))
-      await this.#try(() => this.#putFor(`${number}`, ttlMs))
+  async #putExpiringKeys(): Promise<void> {
+    for (let number = 1; !this.#stopped; number++) {
+      const ttlMs = Math.round(this.#rng.between(10, MAX_TTL_MS))
+      await this.#try(() => this.#putWithTtl(`${number}`, ttlMs))
     }
   }
 
-  #putFor(name: string, ttlMs: number, client = this.#client): Promise<unknown> {
-    const key = `${APART}${this.name}-${name} for ${ttlMs} ms`
+  #putWithTtl(name: string, ttlMs: number, client = this.#client): Promise<unknown> {
+    const key = `${UNTRACKED_PREFIX}${this.name}-${name} for ${ttlMs} ms`
     const end = this.#world.events.now + ttlMs / (1 + this.#world.plan.clockDrift)
     this.#mayExpire.set(key, () => this.#world.events.now >= end)
     return client.put(key, key, { ttlMs })
@@ -88,8 +88,8 @@ export class LeaseHolder {
 
   /** Puts one more key with a TTL, after `end` was called. Resolves once it is stored. */
   async putLast(ttlMs: number): Promise<void> {
-    const client = libraryIn(this.#process, this.#world, this.#world.ids, this.#dice)
-    await this.#putFor('last', ttlMs, client).finally(() => client.close())
+    const client = createClient(this.#process, this.#world, this.#world.ids, this.#rng)
+    await this.#putWithTtl('last', ttlMs, client).finally(() => client.close())
   }
 
   /** Runs `work`, ignoring Balsa errors, and then waits for a while. */
@@ -99,7 +99,7 @@ export class LeaseHolder {
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
     }
-    await this.#sleep(this.#dice.exponential(500))
+    await this.#sleep(this.#rng.exponential(500))
   }
 
   #sleep(milliseconds: number): Promise<void> {

@@ -3,8 +3,8 @@ import { UnavailableError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import type { Dice } from '../engine/dice.ts'
-import { CLIENT_PATIENCE_MS, type Network } from '../engine/network.ts'
+import type { Rng } from '../engine/dice.ts'
+import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
 import type { Plan } from '../plan.ts'
 
@@ -14,24 +14,24 @@ import type { Plan } from '../plan.ts'
  * @param known the nodes to use as its endpoints
  * @param onWatchProgress called when a watch connects to a node, and after each message that it receives
  */
-export function libraryIn(
+export function createClient(
   process: Process,
   { plan, network }: { readonly plan: Pick<Plan, 'timeoutMs'>; readonly network: Pick<Network, 'dialer'> },
   known: readonly NodeId[],
-  dice: Dice,
-  watchMoved?: () => void,
+  rng: Rng,
+  onWatchProgress?: () => void,
 ): BalsaClient {
-  const dial = network.dialer(process, CLIENT_PATIENCE_MS)
+  const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   return new BalsaClient(
     { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs },
     {
       connector: {
         connect: (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener),
         watch: (endpoint, listener) => {
-          watchMoved?.()
+          onWatchProgress?.()
           const message = (bytes: Uint8Array): void => {
             listener.message(bytes)
-            watchMoved?.()
+            onWatchProgress?.()
           }
           return dial(endpoint, watchMethod.path, { ...listener, message })
         },
@@ -49,7 +49,7 @@ export function libraryIn(
         },
       },
       clock: process.clock,
-      random: () => dice.unit(),
+      random: () => rng.unit(),
     },
   )
 }

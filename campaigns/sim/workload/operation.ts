@@ -6,10 +6,10 @@ export type Condition =
   { readonly value: string } | { readonly modRevision: number } | { readonly absent: true }
 
 /** Keys with this prefix are left out of the history. The clients that write them check their own results. */
-export const APART = 'apart '
+export const UNTRACKED_PREFIX = 'apart '
 
 /** A client's request. Values are unique within a run. */
-export type Asked =
+export type ClientRequest =
   | {
       readonly type: 'put'
       readonly key: string
@@ -48,24 +48,24 @@ export type Asked =
     }
 
 /** The response that a client received. */
-export interface Answer {
+export interface ClientResponse {
   /** The store's revision after a write, or at the time of a read. */
   readonly revision: number
   readonly succeeded?: boolean
   /** For a read: the entries in the order of its keys, with undefined for a missing key. */
-  readonly entries?: readonly (Seen | undefined)[]
+  readonly entries?: readonly (ObservedEntry | undefined)[]
   /** For a transaction: the keys that it deleted. */
   readonly deleted?: readonly string[]
   /** For a scan: the keys of the entries. For a transaction: the keys that remain in the deleted range. */
   readonly keys?: readonly string[]
   /** For a failed comparison: the current entry. */
-  readonly current?: Seen | undefined
+  readonly current?: ObservedEntry | undefined
   /** For a put, a delete or a successful comparison: the previous entry. */
-  readonly previous?: Seen | undefined
+  readonly previous?: ObservedEntry | undefined
 }
 
 /** An entry as observed by a client. */
-export interface Seen {
+export interface ObservedEntry {
   readonly value: string
   readonly createRevision: number
   readonly modRevision: number
@@ -74,26 +74,26 @@ export interface Seen {
 
 /** `failed` means that it definitely had no effect; `unknown` means that it may have. */
 export type Outcome =
-  | { readonly type: 'ok'; readonly answer: Answer }
+  | { readonly type: 'ok'; readonly response: ClientResponse }
   | { readonly type: 'failed' | 'unknown'; readonly code: string; readonly message: string }
 
 /** True for a fast write, whose response is only an acknowledgment. */
-export function isFast(asked: Asked): boolean {
-  return 'fast' in asked && asked.fast === true
+export function isFast(request: ClientRequest): boolean {
+  return 'fast' in request && request.fast === true
 }
 
 /** True unless the request is read-only. */
-export function isWrite({ type }: Asked): boolean {
+export function isWrite({ type }: ClientRequest): boolean {
   return type !== 'get' && type !== 'scan'
 }
 
 /** The response to a fast write. */
-const DONE: Answer = Object.freeze({ revision: 0 })
+const FAST_WRITE_RESPONSE: ClientResponse = Object.freeze({ revision: 0 })
 
 /** Sends a request through a client and returns its outcome. */
-export async function ask(client: BalsaClient, asked: Asked): Promise<Outcome> {
+export async function sendRequest(client: BalsaClient, request: ClientRequest): Promise<Outcome> {
   try {
-    return { type: 'ok', answer: await answerOf(client, asked) }
+    return { type: 'ok', response: await responseOf(client, request) }
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
     const { outcomeUnknown, code, message } = error
@@ -101,36 +101,36 @@ export async function ask(client: BalsaClient, asked: Asked): Promise<Outcome> {
   }
 }
 
-async function answerOf(client: BalsaClient, asked: Asked): Promise<Answer> {
-  switch (asked.type) {
+async function responseOf(client: BalsaClient, request: ClientRequest): Promise<ClientResponse> {
+  switch (request.type) {
     case 'put': {
-      if (asked.fast) return client.put(asked.key, asked.value, { fast: true }).then(() => DONE)
-      const { revision, previous } = await client.put(asked.key, asked.value, { previous: true })
-      return { revision, previous: seen(previous) }
+      if (request.fast) return client.put(request.key, request.value, { fast: true }).then(() => FAST_WRITE_RESPONSE)
+      const { revision, previous } = await client.put(request.key, request.value, { previous: true })
+      return { revision, previous: toObserved(previous) }
     }
     case 'putMany':
-      if (asked.fast) return client.putMany(asked.puts, { fast: true }).then(() => DONE)
-      return client.putMany(asked.puts)
+      if (request.fast) return client.putMany(request.puts, { fast: true }).then(() => FAST_WRITE_RESPONSE)
+      return client.putMany(request.puts)
     case 'delete': {
-      if (asked.fast) return client.delete(asked.key, { fast: true }).then(() => DONE)
-      const { revision, deleted, previous } = await client.delete(asked.key, { previous: true })
-      return { revision, succeeded: deleted, previous: seen(previous) }
+      if (request.fast) return client.delete(request.key, { fast: true }).then(() => FAST_WRITE_RESPONSE)
+      const { revision, deleted, previous } = await client.delete(request.key, { previous: true })
+      return { revision, succeeded: deleted, previous: toObserved(previous) }
     }
     case 'cas': {
-      const { key, expected, value } = asked
+      const { key, expected, value } = request
       const result = await client.cas(key, expected, value, { previous: true })
-      return { ...result, current: seen(result.current), previous: seen(result.previous) }
+      return { ...result, current: toObserved(result.current), previous: toObserved(result.previous) }
     }
     case 'compact':
-      return client.compact(asked.revision)
+      return client.compact(request.revision)
     case 'get': {
-      const consistency = asked.stale ? 'stale' : asked.underLease ? 'lease' : 'linearizable'
-      const past = asked.revision
-      const { revision, entries } = await client.read(asked.keys, { consistency, revision: past })
-      return { revision, entries: entries.map(seen) }
+      const consistency = request.stale ? 'stale' : request.underLease ? 'lease' : 'linearizable'
+      const past = request.revision
+      const { revision, entries } = await client.read(request.keys, { consistency, revision: past })
+      return { revision, entries: entries.map(toObserved) }
     }
     case 'transaction': {
-      const { key, expected, value, prefix } = asked
+      const { key, expected, value, prefix } = request
       const { revision, succeeded, results } = await client.transaction({
         if: ['absent' in expected ? { key, exists: false } : { key, ...expected }],
         then: [{ put: key, value }, { delete: { prefix }, previous: true }, { scan: { prefix } }],
@@ -141,7 +141,7 @@ async function answerOf(client: BalsaClient, asked: Asked): Promise<Answer> {
         { previous: Entry[] },
         { entries: Entry[] },
       ]
-      if (!succeeded) return { revision, succeeded, current: seen(first.entry) }
+      if (!succeeded) return { revision, succeeded, current: toObserved(first.entry) }
       return {
         revision,
         succeeded,
@@ -150,18 +150,18 @@ async function answerOf(client: BalsaClient, asked: Asked): Promise<Answer> {
       }
     }
     case 'scan': {
-      const { prefix, pageSize, underLease } = asked
+      const { prefix, pageSize, underLease } = request
       const consistency = underLease ? 'lease' : 'linearizable'
       const scan = client.scan({ prefix }, { pageSize, consistency })
       const found: Entry[] = []
       for await (const entry of scan) found.push(entry)
       const keys = found.map(nameOf)
-      return { revision: scan.revision!, keys, entries: found.map(seen) }
+      return { revision: scan.revision!, keys, entries: found.map(toObserved) }
     }
   }
 }
 
-function seen(entry: Entry | undefined): Seen | undefined {
+function toObserved(entry: Entry | undefined): ObservedEntry | undefined {
   if (entry === undefined) return undefined
   const { createRevision, modRevision, version } = entry
   return { value: entry.text(), createRevision, modRevision, version }

@@ -8,15 +8,15 @@ import { WHOLE_RANGE } from '../../../src/wire/range.ts'
 import type { ReadRequest } from '../../../src/wire/reads.ts'
 import type { KeyEntry, Operation } from '../../../src/wire/types.ts'
 import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
-import type { Answer, Asked, Condition, Seen } from './operation.ts'
+import type { ClientResponse, ClientRequest, Condition, ObservedEntry } from './operation.ts'
 
 /** An operation expressed as a single unary call, without a session. */
 export interface Translation {
   readonly path: string
   readonly request: Uint8Array
-  answerOf(response: Uint8Array): Answer
+  parseResponse(response: Uint8Array): ClientResponse
   /** True if the error guarantees that nothing was executed. */
-  isRefusal(why: StreamStatus, trailers: Headers | undefined): boolean
+  isRefusal(reason: StreamStatus, trailers: Headers | undefined): boolean
 }
 
 const bytes = (text: string): Buffer => Buffer.from(text)
@@ -28,29 +28,29 @@ const endOf = (prefix: string): Buffer => Buffer.concat([bytes(prefix), Buffer.o
 // ---- Balsa's API ----
 
 /** Translates an operation for `balsa.v1.Kv`. */
-export function forBalsa(asked: Asked): Translation {
-  switch (asked.type) {
+export function forBalsa(op: ClientRequest): Translation {
+  switch (op.type) {
     case 'put': {
-      const previous = asked.withoutPrevious !== true
-      return write({ type: 'put', key: bytes(asked.key), value: bytes(asked.value), previous })
+      const previous = op.withoutPrevious !== true
+      return write({ type: 'put', key: bytes(op.key), value: bytes(op.value), previous })
     }
     case 'putMany':
       return write({
         type: 'putMany',
-        puts: asked.puts.map(([key, value]) => ({ key: bytes(key), value: bytes(value) })),
+        puts: op.puts.map(([key, value]) => ({ key: bytes(key), value: bytes(value) })),
       })
     case 'delete':
-      return write({ type: 'delete', key: bytes(asked.key), previous: true })
+      return write({ type: 'delete', key: bytes(op.key), previous: true })
     case 'get': {
-      const consistency = asked.stale ? 'stale' : asked.underLease ? 'lease' : 'linearizable'
-      return read({ keys: asked.keys.map(bytes), consistency, revision: 0 })
+      const consistency = op.stale ? 'stale' : op.underLease ? 'lease' : 'linearizable'
+      return read({ keys: op.keys.map(bytes), consistency, revision: 0 })
     }
     case 'scan': {
-      const range = { ...WHOLE_RANGE, from: bytes(asked.prefix), to: endOf(asked.prefix) }
+      const range = { ...WHOLE_RANGE, from: bytes(op.prefix), to: endOf(op.prefix) }
       return read({ keys: [], range, consistency: 'linearizable', revision: 0 })
     }
     default:
-      throw new Error(`${asked.type} has no equivalent in Balsa's unary API`)
+      throw new Error(`${op.type} has no equivalent in Balsa's unary API`)
   }
 }
 
@@ -59,9 +59,9 @@ function write(operation: Operation): Translation {
   return {
     path,
     request: request.encode(commandOf(NO_SESSION, operation)),
-    answerOf(encoded) {
+    parseResponse(encoded) {
       const { revision, succeeded, current } = response.decode(encoded)
-      return { revision, succeeded, previous: seenOf(current) }
+      return { revision, succeeded, previous: toObserved(current) }
     },
     isRefusal: isNotExecuted,
   }
@@ -72,11 +72,11 @@ function read(body: ReadRequest): Translation {
   return {
     path,
     request: request.encode(body),
-    answerOf(encoded) {
+    parseResponse(encoded) {
       const { revision, entries } = response.decode(encoded)
       const found = [...entries]
       const keys = body.range === undefined ? {} : { keys: found.map((entry) => text(entry!.key)) }
-      return { revision, entries: found.map(seenOf), ...keys }
+      return { revision, entries: found.map(toObserved), ...keys }
     },
     isRefusal: isNotExecuted,
   }
@@ -86,7 +86,7 @@ function isNotExecuted(_why: StreamStatus, trailers: Headers | undefined): boole
   return errorIn(trailers)?.notExecuted === true
 }
 
-function seenOf(entry: KeyEntry | undefined): Seen | undefined {
+function toObserved(entry: KeyEntry | undefined): ObservedEntry | undefined {
   if (entry === undefined) return undefined
   const { value, createRevision, modRevision, version } = entry
   return { value: text(value), createRevision, modRevision, version }
@@ -117,61 +117,61 @@ interface EtcdResponse {
 const ETCD_REFUSALS = [errors.noLeader, errors.tooManyRequests, errors.noSpace].map(({ message }) => message)
 
 /** Translates an operation for `etcdserverpb.KV`. */
-export function forEtcd(asked: Asked): Translation {
-  switch (asked.type) {
+export function forEtcd(op: ClientRequest): Translation {
+  switch (op.type) {
     case 'put': {
-      const put = { key: bytes(asked.key), value: bytes(asked.value) }
-      const request = asked.withoutPrevious ? put : { ...put, prev_kv: true }
-      return etcd('Put', request, ({ prev_kv }) => ({ previous: seenInEtcd(prev_kv) }))
+      const put = { key: bytes(op.key), value: bytes(op.value) }
+      const request = op.withoutPrevious ? put : { ...put, prev_kv: true }
+      return etcd('Put', request, ({ prev_kv }) => ({ previous: etcdToObserved(prev_kv) }))
     }
     case 'delete':
-      return etcd('DeleteRange', { key: bytes(asked.key), prev_kv: true }, ({ deleted, prev_kvs }) => ({
+      return etcd('DeleteRange', { key: bytes(op.key), prev_kv: true }, ({ deleted, prev_kvs }) => ({
         succeeded: deleted !== '0',
-        previous: seenInEtcd(prev_kvs[0]),
+        previous: etcdToObserved(prev_kvs[0]),
       }))
     case 'get': {
-      const request = { key: bytes(asked.keys[0]!), ...(asked.stale && { serializable: true }) }
-      return etcd('Range', request, ({ kvs }) => ({ entries: [seenInEtcd(kvs[0])] }))
+      const request = { key: bytes(op.keys[0]!), ...(op.stale && { serializable: true }) }
+      return etcd('Range', request, ({ kvs }) => ({ entries: [etcdToObserved(kvs[0])] }))
     }
     case 'scan':
-      return etcd('Range', rangeOf(asked.prefix), ({ kvs }) => ({
+      return etcd('Range', rangeOf(op.prefix), ({ kvs }) => ({
         keys: namesOf(kvs),
-        entries: kvs.map(seenInEtcd),
+        entries: kvs.map(etcdToObserved),
       }))
     case 'transaction': {
-      const key = bytes(asked.key)
+      const key = bytes(op.key)
       const request = {
-        compare: [{ key, ...comparisonOf(asked.expected) }],
+        compare: [{ key, ...comparisonOf(op.expected) }],
         success: [
-          { request_put: { key, value: bytes(asked.value) } },
-          { request_delete_range: { ...rangeOf(asked.prefix), prev_kv: true } },
-          { request_range: rangeOf(asked.prefix) },
+          { request_put: { key, value: bytes(op.value) } },
+          { request_delete_range: { ...rangeOf(op.prefix), prev_kv: true } },
+          { request_range: rangeOf(op.prefix) },
         ],
         failure: [{ request_range: { key } }],
       }
       return etcd('Txn', request, ({ succeeded, responses: [first, deletion, after] }) => {
-        if (!succeeded) return { succeeded, current: seenInEtcd(first!.response_range.kvs[0]) }
+        if (!succeeded) return { succeeded, current: etcdToObserved(first!.response_range.kvs[0]) }
         const deleted = namesOf(deletion!.response_delete_range.prev_kvs)
         return { succeeded, deleted, keys: namesOf(after!.response_range.kvs) }
       })
     }
     default:
-      throw new Error(`${asked.type} has no equivalent in etcd's API`)
+      throw new Error(`${op.type} has no equivalent in etcd's API`)
   }
 }
 
 function etcd(
   name: string,
   request: object,
-  answerOf: (response: EtcdResponse) => Omit<Answer, 'revision'>,
+  parseResponse: (response: EtcdResponse) => Omit<ClientResponse, 'revision'>,
 ): Translation {
   const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')[name]!
   return {
     path: method.path,
     request: method.requestSerialize(request),
-    answerOf(encoded) {
+    parseResponse(encoded) {
       const response = method.responseDeserialize(Buffer.from(encoded)) as EtcdResponse
-      return { revision: Number(response.header.revision), ...answerOf(response) }
+      return { revision: Number(response.header.revision), ...parseResponse(response) }
     },
     isRefusal: ({ details }) => ETCD_REFUSALS.includes(details),
   }
@@ -191,7 +191,7 @@ function namesOf(entries: readonly KeyValue[]): string[] {
   return entries.map(({ key }) => text(key))
 }
 
-function seenInEtcd(entry: KeyValue | null | undefined): Seen | undefined {
+function etcdToObserved(entry: KeyValue | null | undefined): ObservedEntry | undefined {
   if (entry === null || entry === undefined) return undefined
   return {
     value: text(entry.value),

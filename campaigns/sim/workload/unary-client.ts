@@ -2,14 +2,14 @@ import type { Field } from '../../../src/rpc/http2/hpack.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { status, statusName } from '../../../src/rpc/status.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import { Dice } from '../engine/dice.ts'
-import { CLIENT_PATIENCE_MS } from '../engine/network.ts'
+import { Rng } from '../engine/dice.ts'
+import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
 import type { World } from '../world.ts'
-import { pass } from './client.ts'
-import { type Asked, type Condition, isWrite, type Outcome } from './operation.ts'
+import { transientKeyRequest } from './client.ts'
+import { type ClientRequest, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
 
 /** Enough for a read to arrive while another one waits for its index. */
@@ -31,26 +31,26 @@ export class UnaryClient {
   readonly #process: Process
   readonly #dial: Dial
   /** Keys that are put once and deleted once, oldest first. */
-  readonly #passing: string[] = []
+  readonly #transientKeys: string[] = []
   #working = 0
-  #isOver = false
+  #stopped = false
 
   constructor(world: World, name: string, node: SimulatedNode) {
     this.name = name
     this.#world = world
     this.node = node
     this.#process = new Process(name, world.events)
-    this.#dial = world.network.dialer(this.#process, CLIENT_PATIENCE_MS)
+    this.#dial = world.network.dialer(this.#process, CLIENT_STALL_TIMEOUT_MS)
   }
 
-  begin(): void {
+  start(): void {
     for (let i = 0; i < WORKERS; i++)
       this.#work(`${this.name}.${i}`).catch((error: unknown) => this.#world.threw(error))
   }
 
   /** Stops starting new operations. */
   end(): void {
-    this.#isOver = true
+    this.#stopped = true
   }
 
   /** True if no operation is in progress. */
@@ -59,56 +59,56 @@ export class UnaryClient {
   }
 
   /** Runs one operation outside the workload. */
-  probe(asked: Asked): Promise<Outcome> {
-    return this.#call(asked, forEtcd(asked), [])
+  probe(op: ClientRequest): Promise<Outcome> {
+    return this.#call(op, forEtcd(op), [])
   }
 
   async #work(name: string): Promise<void> {
     const world = this.#world
     const { plan, events, ledger } = world
-    const dice = Dice.of(plan.seed, `worker ${name}`)
-    let life = 0
+    const rng = Rng.of(plan.seed, `worker ${name}`)
+    let generation = 0
     for (let number = 1; ; number++) {
-      await this.#process.sleep(dice.exponential(WORKERS * plan.unaryThinkMs))
-      const chased = dice.chance(CHASING_SHARE) ? await world.nextWrittenKey() : undefined
-      if (this.#isOver) return
-      const isEtcd = dice.chance(0.6)
-      const asked: Asked =
+      await this.#process.sleep(rng.exponential(WORKERS * plan.unaryThinkMs))
+      const chased = rng.chance(CHASING_SHARE) ? await world.nextWrittenKey() : undefined
+      if (this.#stopped) return
+      const isEtcd = rng.chance(0.6)
+      const op: ClientRequest =
         chased === undefined
-          ? this.#choose(dice, isEtcd, `${name}-${number}`)
+          ? this.#choose(rng, isEtcd, `${name}-${number}`)
           : { type: 'get', keys: [chased], stale: false }
-      const headers = isEtcd && dice.chance(0.5) ? NEEDS_LEADER : []
-      const [began, before, starts] = [events.now, ledger.now, this.node.starts]
+      const headers = isEtcd && rng.chance(0.5) ? NEEDS_LEADER : []
+      const [startedAt, before, starts] = [events.now, ledger.now, this.node.starts]
       this.#working++
-      const outcome = await this.#call(asked, isEtcd ? forEtcd(asked) : forBalsa(asked), headers)
+      const outcome = await this.#call(op, isEtcd ? forEtcd(op) : forBalsa(op), headers)
       this.#working--
-      world.ended({ process: `${name}/${life}`, asked, outcome, began, ended: events.now }, before)
-      if (outcome.type === 'unknown') life++
+      world.ended({ process: `${name}/${generation}`, request: op, outcome, startedAt, ended: events.now }, before)
+      if (outcome.type === 'unknown') generation++
       if (outcome.type !== 'ok') continue
       world.countRequest(isEtcd ? 'etcd calls' : 'unary calls')
       const { id, replica } = this.node
-      if (isWrite(asked) && replica !== undefined && starts === this.node.starts)
-        world.invariants.hasOwnWrite(id, outcome.answer.revision, replica.machine.revision)
+      if (isWrite(op) && replica !== undefined && starts === this.node.starts)
+        world.invariants.checkOwnWrite(id, outcome.response.revision, replica.machine.revision)
     }
   }
 
-  #call(asked: Asked, translation: Translation, headers: readonly Field[]): Promise<Outcome> {
+  #call(op: ClientRequest, translation: Translation, headers: readonly Field[]): Promise<Outcome> {
     const { path, request } = translation
     return new Promise((resolve) => {
       const fail = (isRefusal: boolean, code: number, message: string): void =>
         resolve({
-          type: isRefusal || !isWrite(asked) ? 'failed' : 'unknown',
+          type: isRefusal || !isWrite(op) ? 'failed' : 'unknown',
           code: statusName(code),
           message,
         })
       const call = callOver(this.#dial, clientAddress(this.node.id), path, request, headers, {
-        answered(response) {
+        succeeded(response) {
           timer.cancel()
-          resolve({ type: 'ok', answer: translation.answerOf(response) })
+          resolve({ type: 'ok', response: translation.parseResponse(response) })
         },
-        failed(why, trailers) {
+        failed(reason, trailers) {
           timer.cancel()
-          fail(why.unprocessed === true || translation.isRefusal(why, trailers), why.code, why.details)
+          fail(reason.unprocessed === true || translation.isRefusal(reason, trailers), reason.code, reason.details)
         },
       })
       const timer = this.#process.clock.after(this.#world.plan.timeoutMs, () => {
@@ -118,28 +118,28 @@ export class UnaryClient {
     })
   }
 
-  #choose(dice: Dice, isEtcd: boolean, value: string): Asked {
+  #choose(rng: Rng, isEtcd: boolean, value: string): ClientRequest {
     const { plan } = this.#world
-    if (dice.chance(0.25)) return pass(this.#passing, dice, value)
-    const key = `k${dice.below(plan.keys)}`
+    if (rng.chance(0.25)) return transientKeyRequest(this.#transientKeys, rng, value)
+    const key = `k${rng.below(plan.keys)}`
     const other = `k${plan.keys - 1}`
     const keys = isEtcd || key === other ? [key] : [key, other]
-    const roll = dice.below(100)
+    const roll = rng.below(100)
     if (roll < 30) return { type: 'put', key, value, withoutPrevious: roll < 15 }
     if (roll < 36) return { type: 'delete', key }
     if (roll < 50) {
       if (!isEtcd) return { type: 'putMany', puts: keys.map((each, i) => [each, `${value}/${i}`]) }
-      const prefix = `passing c${1 + dice.below(plan.clients)}.0-${1 + dice.below(9)}`
-      return { type: 'transaction', key, expected: this.#condition(dice, key), value, prefix }
+      const prefix = `passing c${1 + rng.below(plan.clients)}.0-${1 + rng.below(9)}`
+      return { type: 'transaction', key, expected: this.#condition(rng, key), value, prefix }
     }
-    if (roll < 65) return { type: 'scan', prefix: dice.pick(['k', 'k', 'passing ']), pageSize: Infinity }
+    if (roll < 65) return { type: 'scan', prefix: rng.pick(['k', 'k', 'passing ']), pageSize: Infinity }
     return { type: 'get', keys, stale: roll >= 95, underLease: !isEtcd && plan.leaseReads && roll < 75 }
   }
 
   /** A condition that holds unless another write comes first. */
-  #condition(dice: Dice, key: string): Condition {
+  #condition(rng: Rng, key: string): Condition {
     const newest = this.#world.ledger.newestOf(key)
     if (newest?.value === undefined) return { absent: true }
-    return dice.chance(0.5) ? { value: newest.value } : { modRevision: newest.revision }
+    return rng.chance(0.5) ? { value: newest.value } : { modRevision: newest.revision }
   }
 }

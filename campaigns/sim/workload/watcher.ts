@@ -2,21 +2,21 @@ import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Change } from '../../../src/client/results.ts'
 import type { Watch } from '../../../src/client/watch.ts'
 import { CompactedError } from '../../../src/errors.ts'
-import { Dice } from '../engine/dice.ts'
+import { Rng } from '../engine/dice.ts'
 import type { Process } from '../engine/process.ts'
 import type { World } from '../world.ts'
 import { describeChange, describeExpected, ExpectedChanges, type Watched } from './expected-changes.ts'
-import { libraryIn } from './library.ts'
+import { createClient } from './library.ts'
 
 /** A watch abandons a node that is unresponsive for this many milliseconds. */
-const SILENCE_MS = 5000
+const SILENCE_TIMEOUT_MS = 5000
 
-const AT_A_TIME = 2
+const CONCURRENT_WATCHES = 2
 
 /** The mean lifetime of a watch while faults are active, in milliseconds. */
 const WATCH_MS = 10_000
 
-interface Asked {
+interface WatchSpec {
   readonly watched: Watched
   /** The start revision. If undefined, the watch starts now. */
   readonly from: number | undefined
@@ -31,7 +31,7 @@ export class SimulatedWatcher {
   readonly #world: World
   readonly #process: Process
   readonly #name: string
-  readonly #dice: Dice
+  readonly #rng: Rng
   readonly #client: BalsaClient
   readonly #current = new Set<WatchCheck>()
 
@@ -39,49 +39,49 @@ export class SimulatedWatcher {
     this.#world = world
     this.#process = process
     this.#name = `${process.name} watching`
-    this.#dice = Dice.of(world.plan.seed, `watchers ${process.name}`)
-    this.#client = libraryIn(process, world, world.ids, this.#dice, () => {
-      for (const check of this.#current) check.moved()
+    this.#rng = Rng.of(world.plan.seed, `watchers ${process.name}`)
+    this.#client = createClient(process, world, world.ids, this.#rng, () => {
+      for (const check of this.#current) check.checkProgress()
     })
   }
 
   /** True if the watches have delivered all changes so far. */
   get isUpToDate(): boolean {
     const checks = [...this.#current]
-    return checks.length === AT_A_TIME && checks.every(({ isUpToDate }) => isUpToDate)
+    return checks.length === CONCURRENT_WATCHES && checks.every(({ isUpToDate }) => isUpToDate)
   }
 
-  begin(): void {
-    for (let i = 0; i < AT_A_TIME; i++) void this.#work()
+  start(): void {
+    for (let i = 0; i < CONCURRENT_WATCHES; i++) void this.#work()
   }
 
   async #work(): Promise<void> {
     const { ledger } = this.#world
     for (let from: number | undefined; ;) {
-      if (from === undefined && this.#dice.chance(0.5))
-        from = Math.max(1, ledger.revision - this.#dice.below(60))
+      if (from === undefined && this.#rng.chance(0.5))
+        from = Math.max(1, ledger.revision - this.#rng.below(60))
       from = await this.#watchFrom(from)
     }
   }
 
   /** Watches for a while. If that fails because of a compaction, returns the revision to resume from. */
   async #watchFrom(from: number | undefined): Promise<number | undefined> {
-    const dice = this.#dice
+    const rng = this.#rng
     const [other] = this.#current
-    const { watched, previous } = other !== undefined && dice.chance(0.5) ? other.asked : this.#draw()
-    const thinkMs = dice.pick([0, 0, 20])
+    const { watched, previous } = other !== undefined && rng.chance(0.5) ? other.spec : this.#randomSpec()
+    const thinkMs = rng.pick([0, 0, 20])
     this.#world.trace.note(this.#name, () => `${JSON.stringify(watched)} from ${from ?? 'now'}`)
-    const watch = this.#client.watch(watched, { fromRevision: from, previous, timeoutMs: SILENCE_MS })
+    const watch = this.#client.watch(watched, { fromRevision: from, previous, timeoutMs: SILENCE_TIMEOUT_MS })
     const check = new WatchCheck(this.#world, this.#name, watch, { watched, from, previous })
     this.#current.add(check)
-    const leave = (): void => {
-      if (this.#world.isTroubled) watch.close()
+    const close = (): void => {
+      if (this.#world.isInjectingFaults) watch.close()
     }
-    const timer = this.#process.clock.after(dice.exponential(WATCH_MS), leave)
+    const timer = this.#process.clock.after(rng.exponential(WATCH_MS), close)
     try {
       for await (const change of watch) {
         check.delivered(change)
-        if (thinkMs > 0 && this.#world.isTroubled) await this.#sleep(dice.exponential(thinkMs))
+        if (thinkMs > 0 && this.#world.isInjectingFaults) await this.#sleep(rng.exponential(thinkMs))
       }
       return undefined
     } catch (error) {
@@ -92,11 +92,11 @@ export class SimulatedWatcher {
     }
   }
 
-  #draw(): Omit<Asked, 'from'> {
-    const dice = this.#dice
-    const key = `k${dice.below(this.#world.plan.keys)}`
-    const watched = dice.pick<Watched>([{ prefix: '' }, { prefix: 'k' }, { prefix: 'passing ' }, { key }])
-    return { watched, previous: dice.chance(0.5) }
+  #randomSpec(): Omit<WatchSpec, 'from'> {
+    const rng = this.#rng
+    const key = `k${rng.below(this.#world.plan.keys)}`
+    const watched = rng.pick<Watched>([{ prefix: '' }, { prefix: 'k' }, { prefix: 'passing ' }, { key }])
+    return { watched, previous: rng.chance(0.5) }
   }
 
   #sleep(milliseconds: number): Promise<void> {
@@ -109,22 +109,22 @@ class WatchCheck {
   readonly #world: World
   readonly #name: string
   readonly #watch: Watch
-  readonly asked: Asked
+  readonly spec: WatchSpec
   /** The highest revision seen in any response when the watch was opened. */
   readonly #seenBefore: number
-  #hasBegun = false
+  #hasStarted = false
   /** Undefined until the watch's start revision is known. */
   #expected: ExpectedChanges | undefined
 
-  constructor(world: World, name: string, watch: Watch, asked: Asked) {
+  constructor(world: World, name: string, watch: Watch, spec: WatchSpec) {
     this.#world = world
     this.#name = name
     this.#watch = watch
-    this.asked = asked
+    this.spec = spec
     this.#seenBefore = world.ledger.now.revision
     void watch.begun.then(() => {
-      this.#hasBegun = true
-      this.moved()
+      this.#hasStarted = true
+      this.checkProgress()
     })
   }
 
@@ -133,25 +133,25 @@ class WatchCheck {
   }
 
   /** Called when the watch starts or receives a message. Its revision must not advance past an undelivered change. */
-  moved(): void {
+  checkProgress(): void {
     const { revision, isOver } = this.#watch
-    if (!this.#hasBegun || (isOver && revision === 0)) return
-    this.#expected ??= this.#begun(revision)
+    if (!this.#hasStarted || (isOver && revision === 0)) return
+    this.#expected ??= this.#started(revision)
     const { next } = this.#expected
     if (next !== undefined && next.now.revision <= revision)
       this.#broken(
-        `the watch is at revision ${revision}, but has not delivered ${describeExpected(next, this.asked.previous)}`,
+        `the watch is at revision ${revision}, but has not delivered ${describeExpected(next, this.spec.previous)}`,
       )
   }
 
   /** Called once the watch's start revision is known. */
-  #begun(revision: number): ExpectedChanges {
+  #started(revision: number): ExpectedChanges {
     const { ledger } = this.#world
-    const { watched, from } = this.asked
+    const { watched, from } = this.spec
     this.#count(from === undefined ? 'begun now' : 'begun in the past')
-    const [least, most] = from === undefined ? [this.#seenBefore, ledger.revision] : [from - 1, from - 1]
-    if (revision < least || revision > most)
-      this.#broken(`it started after revision ${revision}, expected ${least} to ${most}`)
+    const [min, max] = from === undefined ? [this.#seenBefore, ledger.revision] : [from - 1, from - 1]
+    if (revision < min || revision > max)
+      this.#broken(`it started after revision ${revision}, expected ${min} to ${max}`)
     return new ExpectedChanges(ledger, watched, revision + 1)
   }
 
@@ -159,9 +159,9 @@ class WatchCheck {
     const got = describeChange(change)
     this.#world.trace.note(this.#name, () => `receives ${got}`)
     const { next } = this.#expected!
-    const wanted = next === undefined ? 'nothing' : describeExpected(next, this.asked.previous)
+    const wanted = next === undefined ? 'nothing' : describeExpected(next, this.spec.previous)
     if (got !== wanted) this.#broken(`got ${got}, expected ${wanted}`)
-    this.#expected!.pass()
+    this.#expected!.advance()
     this.#count('changes delivered')
   }
 
@@ -183,6 +183,6 @@ class WatchCheck {
   }
 
   #broken(what: string): void {
-    this.#world.broken('watches', `${this.#name} ${JSON.stringify(this.asked)}: ${what}`)
+    this.#world.broken('watches', `${this.#name} ${JSON.stringify(this.spec)}: ${what}`)
   }
 }

@@ -7,13 +7,13 @@ import type { KeyEntry, StateMachine } from '../../kv/types.ts'
 import { readBackup } from '../../storage/backup/content.ts'
 import { type LaterChanges, replayChanges } from '../../storage/backup/replaying.ts'
 import { NodeDisk } from '../../storage/node-disk.ts'
-import { nowhere } from '../../storage/snapshot/builder.ts'
+import { nullDestination } from '../../storage/snapshot/builder.ts'
 import { LevelStateStore } from '../../storage/state/level-state-store.ts'
 import { keyAfter, prefixEnd, WHOLE_RANGE } from '../../wire/range.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { reachOf } from '../catalog.ts'
-import type { Moment, Timeline } from './timeline.ts'
+import type { RestorePoint, Timeline } from './timeline.ts'
 
 /** The approximate batch size for replaying changes and reading entries. */
 const BATCH_BYTES = 256 * 1024
@@ -22,7 +22,7 @@ const BATCH_BYTES = 256 * 1024
 const OVERHEAD_BYTES = 24
 
 /** The backup and the changes that make up a restore point. Each can be read only once. */
-export interface Material {
+export interface RestoreInput {
   /** The name of the base, for messages. */
   readonly name: string
   readonly source: AsyncIterable<Uint8Array>
@@ -33,15 +33,15 @@ export interface Material {
 export type OnRead = (bytes: number) => void
 
 /** Opens a restore point for reading. */
-export function materialOf(
+export function openRestorePoint(
   archive: Archive,
-  { base, revision, untilMs, reached }: Moment,
+  { base, revision, untilMs, reached }: RestorePoint,
   onRead: OnRead,
-): Material {
+): RestoreInput {
   async function* source(): AsyncGenerator<Uint8Array> {
-    for await (const piece of archive.readBase(base)) {
-      onRead(piece.length)
-      yield piece
+    for await (const chunk of archive.readBase(base)) {
+      onRead(chunk.length)
+      yield chunk
     }
   }
   async function* batches(): AsyncGenerator<RevisionRecord[]> {
@@ -75,29 +75,29 @@ export function materialOf(
  * Rebuilds the state in a temporary directory, since it may not fit in memory, and removes it after `use` finishes.
  */
 export async function withState(
-  { name, source, changes }: Material,
+  { name, source, changes }: RestoreInput,
   clock: Clock,
   use?: (state: StateMachine) => Promise<void>,
 ): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), 'balsa-archive-'))
+  const dir = await mkdtemp(join(tmpdir(), 'balsa-archive-'))
   try {
     const store = new LevelStateStore({
-      disk: await NodeDisk.open(folder),
+      disk: await NodeDisk.open(dir),
       name: 'state',
       clock,
       createIfMissing: true,
     })
     await store.open()
     try {
-      const keptOpen = { write: store.write.bind(store), close: async () => {} }
-      await readBackup(source, { name, destination: { ...nowhere(), store: keptOpen } })
+      const nonClosingStore = { write: store.write.bind(store), close: async () => {} }
+      await readBackup(source, { name, destination: { ...nullDestination(), store: nonClosingStore } })
       const state = await replayChanges(store, changes)
       await use?.(state)
     } finally {
       await store.close()
     }
   } finally {
-    await rm(folder, { recursive: true, force: true })
+    await rm(dir, { recursive: true, force: true })
   }
 }
 
@@ -128,7 +128,7 @@ export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead
       next === undefined ? end.revision : Math.min(next.revision, reachOf(catalog, base.revision))
     try {
       await withState(
-        materialOf(archive, { base, revision, untilMs: next?.timeMs ?? Infinity }, onRead),
+        openRestorePoint(archive, { base, revision, untilMs: next?.timeMs ?? Infinity }, onRead),
         clock,
       )
     } catch (error) {

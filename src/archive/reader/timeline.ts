@@ -5,7 +5,7 @@ import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
 
 /** A past state of the archived cluster, and the base to rebuild it from. */
-export interface Moment {
+export interface RestorePoint {
   readonly base: Base
   readonly revision: number
   /**
@@ -31,8 +31,8 @@ export class Timeline {
     this.catalog = catalog
     this.#formatTime = formatTime
     this.end = {
-      revision: segments.reduce((most, { last }) => Math.max(most, last), bases.at(-1)!.revision),
-      timeMs: [...bases, ...segments].reduce((most, { timeMs }) => Math.max(most, timeMs), 0),
+      revision: segments.reduce((max, { last }) => Math.max(max, last), bases.at(-1)!.revision),
+      timeMs: [...bases, ...segments].reduce((max, { timeMs }) => Math.max(max, timeMs), 0),
     }
   }
 
@@ -72,16 +72,16 @@ export class Timeline {
    *
    * @param newestBase bases after this revision are ignored
    */
-  atRevision(revision: number, newestBase = revision): Moment {
+  atRevision(revision: number, newestBase = revision): RestorePoint {
     if (revision > this.end.revision) {
       const message = `Revision ${revision} is after the end of the archive, which has ${this.extent}.`
       throw new InvalidArgumentError(message, { reason: 'FUTURE_REVISION' })
     }
     const limit = Math.min(revision, newestBase)
     const base = this.catalog.bases.findLast((base) => base.revision <= limit)
-    if (base === undefined) throw this.#tooOld(`Revision ${limit}`)
+    if (base === undefined) throw this.#tooOldError(`Revision ${limit}`)
     const reach = reachOf(this.catalog, base.revision)
-    if (reach < revision) throw this.#inGap(`Revision ${revision}`, reach)
+    if (reach < revision) throw this.#gapError(`Revision ${revision}`, reach)
     return { base, revision, untilMs: this.end.timeMs, reached: this.end.revision }
   }
 
@@ -89,25 +89,25 @@ export class Timeline {
    * Finds the restore point that includes all changes up to a time and none after it. Throws like `atRevision`, and
    * also if missing timestamps make the result ambiguous.
    */
-  async atTime(untilMs: number, newestBase = Infinity): Promise<Moment> {
+  async atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
     const time = this.#formatTime(untilMs)
     const base = this.catalog.bases.findLast(
       ({ timeMs, revision }) => timeMs <= untilMs && revision <= newestBase,
     )
-    if (base === undefined) throw this.#tooOld(time)
+    if (base === undefined) throw this.#tooOldError(time)
     const reach = reachOf(this.catalog, base.revision)
     let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
     let undated = 0
-    let hasUndatedRights = false
+    let hasUndatedAccessChange = false
     for await (const record of this.archive.records(revision, reach, base.timeMs)) {
       const { changes, rights, sequence, timeMs } = record
       if (timeMs === undefined) {
         if (changes.length > 0) undated = record.revision
-        else hasUndatedRights ||= rights !== undefined && sequence !== undefined
+        else hasUndatedAccessChange ||= rights !== undefined && sequence !== undefined
       } else if (timeMs <= untilMs) {
         // An event can also have a later revision than the last change, on a standby or after a promotion.
         revision = record.revision
-        hasUndatedRights = false
+        hasUndatedAccessChange = false
       } else if (changes.length > 0 || sequence !== undefined) break
     }
     if (undated > revision) {
@@ -115,12 +115,12 @@ export class Timeline {
         `Cannot determine whether revisions ${revision + 1} to ${undated} were written before or after ${time}. ` + 'Inspect them with `balsa archive log`, then pass --revision.',
       )
     }
-    if (hasUndatedRights && untilMs < this.end.timeMs) {
+    if (hasUndatedAccessChange && untilMs < this.end.timeMs) {
       throw new InvalidArgumentError(
         `Cannot determine whether users or roles were changed before or after ${time}. ` + `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
-    if (revision === reach && reach < this.end.revision) throw this.#inGap(time, reach)
+    if (revision === reach && reach < this.end.revision) throw this.#gapError(time, reach)
     return { base, revision, untilMs, reached: this.end.revision }
   }
 
@@ -151,12 +151,12 @@ export class Timeline {
     return reached
   }
 
-  #tooOld(what: string): Error {
-    const message = `${what} is before the beginning of the archive, which has ${this.extent}.`
+  #tooOldError(subject: string): Error {
+    const message = `${subject} is before the beginning of the archive, which has ${this.extent}.`
     return new CompactedError(message, { oldestRevision: this.catalog.bases[0]!.revision })
   }
 
-  #inGap(what: string, reach: number): Error {
+  #gapError(subject: string, reach: number): Error {
     const next = this.catalog.bases.find(({ revision }) => revision > reach)
     if (next === undefined) {
       return new DamagedDataError(
@@ -164,7 +164,7 @@ export class Timeline {
       )
     }
     return new CompactedError(
-      `${what} is in a gap in the archive. The nearest restore points are --revision ${reach} ` + `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
+      `${subject} is in a gap in the archive. The nearest restore points are --revision ${reach} ` + `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
     )
   }
 }

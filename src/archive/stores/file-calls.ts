@@ -1,11 +1,11 @@
 /** Half of Node's file I/O thread pool. The log and the state store need the rest. */
-const MOST_THREADS = 2
+const MAX_THREADS = 2
 
 /** The directories with a call in progress. This is process-wide, like the thread pool. */
 const busy = new Set<string>()
 
 /** Queued calls, oldest first. */
-const waiting = new Set<{ readonly folder: string; readonly begin: () => void }>()
+const waiting = new Set<{ readonly folder: string; readonly start: () => void }>()
 
 /**
  * Runs a file system call once no other call is in progress for its directory. A call to a hung network share cannot
@@ -14,36 +14,36 @@ const waiting = new Set<{ readonly folder: string; readonly begin: () => void }>
  *
  * @param signal aborts the wait, but not the call
  */
-export async function inTurn<T>(folder: string, call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-  if (!take(folder)) await turnOf(folder, signal)
+export async function runQueued<T>(dir: string, call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  if (!tryAcquire(dir)) await waitForTurn(dir, signal)
   try {
     return await call()
   } finally {
-    busy.delete(folder)
-    for (const waiter of waiting) if (take(waiter.folder)) waiter.begin()
+    busy.delete(dir)
+    for (const waiter of waiting) if (tryAcquire(waiter.folder)) waiter.start()
   }
 }
 
-function take(folder: string): boolean {
-  if (busy.has(folder) || busy.size >= MOST_THREADS) return false
-  busy.add(folder)
+function tryAcquire(dir: string): boolean {
+  if (busy.has(dir) || busy.size >= MAX_THREADS) return false
+  busy.add(dir)
   return true
 }
 
-function turnOf(folder: string, signal: AbortSignal | undefined): Promise<void> {
+function waitForTurn(dir: string, signal: AbortSignal | undefined): Promise<void> {
   signal?.throwIfAborted()
   return new Promise((resolve, reject) => {
-    const waiter = { folder, begin }
-    function begin(): void {
+    const waiter = { folder: dir, begin: start }
+    function start(): void {
       waiting.delete(waiter)
-      signal?.removeEventListener('abort', giveUp)
+      signal?.removeEventListener('abort', onAbort)
       resolve()
     }
-    function giveUp(): void {
+    function onAbort(): void {
       waiting.delete(waiter)
       reject(signal!.reason as Error)
     }
     waiting.add(waiter)
-    signal?.addEventListener('abort', giveUp, { once: true })
+    signal?.addEventListener('abort', onAbort, { once: true })
   })
 }

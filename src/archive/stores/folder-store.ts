@@ -3,13 +3,13 @@ import type { Dirent } from 'node:fs'
 import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join, posix, resolve } from 'node:path'
 import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
-import { PRIVATE_FILE } from '../../storage/private-directory.ts'
+import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { syncDirectory } from '../../storage/sync.ts'
-import { inTurn } from './file-calls.ts'
+import { runQueued } from './file-calls.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 
 /** Files are written to this subdirectory and moved up once complete. */
-const UNFINISHED = '.unfinished'
+const UNFINISHED_DIR = '.unfinished'
 
 /** An unfinished file that has not grown for this long was left behind by a crash. */
 const ABANDONED_MS = 3_600_000
@@ -23,7 +23,7 @@ const SYNC_BYTES = 16 * 1024 * 1024
  * Stores objects as files that only their owner can read. Avoids locks and links, which network shares may not
  * support.
  */
-export class FolderStore implements ObjectStore {
+export class DirectoryStore implements ObjectStore {
   readonly location: string
   readonly #signal: AbortSignal | undefined
 
@@ -35,16 +35,16 @@ export class FolderStore implements ObjectStore {
 
   async put(name: string, content: Content): Promise<void> {
     const path = join(this.location, name)
-    const temporary = join(dirname(path), UNFINISHED, randomUUID())
-    await this.#call(() => makeFolder(dirname(temporary))).catch(this.#fail)
-    const file = await this.#call(() => open(temporary, 'wx', PRIVATE_FILE)).catch(this.#fail)
+    const temporary = join(dirname(path), UNFINISHED_DIR, randomUUID())
+    await this.#call(() => makeDir(dirname(temporary))).catch(this.#fail)
+    const file = await this.#call(() => open(temporary, 'wx', PRIVATE_FILE_MODE)).catch(this.#fail)
     try {
       // Best-effort cleanup: a failure must not keep changes from being archived.
       await this.#call(() => removeAbandoned(temporary)).catch(() => {})
       let unsynced = 0
-      for await (const piece of content) {
-        await this.#call(() => file.writeFile(piece)).catch(this.#fail)
-        unsynced += piece.length
+      for await (const chunk of content) {
+        await this.#call(() => file.writeFile(chunk)).catch(this.#fail)
+        unsynced += chunk.length
         if (unsynced < SYNC_BYTES) continue
         await this.#call(() => file.datasync()).catch(this.#fail)
         unsynced = 0
@@ -53,7 +53,7 @@ export class FolderStore implements ObjectStore {
         await file.sync()
         await file.close()
         await rename(temporary, path)
-        await syncFolder(dirname(path))
+        await syncDirIfSupported(dirname(path))
       }).catch(this.#fail)
     } catch (error) {
       await this.#cleanUp(() => file.close().finally(() => rm(temporary, { force: true })))
@@ -63,7 +63,7 @@ export class FolderStore implements ObjectStore {
 
   async *get(name: string): AsyncGenerator<Uint8Array> {
     const fail = (error: unknown): never => {
-      if (isGone(error)) throw new MissingObjectError(this, name)
+      if (isMissing(error)) throw new MissingObjectError(this, name)
       return this.#fail(error)
     }
     const file = await this.#call(() => open(join(this.location, name))).catch(fail)
@@ -79,40 +79,40 @@ export class FolderStore implements ObjectStore {
     }
   }
 
-  async list(folder: string): Promise<StoredObject[]> {
+  async list(dir: string): Promise<StoredObject[]> {
     const objects: StoredObject[] = []
-    for (const entry of await this.#entries(folder)) {
-      const name = posix.join(folder, entry.name)
+    for (const entry of await this.#entries(dir)) {
+      const name = posix.join(dir, entry.name)
       const stats = await this.#call(() => stat(join(this.location, name))).catch((error) =>
-        isGone(error) ? undefined : this.#fail(error),
+        isMissing(error) ? undefined : this.#fail(error),
       )
       if (stats?.isFile()) objects.push({ name, bytes: stats.size })
     }
     return objects
   }
 
-  async folders(): Promise<string[]> {
+  async directories(): Promise<string[]> {
     const folders = (await this.#entries('')).filter((entry) => entry.isDirectory())
-    return folders.map(({ name }) => name).filter((name) => name !== UNFINISHED)
+    return folders.map(({ name }) => name).filter((name) => name !== UNFINISHED_DIR)
   }
 
   async delete(name: string): Promise<void> {
     await this.#call(() => rm(join(this.location, name), { force: true })).catch(this.#fail)
   }
 
-  #entries(folder: string): Promise<Dirent[]> {
-    return this.#call(() => readdir(join(this.location, folder), { withFileTypes: true })).catch((error) =>
+  #entries(dir: string): Promise<Dirent[]> {
+    return this.#call(() => readdir(join(this.location, dir), { withFileTypes: true })).catch((error) =>
       hasCode(error, 'ENOENT') ? [] : this.#fail(error),
     )
   }
 
   #call<T>(call: () => Promise<T>): Promise<T> {
-    return inTurn(this.location, call, this.#signal)
+    return runQueued(this.location, call, this.#signal)
   }
 
   /** Runs a call even if the signal is aborted, and ignores errors. */
   #cleanUp(call: () => Promise<void>): Promise<void> {
-    return inTurn(this.location, call).catch(() => {})
+    return runQueued(this.location, call).catch(() => {})
   }
 
   readonly #fail = (cause: unknown): never => {
@@ -126,13 +126,13 @@ export class FolderStore implements ObjectStore {
   }
 }
 
-async function makeFolder(path: string): Promise<void> {
+async function makeDir(path: string): Promise<void> {
   const outermost = await mkdir(path, { recursive: true, mode: 0o700 })
   if (outermost === undefined) return
-  for (let made = path; made.startsWith(outermost); made = dirname(made)) await syncFolder(dirname(made))
+  for (let created = path; created.startsWith(outermost); created = dirname(created)) await syncDirIfSupported(dirname(created))
 }
 
-async function syncFolder(path: string): Promise<void> {
+async function syncDirIfSupported(path: string): Promise<void> {
   try {
     await syncDirectory(path)
   } catch (error) {
@@ -151,7 +151,7 @@ async function removeAbandoned(newFile: string): Promise<void> {
 }
 
 /** NFS returns ESTALE for a file that another machine has deleted. */
-function isGone(error: unknown): boolean {
+function isMissing(error: unknown): boolean {
   return hasCode(error, 'ENOENT', 'ESTALE')
 }
 

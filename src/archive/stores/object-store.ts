@@ -24,9 +24,9 @@ export interface ObjectStore {
    * Lists the objects directly in a directory, in any order. A missing directory counts as empty. Never returns a
    * partial listing.
    */
-  list(folder: string): Promise<StoredObject[]>
+  list(dir: string): Promise<StoredObject[]>
   /** Lists the names of the top-level directories. */
-  folders(): Promise<string[]>
+  directories(): Promise<string[]>
   /** Deletes an object, if it exists. */
   delete(name: string): Promise<void>
 }

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../errors.ts'
-import { FolderStore } from './folder-store.ts'
+import { DirectoryStore } from './folder-store.ts'
 import type { ObjectStore } from './object-store.ts'
 import type { S3Options } from './s3-bucket.ts'
 
@@ -17,5 +17,5 @@ export async function openStore(location: string, options: S3Options = {}): Prom
     throw new InvalidArgumentError(
       'The archive location must be a directory or s3://BUCKET/PATH.',
     )
-  return new FolderStore(location, options.signal)
+  return new DirectoryStore(location, options.signal)
 }

@@ -13,7 +13,7 @@ export interface S3Options {
   /** Aborts all current and future S3 requests. */
   readonly signal?: AbortSignal
   /** A request fails if nothing is sent or received for this long. */
-  readonly silenceMs?: number
+  readonly idleTimeoutMs?: number
   readonly clock?: Clock
 }
 
@@ -33,8 +33,8 @@ export interface S3Response {
   readonly code: string | undefined
 }
 
-const SILENCE_MS = 20_000
-const RETRY_PAUSES_MS = [100, 400, 1000]
+const IDLE_TIMEOUT_MS = 20_000
+const RETRY_DELAYS_MS = [100, 400, 1000]
 
 /** Sends signed requests to a bucket. Retries transient failures, and turns the rest into actionable errors. */
 export class S3Bucket {
@@ -48,19 +48,19 @@ export class S3Bucket {
 
   async send(method: string, key: string, request: S3Request = {}): Promise<S3Response> {
     const { clock = systemClock({ keepAlive: true }) } = this.#options
-    for (const pauseMs of RETRY_PAUSES_MS) {
+    for (const delayMs of RETRY_DELAYS_MS) {
       try {
         return await this.#sendOnce(method, key, request)
       } catch (error) {
         if (!(error instanceof UnavailableError)) throw error
       }
-      await new Promise<void>((resolve) => clock.after(pauseMs, resolve))
+      await new Promise<void>((resolve) => clock.after(delayMs, resolve))
     }
     return this.#sendOnce(method, key, request)
   }
 
   async #sendOnce(method: string, key: string, request: S3Request): Promise<S3Response> {
-    const { env = process.env, signal, silenceMs = SILENCE_MS } = this.#options
+    const { env = process.env, signal, idleTimeoutMs = IDLE_TIMEOUT_MS } = this.#options
     const { body = Buffer.alloc(0), query = {}, expected = [] } = request
     // Read on every request, so that rotated credentials take effect without a restart.
     const settings = await s3Settings(env)
@@ -80,15 +80,15 @@ export class S3Bucket {
       url: url.href,
       headers,
     }).sign()
-    const options = { method, headers: Object.fromEntries(signed.headers), ca, signal, timeout: silenceMs }
-    const response = await exchange(url, options, body).catch((error: NodeJS.ErrnoException) => {
+    const options = { method, headers: Object.fromEntries(signed.headers), ca, signal, timeout: idleTimeoutMs }
+    const response = await sendRequest(url, options, body).catch((error: NodeJS.ErrnoException) => {
       if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
       throw new UnavailableError(
         `S3 at ${url.origin} is unreachable (${error.message || error.code}). Check the network and AWS_ENDPOINT_URL.`,
       )
     })
     if (response.code === undefined || expected.includes(response.code)) return response
-    throw refusal(
+    throw responseError(
       `S3 at ${url.origin} returned ${response.code} for ${method} s3://${this.#name}/${key}.`,
       response,
       region,
@@ -110,7 +110,7 @@ export function bucketUrl(
 }
 
 /** Parses an XML document with the given root element. Returns undefined for anything else. */
-export function documentIn<T>(body: Buffer, root: string): Partial<T> | undefined {
+export function parseDocument<T>(body: Buffer, root: string): Partial<T> | undefined {
   const isArray = (name: string): boolean => name === 'Contents' || name === 'CommonPrefixes'
   try {
     const parser = new XMLParser({
@@ -128,20 +128,20 @@ export function documentIn<T>(body: Buffer, root: string): Partial<T> | undefine
   }
 }
 
-function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S3Response> {
+function sendRequest(url: URL, options: RequestOptions, content: Buffer): Promise<S3Response> {
   return new Promise((resolve, reject) => {
     const request = (url.protocol === 'http:' ? http : https).request(url, options, (response) => {
       const { statusCode: status = 0, headers } = response
       response
         .toArray()
-        .then((pieces: Buffer[]) => {
-          const body = Buffer.concat(pieces)
+        .then((chunks: Buffer[]) => {
+          const body = Buffer.concat(chunks)
           // Completing a multipart upload can fail after status 200 has been sent.
           const error =
             status >= 300 || options.method === 'POST'
-              ? documentIn<{ Code: string }>(body, 'Error')
+              ? parseDocument<{ Code: string }>(body, 'Error')
               : undefined
-          const code = error || status >= 300 ? (wordIn(error?.Code) ?? `HTTP ${status}`) : undefined
+          const code = error || status >= 300 ? (safeToken(error?.Code) ?? `HTTP ${status}`) : undefined
           resolve({ status, headers, body, code })
         })
         .catch(reject)
@@ -152,15 +152,15 @@ function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S
 }
 
 /** Omits the server's error message, which may quote the credentials. */
-function refusal(problem: string, { status, code, headers, body }: S3Response, region: string): Error {
-  const wanted = wordIn(
-    headers['x-amz-bucket-region'] ?? documentIn<{ Region: string }>(body, 'Error')?.Region,
+function responseError(problem: string, { status, code, headers, body }: S3Response, region: string): Error {
+  const bucketRegion = safeToken(
+    headers['x-amz-bucket-region'] ?? parseDocument<{ Region: string }>(body, 'Error')?.Region,
   )
   if (status >= 500 || [200, 408, 429].includes(status) || code === 'RequestTimeout')
     return new UnavailableError(`${problem} Try again later.`)
   if (code === 'NoSuchBucket') return new InvalidArgumentError(`${problem} Create the bucket first.`)
-  if (wanted !== undefined && wanted !== region)
-    return new InvalidArgumentError(`${problem} Set AWS_REGION to ${wanted}.`)
+  if (bucketRegion !== undefined && bucketRegion !== region)
+    return new InvalidArgumentError(`${problem} Set AWS_REGION to ${bucketRegion}.`)
   if (code === 'RequestTimeTooSkewed')
     return new PermissionDeniedError(`${problem} Correct this machine's clock.`)
   if (status === 401 || status === 403 || code === 'ExpiredToken' || code === 'InvalidToken')
@@ -168,6 +168,6 @@ function refusal(problem: string, { status, code, headers, body }: S3Response, r
   return new InvalidArgumentError(`${problem} Check the bucket name, AWS_ENDPOINT_URL and AWS_REGION.`)
 }
 
-function wordIn(value: unknown): string | undefined {
+function safeToken(value: unknown): string | undefined {
   return typeof value === 'string' && /^[\w.-]{1,64}$/.test(value) ? value : undefined
 }

@@ -36,9 +36,9 @@ export async function listAll(
   prefix: string,
   fetchPage: (query: Record<string, string>) => Promise<Partial<Page>>,
 ): Promise<Listing> {
-  const fail = (why: string): never => {
+  const fail = (reason: string): never => {
     throw new InvalidArgumentError(
-      `The listing of ${location} may be incomplete: ${why}. Check AWS_ENDPOINT_URL, and that the store is S3-compatible.`,
+      `The listing of ${location} may be incomplete: ${reason}. Check AWS_ENDPOINT_URL, and that the store is S3-compatible.`,
     )
   }
   const keyOf = (text: unknown) => decodeKey(text, prefix) ?? fail('it contains a key outside the requested path')
@@ -73,7 +73,7 @@ export async function listAll(
     } else {
       if (isTruncated !== 'true') fail('a page is incomplete or does not indicate whether it is the last')
       // Stores that support only ListObjects V1 ignore `list-type`. They resume after a key, and may omit NextMarker.
-      const marker = decodeKey(page.NextMarker, prefix) ?? keys.sort(byBytes).at(-1)
+      const marker = decodeKey(page.NextMarker, prefix) ?? keys.sort(compareBytes).at(-1)
       cursor = { marker: marker ?? fail('it is truncated, with no token or marker to continue from') }
     }
 
@@ -92,6 +92,6 @@ function decodeKey(text: unknown, prefix: string): string | undefined {
   return [unescape(text.replaceAll('+', ' ')), unescape(text), text].find((key) => key.startsWith(prefix))
 }
 
-function byBytes(a: string, b: string): number {
+function compareBytes(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b))
 }

@@ -27,10 +27,10 @@ type Profile = Readonly<Record<string, string | undefined>>
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
   const name = env.AWS_PROFILE || 'default'
-  const read = (path: string | undefined, usual: string): Promise<string> | string => {
-    if (path) return namedFile(path)
+  const read = (path: string | undefined, defaultName: string): Promise<string> | string => {
+    if (path) return readConfiguredFile(path)
     // A service may not have access to its home directory.
-    return env.HOME ? readFile(join(env.HOME, '.aws', usual)).then(textOf, () => '') : ''
+    return env.HOME ? readFile(join(env.HOME, '.aws', defaultName)).then(textOf, () => '') : ''
   }
   const profile = {
     ...sectionOf(await read(env.AWS_CONFIG_FILE, 'config'), name === 'default' ? name : `profile ${name}`),
@@ -44,7 +44,7 @@ export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
     credentials: credentialsOf(env, profile, name),
     region,
     endpoint: endpoint ? endpointOf(endpoint) : undefined,
-    ca: ca ? await namedFile(ca) : undefined,
+    ca: ca ? await readConfiguredFile(ca) : undefined,
   }
 }
 
@@ -91,7 +91,7 @@ function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes) === 'utf-16le' ? 'utf-16le' : 'utf-8').decode(bytes)
 }
 
-function namedFile(path: string): Promise<string> {
+function readConfiguredFile(path: string): Promise<string> {
   return readFile(path).then(textOf, (cause: NodeJS.ErrnoException) => {
     throw new InvalidArgumentError(
       `Cannot read the file ${path}, which the S3 settings refer to (${cause.code}).`,

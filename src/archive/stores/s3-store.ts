@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { InvalidArgumentError } from '../../errors.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
-import { documentIn, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
+import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
 
 /**
@@ -37,7 +37,7 @@ export class S3Store implements ObjectStore {
       for await (const body of partsOf(content)) {
         if (parts.length === 0 && body.length < PART_BYTES)
           return void (await this.#bucket.send('PUT', key, { body }))
-        uploadId ||= await this.#beginUpload(key)
+        uploadId ||= await this.#startUpload(key)
         const partNumber = String(parts.length + 1)
         const { headers } = await this.#bucket.send('PUT', key, { query: { partNumber, uploadId }, body })
         parts.push(`<Part><PartNumber>${partNumber}</PartNumber><ETag>${headers.etag}</ETag></Part>`)
@@ -56,25 +56,25 @@ export class S3Store implements ObjectStore {
   }
 
   async *get(name: string): AsyncGenerator<Uint8Array> {
-    for (let at = 0, size = Infinity; at < size;) {
+    for (let offset = 0, size = Infinity; offset < size;) {
       const { code, headers, body } = await this.#bucket.send('GET', this.#prefix + name, {
-        headers: { range: `bytes=${at}-${at + PART_BYTES - 1}` },
+        headers: { range: `bytes=${offset}-${offset + PART_BYTES - 1}` },
         expected: ['NoSuchKey', 'InvalidRange'],
       })
       if (code === 'NoSuchKey') throw new MissingObjectError(this, name)
       if (code === 'InvalidRange' || body.length === 0) return
       yield body
-      at += body.length
-      size = Number(headers['content-range']?.split('/')[1] ?? at)
+      offset += body.length
+      size = Number(headers['content-range']?.split('/')[1] ?? offset)
     }
   }
 
-  async list(folder: string): Promise<StoredObject[]> {
-    const { objects } = await this.#list(folder)
-    return Array.from(objects, ([key, bytes]) => ({ name: posix.join(folder, posix.basename(key)), bytes }))
+  async list(dir: string): Promise<StoredObject[]> {
+    const { objects } = await this.#list(dir)
+    return Array.from(objects, ([key, bytes]) => ({ name: posix.join(dir, posix.basename(key)), bytes }))
   }
 
-  async folders(): Promise<string[]> {
+  async directories(): Promise<string[]> {
     const { prefixes } = await this.#list('')
     return Array.from(prefixes, (prefix) => posix.basename(prefix))
   }
@@ -83,23 +83,23 @@ export class S3Store implements ObjectStore {
     await this.#bucket.send('DELETE', this.#prefix + name, { expected: ['NoSuchKey'] })
   }
 
-  async #beginUpload(key: string): Promise<string> {
+  async #startUpload(key: string): Promise<string> {
     const response = await this.#bucket.send('POST', key, { query: { uploads: '' } })
     return this.#document<{ UploadId: string }>(response, 'InitiateMultipartUploadResult').UploadId!
   }
 
-  #list(folder: string): Promise<Listing> {
-    return listAll(this.location, this.#prefix + (folder && `${folder}/`), async (query) => {
+  #list(dir: string): Promise<Listing> {
+    return listAll(this.location, this.#prefix + (dir && `${dir}/`), async (query) => {
       const response = await this.#bucket.send('GET', '', { query })
       // The parser accepts truncated documents.
-      const isWhole = response.body.includes('</ListBucketResult>')
+      const isComplete = response.body.includes('</ListBucketResult>')
       const page = this.#document<Page>(response, 'ListBucketResult')
-      return isWhole ? page : {}
+      return isComplete ? page : {}
     })
   }
 
   #document<T>({ body }: S3Response, root: string): Partial<T> {
-    const document = documentIn<T>(body, root)
+    const document = parseDocument<T>(body, root)
     if (document !== undefined) return document
     throw new InvalidArgumentError(
       `The server for ${this.location} did not return a valid S3 response. Check AWS_ENDPOINT_URL.`,
@@ -109,16 +109,16 @@ export class S3Store implements ObjectStore {
 
 /** Splits content into one or more parts. All but the last have the same size, as some stores require. */
 async function* partsOf(content: Content): AsyncGenerator<Buffer<ArrayBuffer>> {
-  let pieces: Uint8Array[] = []
+  let chunks: Uint8Array[] = []
   let bytes = 0
-  for await (const piece of content) {
-    pieces.push(piece)
-    bytes += piece.length
+  for await (const chunk of content) {
+    chunks.push(chunk)
+    bytes += chunk.length
     while (bytes > PART_BYTES) {
-      yield Buffer.concat(pieces, PART_BYTES)
+      yield Buffer.concat(chunks, PART_BYTES)
       bytes -= PART_BYTES
-      pieces = [piece.subarray(-bytes)]
+      chunks = [chunk.subarray(-bytes)]
     }
   }
-  yield Buffer.concat(pieces)
+  yield Buffer.concat(chunks)
 }

@@ -1,9 +1,9 @@
 import type { Logger } from 'pino'
-import { atMost, type Clock, timeOfDay } from '../../clock.ts'
+import { waitAtMost, type Clock, timeOfDay } from '../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../errors.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { ArchiveStatus } from '../../wire/archive.ts'
-import { type ArchiveSettings, type Mirroring, newArchiveFolder } from '../../wire/mirroring.ts'
+import { type ArchiveSettings, type Mirroring, newArchiveDirName } from '../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
@@ -13,8 +13,8 @@ import { isBaseDue, mergeSegments, prune } from '../upkeep.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
-import { conflictOf, endOf } from './resuming.ts'
-import { Routine } from './routine.ts'
+import { findConflict, findResumePosition } from './resuming.ts'
+import { PeriodicTask } from './routine.ts'
 
 /** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
 const SEGMENT_BYTES = 8 * 1024 * 1024
@@ -24,13 +24,13 @@ const CHANGE_BYTES = 256
 const TURN_MS = 4
 
 /** The maximum interval between catalog checks. */
-const UPKEEP_MS = 60_000
+const MAINTENANCE_MS = 60_000
 /** How long stopping waits for the last changes to be written. */
 const FLUSH_MS = 3000
 /** The interval at which a persistent failure is logged again. */
 const REMINDER_MS = 10 * 60_000
 
-export interface ArchiverParts {
+export interface ArchiverDeps {
   readonly replica: Pick<Replica, 'machine' | 'randomBytes' | 'snapshot' | 'store'>
   readonly author: BaseAuthor
   readonly clock: Clock
@@ -49,10 +49,10 @@ export interface ArchiverParts {
 export class Archiver {
   readonly #settings: ArchiveSettings
   readonly #journal: Journal
-  readonly #parts: ArchiverParts
+  readonly #deps: ArchiverDeps
   readonly #signal: AbortSignal
-  readonly #changes: Routine
-  readonly #upkeep: Routine
+  readonly #changes: PeriodicTask
+  readonly #maintenance: PeriodicTask
   #archive: Archive | undefined
   /** The end of the changes stored at the target. Undefined until the target has responded. */
   #position: FeedPosition | undefined
@@ -74,30 +74,30 @@ export class Archiver {
   /** The revision of the newest base, which may still be uploading; Infinity while its snapshot is taken. */
   #baseRevision = 0
   #warning = ''
-  #complainedAt: number | undefined
+  #errorLoggedAt: number | undefined
 
-  constructor(settings: ArchiveSettings, journal: Journal, signal: AbortSignal, parts: ArchiverParts) {
+  constructor(settings: ArchiveSettings, journal: Journal, signal: AbortSignal, deps: ArchiverDeps) {
     this.#signal = signal
     this.#settings = settings
     this.#journal = journal
-    this.#parts = parts
+    this.#deps = deps
     this.#caughtUpAt = this.#now
     const { lagMs } = settings
-    const ended = (): void => this.#logHealth()
+    const onRunEnd = (): void => this.#logHealth()
     // The other half of the allowed lag is reserved for the upload.
-    this.#changes = new Routine(parts.clock, signal, lagMs / 2, () => this.#writeChanges(), ended)
-    this.#upkeep = new Routine(parts.clock, signal, this.#upkeepMs, () => this.#keepUp(), ended)
+    this.#changes = new PeriodicTask(deps.clock, signal, lagMs / 2, () => this.#writeChanges(), onRunEnd)
+    this.#maintenance = new PeriodicTask(deps.clock, signal, this.#maintenanceMs, () => this.#maintain(), onRunEnd)
     void this.#changes.run()
     // A third task checks the lag, because the other two never finish while the target hangs.
-    void new Routine(parts.clock, signal, this.#upkeepMs, async () => {}, ended).run()
+    void new PeriodicTask(deps.clock, signal, this.#maintenanceMs, async () => {}, onRunEnd).run()
   }
 
   get #now(): number {
-    return timeOfDay(this.#parts.clock)
+    return timeOfDay(this.#deps.clock)
   }
 
-  get #upkeepMs(): number {
-    return Math.min(UPKEEP_MS, 12 * this.#settings.lagMs)
+  get #maintenanceMs(): number {
+    return Math.min(MAINTENANCE_MS, 12 * this.#settings.lagMs)
   }
 
   /** The revision after which the history is still needed. */
@@ -106,20 +106,20 @@ export class Archiver {
   }
 
   get progress(): Omit<ArchiveStatus, keyof ArchiveSettings> {
-    const sinceMs = Math.min(this.#broken?.sinceMs ?? Infinity, this.#waitingSinceMs)
+    const sinceMs = Math.min(this.#broken?.sinceMs ?? Infinity, this.#pendingSinceMs)
     return {
       revision: this.#broken?.revision ?? this.neededRevision,
       behindMs: sinceMs === Infinity ? 0 : Math.max(1, this.#now - sinceMs),
       baseAtMs: this.#baseAtMs,
-      error: this.#changes.error || this.#upkeep.error,
+      error: this.#changes.error || this.#maintenance.error,
       warning: this.#warning,
     }
   }
 
   /** The time of the oldest unwritten change, or Infinity if there is none. */
-  get #waitingSinceMs(): number {
+  get #pendingSinceMs(): number {
     if (this.#position === undefined) return this.#caughtUpAt
-    if (this.#losses === 0 && new Feed(this.#journal, this.#position).isAtEnd(this.#parts.replica.machine))
+    if (this.#losses === 0 && new Feed(this.#journal, this.#position).isAtEnd(this.#deps.replica.machine))
       return Infinity
     return this.#journal.noteOf(this.#position.revision + 1)?.timeMs ?? this.#caughtUpAt
   }
@@ -136,59 +136,59 @@ export class Archiver {
 
   /** Writes the pending changes, plus a base if they need one. Waits at most `FLUSH_MS`. */
   flush(): Promise<void> {
-    const flushed = this.writeNow().then(() => this.#broken && this.#upkeep.run())
-    return atMost(this.#parts.clock, FLUSH_MS, flushed)
+    const flushed = this.writeNow().then(() => this.#broken && this.#maintenance.run())
+    return waitAtMost(this.#deps.clock, FLUSH_MS, flushed)
   }
 
   // ---- changes ----
 
   async #writeChanges(): Promise<void> {
     const { location, folder } = this.#settings
-    const { compression, openStore, replica } = this.#parts
+    const { compression, openStore, replica } = this.#deps
     this.#archive ??= new Archive(await openStore(location, { signal: this.#signal }), folder, {
       compression,
       randomBytes: replica.randomBytes,
     })
     if (this.#isCopying) return
     if (this.#position === undefined) await this.#resume(this.#archive)
-    const beganAt = this.#now
+    const startedAt = this.#now
     const { revision, mirroring } = replica.machine
     let outcome
     do outcome = await this.#writeSegment(this.#archive, revision)
     while (outcome === 'full')
-    if (outcome === 'lost') return this.#passLoss()
-    this.#caughtUpAt = beganAt
+    if (outcome === 'lost') return this.#handleLoss()
+    this.#caughtUpAt = startedAt
     this.#confirm(mirroring.events.hasOlder)
     // The target has recovered, but may now be empty.
-    if (this.#changes.error !== '') void this.#upkeep.run()
+    if (this.#changes.error !== '') void this.#maintenance.run()
   }
 
   get #isCopying(): boolean {
-    return isCopying(this.#parts.replica.machine.mirroring)
+    return isCopying(this.#deps.replica.machine.mirroring)
   }
 
   #isComplete(position: FeedPosition): boolean {
-    return new Feed(this.#journal, position).isComplete(this.#parts.replica.machine)
+    return new Feed(this.#journal, position).isComplete(this.#deps.replica.machine)
   }
 
   async #resume(archive: Archive): Promise<void> {
     const catalog = await archive.catalog()
-    const conflict = await conflictOf(archive, catalog, this.#parts.replica.machine)
-    if (conflict !== undefined) await this.#leaveFolder(conflict)
+    const conflict = await findConflict(archive, catalog, this.#deps.replica.machine)
+    if (conflict !== undefined) await this.#switchDirectory(conflict)
     if (catalog.bases.length === 0) return this.#skipToPresent()
-    this.#position = await endOf(archive, catalog, (position) => this.#isComplete(position))
-    this.#review(catalog, this.#position.revision)
-    void this.#upkeep.run()
+    this.#position = await findResumePosition(archive, catalog, (position) => this.#isComplete(position))
+    this.#reconcile(catalog, this.#position.revision)
+    void this.#maintenance.run()
   }
 
   /**
    * Switches to a new directory, so that two histories never mix and the old one stays restorable. A deposed leader
    * whose successor has written past it cannot commit this switch. Always rejects.
    */
-  async #leaveFolder(conflict: string): Promise<never> {
-    const { author, logger, replica } = this.#parts
+  async #switchDirectory(conflict: string): Promise<never> {
+    const { author, logger, replica } = this.#deps
     this.#signal.throwIfAborted()
-    const folder = newArchiveFolder(author.clusterName, this.#now, replica.randomBytes(4))
+    const folder = newArchiveDirName(author.clusterName, this.#now, replica.randomBytes(4))
     const result = await replica.store.mirror({ type: 'setArchive', archive: { ...this.#settings, folder } })
     const message = `cannot continue archiving to ${this.#settings.folder}, because ${conflict}`
     if (!('code' in result)) logger.error({ folder }, `${message}; switching to a new directory`)
@@ -201,7 +201,7 @@ export class Archiver {
    * @param hadOlder the value of `hasOlder` before they were read
    */
   #confirm(hadOlder: boolean): void {
-    const { machine, store } = this.#parts.replica
+    const { machine, store } = this.#deps.replica
     const { sequence } = this.#position!
     const { trimmed, hasOlder } = machine.mirroring.events
     if (this.#broken !== undefined || this.#losses > 0 || this.#signal.aborted) return
@@ -210,51 +210,51 @@ export class Archiver {
   }
 
   /** Some changes or events are no longer available, so archiving can only continue from a new base. */
-  #passLoss(): void {
-    const { revision } = this.#parts.replica.machine
+  #handleLoss(): void {
+    const { revision } = this.#deps.replica.machine
     if (revision > Math.max(this.neededRevision, this.#baseRevision)) return this.#skipToPresent()
     // Object names would not reveal a skip within the revision where a segment or base ends, so write nothing until
     // there is a new base.
     this.#losses ||= 1
-    void this.#upkeep.run()
+    void this.#maintenance.run()
   }
 
   #skipToPresent(): void {
-    const { revision, applied, mirroring } = this.#parts.replica.machine
+    const { revision, applied, mirroring } = this.#deps.replica.machine
     this.#broken ??= { revision: this.neededRevision, sinceMs: this.#caughtUpAt }
     this.#position = { revision, sequence: mirroring.events.count, index: applied.index }
     this.#skippedTo = revision
-    void this.#upkeep.run()
+    void this.#maintenance.run()
   }
 
   /** Resolves to `full` if more records may be pending, and to `lost` if the next records are no longer available. */
   async #writeSegment(archive: Archive, upTo: number): Promise<'done' | 'full' | 'lost'> {
     const first = this.neededRevision + 1
     const feed = new Feed(this.#journal, this.#position!)
-    const pieces: RevisionRecord[][] = []
+    const batches: RevisionRecord[][] = []
     let bytes = 0
     while (bytes < SEGMENT_BYTES) {
       const records = await this.#read(feed, upTo)
       if (records === undefined) return 'lost'
       if (records.length === 0) break
-      pieces.push(records)
+      batches.push(records)
       for (const { changes, leases, endedLeases, rights } of records) {
         bytes += CHANGE_BYTES * (leases.length + endedLeases.length) + (rights?.length ?? 0)
         for (const { key, value } of changes) bytes += CHANGE_BYTES + key.length + (value?.length ?? 0)
       }
     }
-    const last = pieces.at(-1)?.at(-1)?.revision
+    const last = batches.at(-1)?.at(-1)?.revision
     if (last === undefined) return 'done'
     await archive.writeSegment(
       { first, last, timeMs: this.#now },
-      feed.isWithinRevision ? this.#completed(pieces.flat(), feed, last) : pieces.flat(),
+      feed.isWithinRevision ? this.#withRemainder(batches.flat(), feed, last) : batches.flat(),
     )
     this.#position = feed.position
     return bytes < SEGMENT_BYTES ? 'done' : 'full'
   }
 
   /** Appends the rest of a revision that is too large to hold in memory. */
-  async *#completed(records: RevisionRecord[], feed: Feed, revision: number): AsyncGenerator<RevisionRecord> {
+  async *#withRemainder(records: RevisionRecord[], feed: Feed, revision: number): AsyncGenerator<RevisionRecord> {
     yield* records
     while (feed.isWithinRevision) {
       const rest = await this.#read(feed, revision)
@@ -266,7 +266,7 @@ export class Archiver {
 
   /** Yields to the event loop regularly, so that requests are not starved. */
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
-    const { clock, replica } = this.#parts
+    const { clock, replica } = this.#deps
     while (clock.now() >= this.#turnEndsAt || replica.machine.isBusy) {
       await new Promise<void>((resolve) => clock.soon(resolve))
       this.#signal.throwIfAborted()
@@ -277,11 +277,11 @@ export class Archiver {
 
   // ---- bases ----
 
-  async #keepUp(): Promise<void> {
-    const { author, logger, replica } = this.#parts
+  async #maintain(): Promise<void> {
+    const { author, logger, replica } = this.#deps
     const { keepMs } = this.#settings
     const archive = this.#archive!
-    const catalog = await this.#look(archive)
+    const catalog = await this.#checkCatalog(archive)
     const losses = this.#losses
     if (this.#isCopying) return
     if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, this.#now, keepMs)) {
@@ -296,7 +296,7 @@ export class Archiver {
         this.#position = { revision, sequence: mirroring.events.count, index: position.index }
       this.#losses -= losses
       logger.info({ revision }, 'wrote a new base to the archive')
-      await this.#look(archive)
+      await this.#checkCatalog(archive)
     }
     try {
       await mergeSegments(archive, this.#now)
@@ -305,7 +305,7 @@ export class Archiver {
       if (error instanceof DamagedDataError && error.message !== this.#damage) {
         this.#damage = error.message
         this.#losses++
-        void this.#upkeep.run()
+        void this.#maintenance.run()
       }
       throw error
     } finally {
@@ -313,18 +313,18 @@ export class Archiver {
     }
   }
 
-  async #look(archive: Archive): Promise<Catalog> {
+  async #checkCatalog(archive: Archive): Promise<Catalog> {
     const written = this.neededRevision
     const { catalog, hasLostEvents } = await archive.audit()
     this.#signal.throwIfAborted()
     if (hasLostEvents) this.#losses++
-    this.#review(catalog, Math.max(written, this.#skippedTo))
+    this.#reconcile(catalog, Math.max(written, this.#skippedTo))
     return catalog
   }
 
   /** Compares the catalog with what had been written before it was listed. */
-  #review(catalog: Catalog, written: number): void {
-    const { logger, replica } = this.#parts
+  #reconcile(catalog: Catalog, written: number): void {
+    const { logger, replica } = this.#deps
     const spans = spansOf(catalog)
     const reach = spans.at(-1)?.last ?? -1
     if (reach < 0 && this.#baseAtMs > 0)
@@ -344,14 +344,14 @@ export class Archiver {
   }
 
   #logHealth(): void {
-    const { clock, logger } = this.#parts
+    const { clock, logger } = this.#deps
     const { error, behindMs } = this.progress
-    const isLate = behindMs > this.#settings.lagMs + this.#upkeepMs
+    const isLate = behindMs > this.#settings.lagMs + this.#maintenanceMs
     if (error === '' && !isLate) {
-      if (this.#complainedAt !== undefined) logger.info('archiving resumed')
-      this.#complainedAt = undefined
-    } else if (clock.now() - (this.#complainedAt ?? -Infinity) >= REMINDER_MS) {
-      this.#complainedAt = clock.now()
+      if (this.#errorLoggedAt !== undefined) logger.info('archiving resumed')
+      this.#errorLoggedAt = undefined
+    } else if (clock.now() - (this.#errorLoggedAt ?? -Infinity) >= REMINDER_MS) {
+      this.#errorLoggedAt = clock.now()
       if (error === '') logger.error({ behindMs }, 'archiving is falling behind')
       else logger.error({ reason: error, behindMs }, 'cannot write the archive')
     }

@@ -1,10 +1,10 @@
-import { atMost, timeOfDay } from '../../clock.ts'
+import { waitAtMost, timeOfDay } from '../../clock.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { whileLeader } from '../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../wire/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
 import type { ArchiveSettings } from '../../wire/mirroring.ts'
-import type { Archiver, ArchiverParts } from './archiver.ts'
+import type { Archiver, ArchiverDeps } from './archiver.ts'
 import { JournalFile, type JournalPage, type JournalStore } from './journal-file.ts'
 import { Journal } from './journal.ts'
 import type * as Runtime from './runtime.ts'
@@ -18,10 +18,10 @@ const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error
  * How long a client's compaction waits for the archive, and how often it polls. `etcdctl` times out after five
  * seconds.
  */
-const COMPACTION_MS = 4000
-const LOOK_MS = 50
+const COMPACTION_WAIT_MS = 4000
+const POLL_MS = 50
 
-export interface ArchivingParts extends Pick<ArchiverParts, 'author' | 'clock' | 'logger'> {
+export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock' | 'logger'> {
   readonly replica: Replica
   readonly dataDir: string
   /** Default: files in `dataDir`. */
@@ -34,33 +34,33 @@ export interface ArchivingParts extends Pick<ArchiverParts, 'author' | 'clock' |
  * Manages archiving on one node. While the archive is enabled, the node keeps a journal, and runs an archiver
  * whenever it is the leader.
  */
-export class Archiving {
-  readonly #parts: ArchivingParts
+export class ArchiveManager {
+  readonly #deps: ArchiveManagerDeps
   readonly #file: JournalStore
   readonly #load: () => Promise<typeof Runtime>
   #replayEnd = 0
   #journal: Journal | undefined
   /** Closes the journal and removes its listener and the retention hold. Set while the archive is enabled. */
-  #turnOff: (() => void) | undefined
+  #disable: (() => void) | undefined
   #archiver: Archiver | undefined
   #failure = ''
 
-  constructor(parts: ArchivingParts) {
-    this.#parts = parts
-    this.#load = parts.load ?? (() => import('./runtime.ts'))
+  constructor(deps: ArchiveManagerDeps) {
+    this.#deps = deps
+    this.#load = deps.load ?? (() => import('./runtime.ts'))
     this.#file =
-      parts.journal ??
-      new JournalFile(parts.dataDir, (err) =>
-        parts.logger.warn({ err }, 'cannot save the archive journal'),
+      deps.journal ??
+      new JournalFile(deps.dataDir, (err) =>
+        deps.logger.warn({ err }, 'cannot save the archive journal'),
       )
   }
 
   /** Must be called before the replica applies anything. */
   async start(): Promise<void> {
-    const { replica } = this.#parts
+    const { replica } = this.#deps
     this.#replayEnd = replica.view().lastIndex
     if (this.#setting === undefined) this.#file.remove()
-    else this.#turnOn(await this.#file.read())
+    else this.#enable(await this.#file.read())
     replica.events.mirroring.subscribe(() => this.#mirroringChanged())
     whileLeader(
       replica,
@@ -76,7 +76,7 @@ export class Archiving {
 
   /** True if this node is the leader and compacting to this revision would leave a gap in the archive. */
   #needs(revision: number): boolean {
-    const { isStopping, machine, status } = this.#parts.replica
+    const { isStopping, machine, status } = this.#deps.replica
     const isLeader = !isStopping && status.role === 'leader'
     return isLeader && revision > Math.max(this.#archived, machine.compactedRevision)
   }
@@ -86,12 +86,12 @@ export class Archiving {
    * room to keep them.
    */
   async #catchUp(revision: number): Promise<ErrorDetail | undefined> {
-    const { clock, replica } = this.#parts
-    const deadline = clock.now() + COMPACTION_MS
+    const { clock, replica } = this.#deps
+    const deadline = clock.now() + COMPACTION_WAIT_MS
     while (this.#needs(revision) && clock.now() < deadline) {
       // A new leader may have no archiver yet.
-      const pause = (resolve: () => void): void => void clock.after(LOOK_MS, resolve)
-      await atMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? new Promise(pause))
+      const pause = (resolve: () => void): void => void clock.after(POLL_MS, resolve)
+      await waitAtMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? new Promise(pause))
       if (this.#archiver?.isStalled) break
     }
     if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
@@ -107,7 +107,7 @@ export class Archiving {
 
   /** Saves the journal. Call it after the replica has stopped. */
   async stop(): Promise<void> {
-    this.#turnOff?.()
+    this.#disable?.()
     await this.#file.written
   }
 
@@ -131,7 +131,7 @@ export class Archiving {
     if (lagMs < 100 || lagMs > DAY_MS) return invalid('the archive lag must be between 100 ms and one day')
     const runtime = await this.#load()
     const archive = {
-      ...(await runtime.tryTarget(request.location, current, { ...this.#parts, ...runtime })),
+      ...(await runtime.tryTarget(request.location, current, { ...this.#deps, ...runtime })),
       lagMs,
       keepMs,
     }
@@ -140,33 +140,33 @@ export class Archiving {
 
   async #propose(
     archive: ArchiveSettings | undefined,
-    answer: ArchiveStatus,
+    response: ArchiveStatus,
   ): Promise<ArchiveStatus | ErrorDetail> {
-    const result = await this.#parts.replica.store.mirror({ type: 'setArchive', archive })
+    const result = await this.#deps.replica.store.mirror({ type: 'setArchive', archive })
     if ('code' in result) return result
-    this.#parts.logger.info({ archive }, archive ? 'archiving enabled' : 'archiving disabled')
-    return answer
+    this.#deps.logger.info({ archive }, archive ? 'archiving enabled' : 'archiving disabled')
+    return response
   }
 
   get #setting(): ArchiveSettings | undefined {
-    return this.#parts.replica.machine.mirroring.archive
+    return this.#deps.replica.machine.mirroring.archive
   }
 
   #mirroringChanged(): void {
     if (this.#setting !== undefined) {
-      if (this.#turnOff === undefined) this.#turnOn()
-    } else if (this.#turnOff !== undefined) {
-      this.#turnOff()
+      if (this.#disable === undefined) this.#enable()
+    } else if (this.#disable !== undefined) {
+      this.#disable()
       this.#file.remove()
     }
   }
 
-  #turnOn(pages?: readonly JournalPage[]): void {
-    const { clock, replica } = this.#parts
-    const leads = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
+  #enable(pages?: readonly JournalPage[]): void {
+    const { clock, replica } = this.#deps
+    const isLeaderIn = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
-    const parts = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, isLeaderIn: leads, save }
-    const journal = (this.#journal = new Journal(replica.machine, parts, pages))
+    const journalDeps = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, isLeaderIn, save }
+    const journal = (this.#journal = new Journal(replica.machine, journalDeps, pages))
     const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
     const removeHold = replica.compaction.retain({
       neededAfter: () => this.#archived,
@@ -175,11 +175,11 @@ export class Archiving {
         return this.#needs(upTo) ? this.#catchUp(upTo) : undefined
       },
     })
-    this.#turnOff = () => {
+    this.#disable = () => {
       unsubscribe()
       removeHold()
       journal.close()
-      this.#journal = this.#turnOff = undefined
+      this.#journal = this.#disable = undefined
     }
   }
 
@@ -191,10 +191,10 @@ export class Archiving {
     try {
       const runtime = await this.#load()
       if (!signal.aborted)
-        this.#archiver = new runtime.Archiver(setting, this.#journal!, signal, { ...this.#parts, ...runtime })
+        this.#archiver = new runtime.Archiver(setting, this.#journal!, signal, { ...this.#deps, ...runtime })
     } catch (err) {
       if (!signal.aborted) this.#failure = String(err)
-      this.#parts.logger.error({ err }, 'cannot write the archive')
+      this.#deps.logger.error({ err }, 'cannot write the archive')
     }
   }
 }

@@ -15,12 +15,12 @@ export async function storeBase(
   snapshot: StateSnapshot,
   author: BaseAuthor,
   timeMs: number,
-  stopped: AbortSignal,
+  signal: AbortSignal,
 ): Promise<void> {
   const { revision, encoded } = snapshot.meta
   async function* chunksOf(): AsyncGenerator<Uint8Array, void> {
     for await (const { bytes } of snapshot.chunks()) {
-      stopped.throwIfAborted()
+      signal.throwIfAborted()
       yield bytes
     }
   }

@@ -12,7 +12,7 @@ import {
 import type { Journal } from './journal.ts'
 
 /** The maximum amount of history or events to read at a time. */
-const PIECE_BYTES = 256 * 1024
+const BATCH_BYTES = 256 * 1024
 /** The fixed cost of reading an event, added to its size. */
 const EVENT_BYTES = 512
 
@@ -26,7 +26,7 @@ export interface FeedPosition {
 }
 
 /** The changes read so far for one revision. */
-interface Piece {
+interface RevisionBatch {
   readonly changes: RecordedChange[]
   readonly leases: Map<bigint, RecordedLease>
 }
@@ -41,7 +41,7 @@ export class Feed {
   #sequence: number
   #index: number
   /** The number of changes already read from the next revision. */
-  #shown = 0
+  #offset = 0
 
   constructor(journal: Journal, after: FeedPosition) {
     this.#journal = journal
@@ -55,7 +55,7 @@ export class Feed {
   }
 
   get isWithinRevision(): boolean {
-    return this.#shown > 0
+    return this.#offset > 0
   }
 
   /** True if every change and event after the position is still available. */
@@ -84,31 +84,31 @@ export class Feed {
     const promotion = machine.lineage.ancestors.find(({ firstRevision }) => firstRevision > this.#revision)
     const last = Math.max(this.#revision, Math.min(upTo, promotion?.lastRevision ?? Infinity))
     const records: RevisionRecord[] = []
-    const cursor = this.#revision < last ? machine.changesFrom(this.#revision + 1, this.#shown) : undefined
+    const cursor = this.#revision < last ? machine.changesFrom(this.#revision + 1, this.#offset) : undefined
     if (cursor === undefined && this.#revision < last) return undefined
     if (cursor === undefined || cursor.next > last) {
       if (!this.#addEvents(records, machine, last)) return records
       // A standby also advances past revisions whose changes are outside its prefix.
-      if (this.#revision < last) records.push(this.#reach(last))
+      if (this.#revision < last) records.push(this.#advanceTo(last))
       if (promotion?.lastRevision === last && promotion.firstRevision <= upTo)
         records.push(
           { ...EMPTY_RECORD, revision: last, promotedTo: promotion.firstRevision },
-          this.#reach(promotion.firstRevision),
+          this.#advanceTo(promotion.firstRevision),
         )
       return records
     }
 
-    const pieces = new Map<number, Piece>()
+    const batches = new Map<number, RevisionBatch>()
     // The rest of a large revision is returned on its own, so that a segment can end after it.
     cursor.advance(
-      PIECE_BYTES,
-      (change) => this.#take(pieces, change),
+      BATCH_BYTES,
+      (change) => this.#addChange(batches, change),
       this.isWithinRevision ? cursor.next + 1 : last + 1,
     )
-    for (const [revision, { changes, leases }] of pieces) {
+    for (const [revision, { changes, leases }] of batches) {
       if (!this.#addEvents(records, machine, revision - 1)) break
       const { timeMs, user } = this.#journal.noteOf(revision) ?? {}
-      const more = cursor.shown > 0 && cursor.next === revision
+      const more = cursor.delivered > 0 && cursor.next === revision
       const sequence = this.#sequence || undefined
       records.push({
         ...EMPTY_RECORD,
@@ -116,35 +116,35 @@ export class Feed {
         timeMs,
         user,
         changes,
-        offset: this.#shown,
+        offset: this.#offset,
         more,
         leases: [...leases.values()],
         sequence,
       })
-      this.#shown = more ? cursor.shown : 0
+      this.#offset = more ? cursor.delivered : 0
       if (!more) this.#revision = revision
     }
     return records
   }
 
-  #take(pieces: Map<number, Piece>, change: Change): void {
+  #addChange(batches: Map<number, RevisionBatch>, change: Change): void {
     const { revision, key, value, createRevision, version, lease: id } = change
-    let piece = pieces.get(revision)
-    if (piece === undefined) pieces.set(revision, (piece = { changes: [], leases: new Map() }))
-    piece.changes.push({
+    let batch = batches.get(revision)
+    if (batch === undefined) batches.set(revision, (batch = { changes: [], leases: new Map() }))
+    batch.changes.push({
       key: Buffer.from(key),
       value: value && Buffer.from(value),
       createRevision,
       version,
       lease: id,
     })
-    if (id === 0n || piece.leases.has(id)) return
+    if (id === 0n || batch.leases.has(id)) return
     // An older release stored the TTL in its journal instead of in the change.
     const lease = leaseOf(change) ?? this.#journal.noteOf(revision)?.leases.find((each) => each.id === id)
-    if (lease !== undefined) piece.leases.set(id, lease)
+    if (lease !== undefined) batch.leases.set(id, lease)
   }
 
-  #reach(revision: number): RevisionRecord {
+  #advanceTo(revision: number): RevisionRecord {
     this.#revision = revision
     return { ...EMPTY_RECORD, revision, sequence: this.#sequence || undefined }
   }
@@ -154,7 +154,7 @@ export class Feed {
    * fit in one batch.
    */
   #addEvents(records: RevisionRecord[], machine: StateMachine, upTo: number): boolean {
-    for (let bytes = 0; bytes < PIECE_BYTES;) {
+    for (let bytes = 0; bytes < BATCH_BYTES;) {
       const event = this.#nextEvent(machine)
       if (event === undefined || event.revision > upTo) return true
       const { index, revision, leases, endedLeases, rights, sequence } = event

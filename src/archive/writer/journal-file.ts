@@ -14,7 +14,7 @@ import {
   unlessZero,
 } from '../../wire/codec.ts'
 import { leaseId } from '../../wire/leases.ts'
-import { anyNumber, recordedLease, type RevisionRecord } from '../../wire/revision-record.ts'
+import { noItemLimit, recordedLease, type RevisionRecord } from '../../wire/revision-record.ts'
 
 /**
  * Metadata for one log entry, or for consecutive entries that share it. Includes leases and permissions only below
@@ -44,8 +44,8 @@ const note = message<Note>({
   revision: [3, uint],
   timeMs: [4, unlessZero(uint)],
   user: [5, optional(string)],
-  leases: [6, list(recordedLease, 'leases', anyNumber)],
-  endedLeases: [7, list(leaseId, 'leases', anyNumber)],
+  leases: [6, list(recordedLease, 'leases', noItemLimit)],
+  endedLeases: [7, list(leaseId, 'leases', noItemLimit)],
   rights: [8, optional(ownBytes)],
   isEvent: [9, bool],
 })
@@ -60,11 +60,11 @@ export const journalPage: Codec<JournalPage> = message<JournalPage>({
       (stored) => stored - 1,
     ),
   ],
-  notes: [3, list(note, 'notes', anyNumber)],
+  notes: [3, list(note, 'notes', noItemLimit)],
 })
 
 /** A page starts with its length and its CRC32. */
-const HEAD_BYTES = 8
+const HEADER_BYTES = 8
 /** The file is rotated at this size, replacing the older one. */
 const FILE_BYTES = 4 * 1024 * 1024
 
@@ -78,14 +78,14 @@ export type JournalStore = Pick<JournalFile, 'append' | 'read' | 'remove' | 'wri
 export class JournalFile {
   readonly #newer: string
   readonly #older: string
-  readonly #failed: (error: unknown) => void
+  readonly #onError: (error: unknown) => void
   #bytes = 0
   #queue = Promise.resolve()
 
-  constructor(dataDir: string, failed: (error: unknown) => void) {
+  constructor(dataDir: string, onError: (error: unknown) => void) {
     this.#newer = join(dataDir, 'archive-journal')
     this.#older = `${this.#newer}.old`
-    this.#failed = failed
+    this.#onError = onError
   }
 
   /** Resolves when all queued writes have finished. */
@@ -98,22 +98,22 @@ export class JournalFile {
     const pages: JournalPage[] = []
     for (const path of [this.#older, this.#newer]) {
       const bytes = await readFile(path).catch(() => Buffer.alloc(0))
-      let at = 0
-      while (at + HEAD_BYTES < bytes.length) {
-        const body = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + bytes.readUInt32BE(at))
-        if (body.length === 0 || crc32(body) !== bytes.readUInt32BE(at + 4)) break
+      let offset = 0
+      while (offset + HEADER_BYTES < bytes.length) {
+        const body = bytes.subarray(offset + HEADER_BYTES, offset + HEADER_BYTES + bytes.readUInt32BE(offset))
+        if (body.length === 0 || crc32(body) !== bytes.readUInt32BE(offset + 4)) break
         pages.push(journalPage.decode(body))
-        at += HEAD_BYTES + body.length
+        offset += HEADER_BYTES + body.length
       }
-      if (at < bytes.length) await truncate(path, at).catch(this.#failed)
-      this.#bytes = at
+      if (offset < bytes.length) await truncate(path, offset).catch(this.#onError)
+      this.#bytes = offset
     }
     return pages
   }
 
   append(page: JournalPage): void {
     const body = journalPage.encode(page)
-    const bytes = Buffer.concat([Buffer.alloc(HEAD_BYTES), body])
+    const bytes = Buffer.concat([Buffer.alloc(HEADER_BYTES), body])
     bytes.writeUInt32BE(body.length)
     bytes.writeUInt32BE(crc32(body), 4)
     this.#enqueue(async () => {
@@ -134,6 +134,6 @@ export class JournalFile {
   }
 
   #enqueue(work: () => Promise<void>): void {
-    this.#queue = this.#queue.then(work).catch(this.#failed)
+    this.#queue = this.#queue.then(work).catch(this.#onError)
   }
 }

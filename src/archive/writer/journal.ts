@@ -7,7 +7,7 @@ import { hasEvent } from '../../wire/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
 
 /** The memory limit for notes, and the estimated size of one note or lease. */
-const MOST_BYTES = 24 * 1024 * 1024
+const MAX_BYTES = 24 * 1024 * 1024
 const ITEM_BYTES = 120
 
 /**
@@ -18,15 +18,15 @@ const FRESH_STAMP_MS = 11_000
 
 const NONE: readonly never[] = Object.freeze([])
 
-export interface JournalParts {
+export interface JournalDeps {
   /** The wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** True if this node is the leader in that term. */
-  readonly leads: (term: number) => boolean
+  readonly isLeaderIn: (term: number) => boolean
   /** The last log index when the node started. */
   readonly replayEnd: number
   readonly save: (page: JournalPage) => void
-  readonly mostBytes?: number
+  readonly maxBytes?: number
 }
 
 /**
@@ -40,7 +40,7 @@ export interface JournalParts {
 export class Journal {
   /** Notes may be missing up to this revision; -1 if none are. */
   lostUpTo = -1
-  readonly #parts: JournalParts
+  readonly #deps: JournalDeps
   #notes: Note[] = []
   /** The notes that contain an event. */
   #events: Note[] = []
@@ -53,18 +53,18 @@ export class Journal {
   #stampedAtMs = 0
 
   /** @param pages the pages saved before a restart, or undefined if the archive is just starting */
-  constructor(machine: StateMachine, parts: JournalParts, pages?: Iterable<JournalPage>) {
-    this.#parts = parts
+  constructor(machine: StateMachine, deps: JournalDeps, pages?: Iterable<JournalPage>) {
+    this.#deps = deps
     if (pages === undefined) this.#index = machine.applied.index
     for (const { index, lostUpTo, notes } of pages ?? []) {
       this.#index = index
       this.lostUpTo = Math.max(this.lostUpTo, lostUpTo)
       for (const note of notes) this.#keep(note)
     }
-    this.#follow(machine)
+    this.#attach(machine)
   }
 
-  #follow(machine: StateMachine): void {
+  #attach(machine: StateMachine): void {
     if (this.#index < machine.applied.index) this.lostUpTo = machine.revision
     this.#index = Math.max(this.#index, machine.applied.index)
     this.#machine = machine
@@ -74,24 +74,24 @@ export class Journal {
   /** Records an entry that has just been applied. */
   applied(entry: LogEntry, machine: StateMachine): void {
     // A snapshot has replaced the state.
-    if (machine !== this.#machine) this.#follow(machine)
+    if (machine !== this.#machine) this.#attach(machine)
     if (entry.index > this.#index) {
       if (entry.term !== this.#term) this.#save()
       this.#term = entry.term
       this.#index = entry.index
-      if (entry.kind === EntryKind.Time) this.#stamped(readTimeOfDay(entry.data))
-      else this.#note(entry, machine)
+      if (entry.kind === EntryKind.Time) this.#applyTimestamp(readTimeOfDay(entry.data))
+      else this.#addNote(entry, machine)
     }
     this.#revision = machine.revision
   }
 
-  #note(entry: LogEntry, { revision, rights, events, featureLevel }: StateMachine): void {
+  #addNote(entry: LogEntry, { revision, rights, events, featureLevel }: StateMachine): void {
     const onlyKeys = events.latest === undefined
     if (onlyKeys && revision === this.#revision) return
     const { index, term } = entry
-    const now = this.#parts.now()
+    const now = this.#deps.now()
     const isLive =
-      this.#parts.leads(term) || (index > this.#parts.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
+      this.#deps.isLeaderIn(term) || (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
     const timeMs = isLive ? now : undefined
     const user = rights.table.users.length === 0 ? undefined : userOf(entry)
     const last = this.#unsaved.at(-1)
@@ -116,7 +116,7 @@ export class Journal {
     this.#keep(note)
   }
 
-  #stamped(timeMs: number | undefined): void {
+  #applyTimestamp(timeMs: number | undefined): void {
     if (timeMs !== undefined) {
       this.#stampedAtMs = timeMs
       for (const note of this.#unsaved) note.timeMs = Math.min(note.timeMs ?? Infinity, timeMs)
@@ -125,13 +125,13 @@ export class Journal {
   }
 
   #save(): void {
-    this.#parts.save({ index: this.#index, lostUpTo: this.lostUpTo, notes: this.#unsaved })
+    this.#deps.save({ index: this.#index, lostUpTo: this.lostUpTo, notes: this.#unsaved })
     this.#unsaved = []
   }
 
   #keep(note: Note): void {
-    const { mostBytes = MOST_BYTES } = this.#parts
-    if (this.#bytes > mostBytes) this.#shrink(0.75 * mostBytes)
+    const { maxBytes = MAX_BYTES } = this.#deps
+    if (this.#bytes > maxBytes) this.#shrink(0.75 * maxBytes)
     this.#notes.push(note)
     if (holdsEvent(note)) this.#events.push(note)
     this.#bytes += sizeOf(note)
@@ -143,8 +143,8 @@ export class Journal {
     const secondOf = ({ timeMs = 0 }: Note): number => Math.ceil(timeMs / 1000)
     for (const note of this.#notes) {
       const last = kept.at(-1)
-      const mayJoin = this.#bytes > toBytes && hasOnlyKeys(note)
-      if (mayJoin && canExtend(last, note.after, note.user) && secondOf(last) === secondOf(note)) {
+      const canMerge = this.#bytes > toBytes && hasOnlyKeys(note)
+      if (canMerge && canExtend(last, note.after, note.user) && secondOf(last) === secondOf(note)) {
         kept[kept.length - 1] = { ...note, after: last.after }
         this.#bytes -= ITEM_BYTES
       } else kept.push(note)
@@ -160,19 +160,19 @@ export class Journal {
 
   /** The note for the entry that created a revision, or undefined if it was lost. */
   noteOf(revision: number): Note | undefined {
-    const note = first(this.#notes, (each) => each.revision >= revision)
+    const note = findFirst(this.#notes, (each) => each.revision >= revision)
     return note !== undefined && note.after < revision ? note : undefined
   }
 
   /** The note for an entry that caused an event, or undefined if it was lost. */
   noteAt(index: number): Note | undefined {
-    const note = first(this.#notes, (each) => each.index >= index)
+    const note = findFirst(this.#notes, (each) => each.index >= index)
     return note?.index === index ? note : undefined
   }
 
   /** The first journal-only event at or after `revision` and after the entry at `index`. */
   eventAfter(revision: number, index: number): Note | undefined {
-    return first(this.#events, (note) => note.revision >= revision && note.index > index)
+    return findFirst(this.#events, (note) => note.revision >= revision && note.index > index)
   }
 
   /** Saves the newest notes. */
@@ -181,7 +181,7 @@ export class Journal {
   }
 }
 
-function first(notes: readonly Note[], isReached: (note: Note) => boolean): Note | undefined {
+function findFirst(notes: readonly Note[], isReached: (note: Note) => boolean): Note | undefined {
   let low = 0
   for (let high = notes.length; low < high;) {
     const middle = (low + high) >>> 1

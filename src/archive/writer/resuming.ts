@@ -12,13 +12,13 @@ import type { FeedPosition } from './feed.ts'
  *
  * @param isComplete returns true if this node has everything after a position
  */
-export async function endOf(
+export async function findResumePosition(
   archive: Archive,
   { bases, segments }: Catalog,
   isComplete: (position: FeedPosition) => boolean,
 ): Promise<FeedPosition> {
   const [oldest, newest] = [bases[0]!, bases.at(-1)!]
-  const revision = segments.reduce((most, { last }) => Math.max(most, last), oldest.revision)
+  const revision = segments.reduce((max, { last }) => Math.max(max, last), oldest.revision)
   const end = { revision, sequence: 0, index: 0 }
   if (revision === oldest.revision) end.sequence = (await positionOf(archive, oldest))?.sequence ?? 0
   // Object names do not show the last event. Writing an event twice is harmless, so the search can stop early.
@@ -39,30 +39,30 @@ export async function endOf(
 }
 
 /** Returns why this cluster must not continue the archive (it holds a different history), or undefined if it may. */
-export async function conflictOf(
+export async function findConflict(
   archive: Archive,
   { bases, segments }: Catalog,
   machine: StateMachine,
 ): Promise<string | undefined> {
   const newest = bases.at(-1)
-  const identity = newest && (await unlessDamaged(archive.metaOf(newest)))?.lineage.identity
+  const identity = newest && (await ignoreDamage(archive.metaOf(newest)))?.lineage.identity
   const own = machine.lineage.identity
   if (identity !== undefined && (own === undefined || !isSame(identity, own)))
     return 'it was written by another cluster'
-  const last = segments.reduce((most, { last }) => Math.max(most, last), newest?.revision ?? 0)
+  const last = segments.reduce((max, { last }) => Math.max(max, last), newest?.revision ?? 0)
   return last > machine.revision
     ? `it contains revision ${last}, but this cluster is at ${machine.revision}`
     : undefined
 }
 
 async function positionOf(archive: Archive, base: Base): Promise<FeedPosition | undefined> {
-  const meta = await unlessDamaged(archive.metaOf(base))
+  const meta = await ignoreDamage(archive.metaOf(base))
   return meta && { revision: base.revision, sequence: meta.mirroring.events.count, index: 0 }
 }
 
-async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
+async function ignoreDamage<T>(promise: Promise<T>): Promise<T | undefined> {
   try {
-    return await reading
+    return await promise
   } catch (error) {
     if (error instanceof DamagedDataError) return undefined
     throw error

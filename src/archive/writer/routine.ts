@@ -1,14 +1,14 @@
 import type { Clock, Timer } from '../../clock.ts'
 
 /** A task that repeats at an interval, even after failures, and never runs concurrently with itself. */
-export class Routine {
+export class PeriodicTask {
   /** Why the last run failed, or empty if it succeeded. */
   error = ''
   readonly #clock: Clock
   readonly #signal: AbortSignal
   readonly #intervalMs: number
   readonly #work: () => Promise<void>
-  readonly #ended: () => void
+  readonly #onRunEnd: () => void
   #last = Promise.resolve()
   #isQueued = false
   #timer: Timer | undefined
@@ -19,12 +19,12 @@ export class Routine {
     signal: AbortSignal,
     intervalMs: number,
     work: () => Promise<void>,
-    ended: () => void,
+    onRunEnd: () => void,
   ) {
     this.#clock = clock
     this.#intervalMs = intervalMs
     this.#work = work
-    this.#ended = ended
+    this.#onRunEnd = onRunEnd
     this.#signal = signal
     signal.addEventListener('abort', () => this.#timer?.cancel())
   }
@@ -46,7 +46,7 @@ export class Routine {
       (error: Error) => error.message || String(error),
     )
     if (this.#signal.aborted) return
-    this.#ended()
+    this.#onRunEnd()
     this.#timer = this.#clock.after(
       this.error ? this.#intervalMs : Math.max(0, nextAt - this.#clock.now()),
       () => void this.run(),

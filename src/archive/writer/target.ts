@@ -1,12 +1,12 @@
 import { isAbsolute, resolve, sep } from 'node:path'
-import { atMost, timeOfDay } from '../../clock.ts'
+import { waitAtMost, timeOfDay } from '../../clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../../errors.ts'
-import { type ArchiveSettings, newArchiveFolder } from '../../wire/mirroring.ts'
+import { type ArchiveSettings, newArchiveDirName } from '../../wire/mirroring.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
-import type { ArchiverParts } from './archiver.ts'
+import type { ArchiverDeps } from './archiver.ts'
 
 /** How long a new target has to respond. */
-const TRIAL_MS = 15_000
+const PROBE_TIMEOUT_MS = 15_000
 
 /**
  * Tests every operation that the archiver needs on a target, and chooses the cluster's directory there. Throws a
@@ -15,10 +15,10 @@ const TRIAL_MS = 15_000
 export async function tryTarget(
   target: string,
   current: ArchiveSettings | undefined,
-  { author, clock, dataDir, openStore, replica }: ArchiverParts & { readonly dataDir: string },
+  { author, clock, dataDir, openStore, replica }: ArchiverDeps & { readonly dataDir: string },
 ): Promise<Pick<ArchiveSettings, 'folder' | 'location'>> {
-  const ended = new AbortController()
-  const store = await openStore(target, { signal: ended.signal })
+  const controller = new AbortController()
+  const store = await openStore(target, { signal: controller.signal })
   const { location } = store
   if (isAbsolute(location) && !isAbsolute(target))
     throw new InvalidArgumentError('Specify s3://BUCKET/PATH or the absolute path of a directory.')
@@ -32,23 +32,23 @@ export async function tryTarget(
     )
 
   let problem: Error | undefined = new UnavailableError(
-    `${location} did not respond within ${TRIAL_MS / 1000} s.`,
+    `${location} did not respond within ${PROBE_TIMEOUT_MS / 1000} s.`,
   )
-  const tried = probe(store, replica.randomBytes(8)).then(
+  const probed = probe(store, replica.randomBytes(8)).then(
     () => void (problem = undefined),
     (error: Error) => void (problem = error),
   )
-  await atMost(clock, TRIAL_MS, tried)
-  ended.abort()
+  await waitAtMost(clock, PROBE_TIMEOUT_MS, probed)
+  controller.abort()
   if (problem === undefined)
     return {
       location,
       folder:
-        current?.folder ?? newArchiveFolder(author.clusterName, timeOfDay(clock), replica.randomBytes(4)),
+        current?.folder ?? newArchiveDirName(author.clusterName, timeOfDay(clock), replica.randomBytes(4)),
     }
   // An error from the target must not look as if the cluster had denied the user access.
-  const Refusal = problem instanceof UnavailableError ? UnavailableError : InvalidArgumentError
-  throw new Refusal(
+  const ErrorClass = problem instanceof UnavailableError ? UnavailableError : InvalidArgumentError
+  throw new ErrorClass(
     `${author.nodeId} cannot write an archive there, so nothing was changed. ${problem.message}`,
   )
 }
@@ -58,9 +58,9 @@ async function probe(store: ObjectStore, content: Uint8Array): Promise<void> {
   await store.put(name, [content])
   try {
     const isListed = (await store.list('')).some((object) => object.name === name)
-    const pieces: Uint8Array[] = []
-    if (isListed) for await (const piece of store.get(name)) pieces.push(piece)
-    if (!Buffer.concat(pieces).equals(content))
+    const chunks: Uint8Array[] = []
+    if (isListed) for await (const chunk of store.get(name)) chunks.push(chunk)
+    if (!Buffer.concat(chunks).equals(content))
       throw new InvalidArgumentError(`${store.location} did not return the data that was written to it.`)
   } finally {
     await store.delete(name)

@@ -4,15 +4,15 @@ import type * as X509 from '@peculiar/x509'
 import type { Subject } from './subject.ts'
 
 /** Allows for clock skew: a new certificate is immediately valid on machines that are up to an hour behind. */
-const BACKDATED_MS = 3_600_000
+const BACKDATE_MS = 3_600_000
 
 const SIGNATURE = { name: 'ECDSA', hash: 'SHA-256' } as const
 
 /** The OID of the CRL number, which increases with each list (RFC 5280, section 5.2.3). */
-const LIST_NUMBER = '2.5.29.20'
+const CRL_NUMBER_OID = '2.5.29.20'
 
 /** Loads the library lazily, because loading it takes as long as running a typical command. */
-async function library(): Promise<typeof X509> {
+async function loadLibrary(): Promise<typeof X509> {
   await import('reflect-metadata') // The library depends on what this adds to `Reflect`.
   return import('@peculiar/x509')
 }
@@ -30,13 +30,13 @@ export class Authority {
   }
 
   static async of(certificate: string, key: KeyObject): Promise<Authority> {
-    const x509 = await library()
+    const x509 = await loadLibrary()
     return new Authority(x509, new x509.X509Certificate(certificate), await signingKey(key))
   }
 
   /** Creates the self-signed certificate of a new CA. */
-  static async found(key: KeyObject, until: Date): Promise<string> {
-    const { BasicConstraintsExtension, KeyUsageFlags, KeyUsagesExtension, ...x509 } = await library()
+  static async createSelfSigned(key: KeyObject, notAfter: Date): Promise<string> {
+    const { BasicConstraintsExtension, KeyUsageFlags, KeyUsagesExtension, ...x509 } = await loadLibrary()
     const publicKey = publicKeyOf(key)
     // Two CAs with the same name would be hard to tell apart.
     const name = [{ CN: [`Balsa authority ${randomBytes(4).toString('hex')}`] }]
@@ -46,8 +46,8 @@ export class Authority {
       publicKey,
       signingKey: await signingKey(key),
       signingAlgorithm: SIGNATURE,
-      notBefore: new Date(Date.now() - BACKDATED_MS),
-      notAfter: until,
+      notBefore: new Date(Date.now() - BACKDATE_MS),
+      notAfter,
       extensions: [
         // The CA signs node and client certificates, but not intermediate CAs.
         new BasicConstraintsExtension(true, 0, true),
@@ -55,11 +55,11 @@ export class Authority {
         await x509.SubjectKeyIdentifierExtension.create(publicKey),
       ],
     })
-    return pem(certificate)
+    return toPem(certificate)
   }
 
   /** Issues a certificate for a private key. */
-  async issue({ kind, name, hosts }: Subject, key: KeyObject, until: Date): Promise<string> {
+  async issue({ kind, name, hosts }: Subject, key: KeyObject, notAfter: Date): Promise<string> {
     const x509 = this.#x509
     const { clientAuth, serverAuth } = x509.ExtendedKeyUsage
     const publicKey = publicKeyOf(key)
@@ -77,13 +77,13 @@ export class Authority {
       )
       extensions.push(new x509.SubjectAlternativeNameExtension(names))
     }
-    return this.#sign([{ CN: [name] }], publicKey, extensions, until)
+    return this.#sign([{ CN: [name] }], publicKey, extensions, notAfter)
   }
 
   /** Issues a certificate that differs from the old one only in its serial number and validity period. */
-  async renew(old: string, until: Date): Promise<string> {
+  async renew(old: string, notAfter: Date): Promise<string> {
     const { subjectName, publicKey, extensions } = new this.#x509.X509Certificate(old)
-    return this.#sign(subjectName.toJSON(), publicKey.rawData, extensions, until)
+    return this.#sign(subjectName.toJSON(), publicKey.rawData, extensions, notAfter)
   }
 
   /**
@@ -92,20 +92,20 @@ export class Authority {
    * @param list the previous list, whose entries are kept, or undefined if there is none
    * @param added the certificates to revoke
    */
-  async revoke(list: string | undefined, added: readonly string[], until: Date): Promise<string> {
+  async revoke(list: string | undefined, added: readonly string[], notAfter: Date): Promise<string> {
     const { AuthorityKeyIdentifierExtension, Extension, ...x509 } = this.#x509
-    const before = list === undefined ? [] : new x509.X509Crl(list).entries
-    const known = new Set(before.map(({ serialNumber }) => serialNumber))
+    const previousEntries = list === undefined ? [] : new x509.X509Crl(list).entries
+    const known = new Set(previousEntries.map(({ serialNumber }) => serialNumber))
     const serialNumbers = new Set(added.map((text) => new x509.X509Certificate(text).serialNumber))
     const revocationDate = new Date()
-    const made = await x509.X509CrlGenerator.create({
+    const signed = await x509.X509CrlGenerator.create({
       issuer: this.#certificate.subjectName,
       signingKey: this.#key,
       signingAlgorithm: SIGNATURE,
-      thisUpdate: new Date(Date.now() - BACKDATED_MS),
-      nextUpdate: until,
+      thisUpdate: new Date(Date.now() - BACKDATE_MS),
+      nextUpdate: notAfter,
       entries: [
-        ...before.map((entry) => ({
+        ...previousEntries.map((entry) => ({
           serialNumber: entry.serialNumber,
           revocationDate: entry.revocationDate,
         })),
@@ -115,18 +115,18 @@ export class Authority {
       ],
       extensions: [
         await AuthorityKeyIdentifierExtension.create(this.#certificate.publicKey),
-        new Extension(LIST_NUMBER, false, integer(Date.now())),
+        new Extension(CRL_NUMBER_OID, false, derInteger(Date.now())),
       ],
     })
     // OpenSSL expects a different PEM label than the one the library writes.
-    return pem(made).replaceAll(' CRL-', ' X509 CRL-')
+    return toPem(signed).replaceAll(' CRL-', ' X509 CRL-')
   }
 
   async #sign(
     subject: { [type: string]: string[] }[],
     publicKey: ArrayBuffer | Uint8Array,
     extensions: X509.Extension[],
-    until: Date,
+    notAfter: Date,
   ): Promise<string> {
     const certificate = await this.#x509.X509CertificateGenerator.create({
       subject,
@@ -135,10 +135,10 @@ export class Authority {
       issuer: this.#certificate.subjectName,
       signingKey: this.#key,
       signingAlgorithm: SIGNATURE,
-      notBefore: new Date(Date.now() - BACKDATED_MS),
-      notAfter: until,
+      notBefore: new Date(Date.now() - BACKDATE_MS),
+      notAfter,
     })
-    return pem(certificate)
+    return toPem(certificate)
   }
 }
 
@@ -151,12 +151,12 @@ function signingKey(key: KeyObject): Promise<webcrypto.CryptoKey> {
   return webcrypto.subtle.importKey('pkcs8', bytes, { name: 'ECDSA', namedCurve: 'P-256' }, false, ['sign'])
 }
 
-function pem(made: X509.X509Certificate | X509.X509Crl): string {
-  return `${made.toString('pem')}\n`
+function toPem(signed: X509.X509Certificate | X509.X509Crl): string {
+  return `${signed.toString('pem')}\n`
 }
 
 /** Encodes a 48-bit integer in DER. */
-function integer(value: number): Uint8Array {
+function derInteger(value: number): Uint8Array {
   const bytes = Buffer.from([2, 6, 0, 0, 0, 0, 0, 0])
   bytes.writeUIntBE(value, 2, 6)
   return bytes

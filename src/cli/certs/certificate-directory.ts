@@ -9,10 +9,10 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
-import { makePrivateDirectory, PRIVATE_FILE } from '../../storage/private-directory.ts'
+import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
-import { CLIENT_PREFIX, plainHost, type Subject } from './subject.ts'
+import { CLIENT_PREFIX, normalizeHost, type Subject } from './subject.ts'
 
 const DAY_MS = 86_400_000
 const AUTHORITY_DAYS = 3650
@@ -20,12 +20,12 @@ const AUTHORITY_DAYS = 3650
 export const RENEWAL_DAYS = 30
 
 export const AUTHORITY = 'ca'
-const CERTIFICATE = '.crt'
-const KEY = '.key'
+const CERTIFICATE_EXTENSION = '.crt'
+const KEY_EXTENSION = '.key'
 /** The certificate revocation list. */
-const LIST = 'ca.crl'
+const CRL_FILE = 'ca.crl'
 /** Certificates that were renewed but may still be valid. They share their keys with their replacements. */
-const REPLACED = 'replaced.pem'
+const REPLACED_FILE = 'replaced.pem'
 /** OpenSSL's name for P-256. */
 const CURVE = 'prime256v1'
 
@@ -67,9 +67,9 @@ export class CertificateDirectory {
     makePrivateDirectory(path)
     const { certificate, key } = filesIn(path, AUTHORITY)
     if (!existsSync(certificate))
-      writeNew(certificate, await Authority.found(keyIn(key), inDays(AUTHORITY_DAYS)))
+      writeNew(certificate, await Authority.createSelfSigned(readOrCreateKey(key), inDays(AUTHORITY_DAYS)))
     const directory = CertificateDirectory.open(path)
-    if (!existsSync(directory.authority.list)) await directory.#list([])
+    if (!existsSync(directory.authority.list)) await directory.#updateRevocationList([])
     return directory
   }
 
@@ -80,33 +80,33 @@ export class CertificateDirectory {
     readonly list: string
     readonly until: Date
   } {
-    return { ...filesIn(this.path, AUTHORITY), list: listIn(this.path), until: endOf(this.#authority) }
+    return { ...filesIn(this.path, AUTHORITY), list: crlPathIn(this.path), until: expiryOf(this.#authority) }
   }
 
   /**
    * Returns the certificate of a node or client, creating it if necessary.
    * @throws UsageError if an existing certificate does not cover all of the hosts
    */
-  async provide(subject: Subject, days: number): Promise<CertificateFiles> {
+  async ensure(subject: Subject, days: number): Promise<CertificateFiles> {
     const stem = subject.kind === 'client' ? CLIENT_PREFIX + subject.name : subject.name
     const { certificate, key } = filesIn(this.path, stem)
     if (!existsSync(certificate)) {
-      const signer = await this.#signing()
-      writeNew(certificate, await signer.issue(subject, keyIn(key), this.#until(days)))
+      const signer = await this.#getSigner()
+      writeNew(certificate, await signer.issue(subject, readOrCreateKey(key), this.#expiryIn(days)))
     }
     const found = this.#read(stem)
-    const lacking = subject.hosts.filter((host) => !found.hosts.includes(host))
-    if (lacking.length === 0) return found
+    const missingHosts = subject.hosts.filter((host) => !found.hosts.includes(host))
+    if (missingHosts.length === 0) return found
     throw new UsageError(
-      `${certificate} already exists, but is not valid for ${lacking.join(', ')}. Delete it, and specify all hosts again: ` + `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
+      `${certificate} already exists, but is not valid for ${missingHosts.join(', ')}. Delete it, and specify all hosts again: ` + `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
     )
   }
 
   /** All certificates signed by this CA. */
   list(): readonly CertificateFiles[] {
     const stems = readdirSync(this.path)
-      .filter((name) => name.endsWith(CERTIFICATE) && name !== AUTHORITY + CERTIFICATE)
-      .map((name) => name.slice(0, -CERTIFICATE.length))
+      .filter((name) => name.endsWith(CERTIFICATE_EXTENSION) && name !== AUTHORITY + CERTIFICATE_EXTENSION)
+      .map((name) => name.slice(0, -CERTIFICATE_EXTENSION.length))
       .sort()
     return stems.filter((stem) => this.#hasSigned(stem)).map((stem) => this.#read(stem))
   }
@@ -116,12 +116,12 @@ export class CertificateDirectory {
     const soon = inDays(RENEWAL_DAYS)
     const renewed: CertificateFiles[] = []
     for (const old of this.list().filter(({ until }) => all || until < soon)) {
-      const signer = await this.#signing()
+      const signer = await this.#getSigner()
       const replaced = readFileSync(old.certificate, 'utf8')
-      const text = await signer.renew(replaced, this.#until(days))
-      appendFileSync(join(this.path, REPLACED), replaced, { flush: true })
+      const text = await signer.renew(replaced, this.#expiryIn(days))
+      appendFileSync(join(this.path, REPLACED_FILE), replaced, { flush: true })
       replace(old.certificate, text)
-      renewed.push({ ...old, until: endOf(readCertificate(old.certificate)) })
+      renewed.push({ ...old, until: expiryOf(readCertificate(old.certificate)) })
     }
     return renewed
   }
@@ -135,16 +135,16 @@ export class CertificateDirectory {
   async revoke(name: string): Promise<CertificateFiles> {
     const all = this.list()
     const found =
-      all.find(({ certificate }) => basename(certificate, CERTIFICATE) === name) ??
+      all.find(({ certificate }) => basename(certificate, CERTIFICATE_EXTENSION) === name) ??
       all.find((each) => each.kind === 'client' && each.name === name)
     if (found === undefined) {
-      const names = all.map(({ certificate }) => basename(certificate, CERTIFICATE)).join(', ')
+      const names = all.map(({ certificate }) => basename(certificate, CERTIFICATE_EXTENSION)).join(', ')
       throw new UsageError(`${this.path} has no certificate for ${name}. Existing certificates: ${names || 'none'}`)
     }
     const { publicKey } = readCertificate(found.certificate)
-    const path = join(this.path, REPLACED)
+    const path = join(this.path, REPLACED_FILE)
     const replaced = existsSync(path) ? readFileSync(path, 'utf8').split(/(?=-----BEGIN)/) : []
-    await this.#list([
+    await this.#updateRevocationList([
       readFileSync(found.certificate, 'utf8'),
       ...replaced.filter((text) => new X509Certificate(text).publicKey.equals(publicKey)),
     ])
@@ -154,9 +154,9 @@ export class CertificateDirectory {
   }
 
   /** Adds certificates to the revocation list, which is valid for as long as the CA. */
-  async #list(added: readonly string[]): Promise<void> {
+  async #updateRevocationList(added: readonly string[]): Promise<void> {
     const { list, until } = this.authority
-    const signer = await this.#signing()
+    const signer = await this.#getSigner()
     const old = existsSync(list) ? readFileSync(list, 'utf8') : undefined
     replace(list, await signer.revoke(old, added, until))
   }
@@ -170,14 +170,14 @@ export class CertificateDirectory {
     const found = readCertificate(files.certificate)
     const isClient = stem.startsWith(CLIENT_PREFIX)
     const name = isClient ? stem.slice(CLIENT_PREFIX.length) : stem
-    const hosts = hostsOf(found).filter((host) => host !== plainHost(name))
-    return { kind: isClient ? 'client' : 'node', name, hosts, ...files, until: endOf(found) }
+    const hosts = hostsOf(found).filter((host) => host !== normalizeHost(name))
+    return { kind: isClient ? 'client' : 'node', name, hosts, ...files, until: expiryOf(found) }
   }
 
   /**
    * Reads the CA key only when there is something to sign, so that it can be stored elsewhere the rest of the time.
    */
-  #signing(): Promise<Authority> {
+  #getSigner(): Promise<Authority> {
     return (this.#signer ??= this.#readSigner())
   }
 
@@ -194,12 +194,12 @@ export class CertificateDirectory {
   }
 
   /** A certificate never outlives its CA. */
-  #until(days: number): Date {
-    const end = endOf(this.#authority)
-    if (end < new Date())
-      throw new UsageError(`the CA expired on ${dayOf(end)}: create a new one in another directory`)
+  #expiryIn(days: number): Date {
+    const caExpiry = expiryOf(this.#authority)
+    if (caExpiry < new Date())
+      throw new UsageError(`the CA expired on ${formatDate(caExpiry)}: create a new one in another directory`)
     const until = inDays(days)
-    return until < end ? until : end
+    return until < caExpiry ? until : caExpiry
   }
 }
 
@@ -208,27 +208,27 @@ export class CertificateDirectory {
  * @param stem `ca`, a node id, or `client-` followed by a client name
  */
 export function filesIn(path: string, stem: string): { readonly certificate: string; readonly key: string } {
-  return { certificate: join(path, stem + CERTIFICATE), key: join(path, stem + KEY) }
+  return { certificate: join(path, stem + CERTIFICATE_EXTENSION), key: join(path, stem + KEY_EXTENSION) }
 }
 
 /** The path of the certificate revocation list. */
-export function listIn(path: string): string {
-  return join(path, LIST)
+export function crlPathIn(path: string): string {
+  return join(path, CRL_FILE)
 }
 
 /** Formats a date, such as 2027-01-31. */
-export function dayOf(moment: Date): string {
-  return moment.toISOString().slice(0, 10)
+export function formatDate(date: Date): string {
+  return date.toISOString().slice(0, 10)
 }
 
 /**
  * Reads the private key from a file, or generates it if the file is missing. An interrupted run may have left one
  * behind.
  */
-function keyIn(path: string): KeyObject {
+function readOrCreateKey(path: string): KeyObject {
   if (!existsSync(path)) {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: CURVE })
-    writeNew(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(), PRIVATE_FILE)
+    writeNew(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(), PRIVATE_FILE_MODE)
   }
   return readKey(path)
 }
@@ -265,12 +265,12 @@ function inDays(days: number): Date {
   return new Date(Date.now() + days * DAY_MS)
 }
 
-function endOf(certificate: X509Certificate): Date {
+function expiryOf(certificate: X509Certificate): Date {
   return new Date(certificate.validTo)
 }
 
 /** The subject alternative names of a certificate. Node reports them as `DNS:n1, IP Address:0:0:0:0:0:0:0:1`. */
 function hostsOf({ subjectAltName = '' }: X509Certificate): string[] {
   const names = subjectAltName.split(', ').filter((name) => name !== '')
-  return names.map((name) => plainHost(name.slice(name.indexOf(':') + 1)))
+  return names.map((name) => normalizeHost(name.slice(name.indexOf(':') + 1)))
 }

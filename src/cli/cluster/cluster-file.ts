@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { lives, processOf } from '../../tools/chaos/local/processes.ts'
+import { isProcessAlive, pidFromStatus } from '../../tools/chaos/local/processes.ts'
 import type { ClusterStatus } from '../../client/status.ts'
 import { parseAddress } from '../../config/address.ts'
 import { UsageError } from '../failure.ts'
@@ -32,7 +32,7 @@ export interface ClusterFile {
 
 export type Founder = Pick<ClusterFileNode, 'id' | 'peerAddress'>
 
-const fileOf = (dir: string) => join(dir, 'cluster.json')
+const clusterFilePath = (dir: string) => join(dir, 'cluster.json')
 
 /**
  * Reads the nodes that were last started in a directory. Returns undefined if none ever were.
@@ -41,12 +41,12 @@ const fileOf = (dir: string) => join(dir, 'cluster.json')
 export function readClusterFile(dir: string): ClusterFile | undefined {
   let text: string
   try {
-    text = readFileSync(fileOf(dir), 'utf8')
+    text = readFileSync(clusterFilePath(dir), 'utf8')
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw new UsageError(`${fileOf(dir)} cannot be read: ${(error as Error).message}`)
+    throw new UsageError(`${clusterFilePath(dir)} cannot be read: ${(error as Error).message}`)
   }
-  const { nodes, clusterName, founders, manager, restoring } = parsed(text)
+  const { nodes, clusterName, founders, manager, restoring } = parseOrEmpty(text)
   if (restoring === true) {
     throw new UsageError(
       `a restore into ${dir} is still running or did not finish. If it is no longer running, empty the directory and restore again`,
@@ -61,12 +61,12 @@ export function readClusterFile(dir: string): ClusterFile | undefined {
     }
   }
   throw new UsageError(
-    `${fileOf(dir)} was not written by \`balsa cluster start\`. The nodes' data does not depend on it: ` +
+    `${clusterFilePath(dir)} was not written by \`balsa cluster start\`. The nodes' data does not depend on it: ` +
       'delete that file and start again with the same --nodes as before',
   )
 }
 
-function parsed(text: string): {
+function parseOrEmpty(text: string): {
   readonly nodes?: unknown
   readonly clusterName?: unknown
   readonly founders?: unknown
@@ -86,12 +86,12 @@ function parsed(text: string): {
  * @throws if the directory is already marked or is not writable
  */
 export function markUnfinished(dir: string): void {
-  writeFileSync(fileOf(dir), `${JSON.stringify({ restoring: true })}\n`, { flag: 'wx' })
+  writeFileSync(clusterFilePath(dir), `${JSON.stringify({ restoring: true })}\n`, { flag: 'wx' })
 }
 
 /** Removes the marker written by `markUnfinished`. */
-export function removeMark(dir: string): void {
-  rmSync(fileOf(dir), { force: true })
+export function removeUnfinishedMarker(dir: string): void {
+  rmSync(clusterFilePath(dir), { force: true })
 }
 
 function isNode(value: unknown): value is ClusterFileNode {
@@ -117,12 +117,12 @@ export function fileEntry(
 export function writeClusterFile(dir: string, file: ClusterFile): void {
   const { clusterName, control, manager, founders, nodes } = file
   mkdirSync(dir, { recursive: true })
-  const draft = `${fileOf(dir)}.new`
+  const tempPath = `${clusterFilePath(dir)}.new`
   writeFileSync(
-    draft,
+    tempPath,
     `${JSON.stringify({ clusterName, control, manager, founders, nodes }, undefined, 2)}\n`,
   )
-  renameSync(draft, fileOf(dir))
+  renameSync(tempPath, clusterFilePath(dir))
 }
 
 /**
@@ -132,32 +132,32 @@ export function writeClusterFile(dir: string, file: ClusterFile): void {
  */
 export async function runningNodes(
   nodes: readonly ClusterFileNode[],
-  ask: (endpoints: readonly string[]) => Promise<ClusterStatus>,
+  getStatus: (endpoints: readonly string[]) => Promise<ClusterStatus>,
 ): Promise<ClusterFileNode[]> {
-  const listening = await Promise.all(nodes.map(({ clientAddress }) => listens(clientAddress)))
+  const listening = await Promise.all(nodes.map(({ clientAddress }) => isListening(clientAddress)))
   const candidates = nodes.filter((_, index) => listening[index])
   if (candidates.length === 0) return []
-  const answers = await ask(candidates.map(({ clientAddress }) => clientAddress)).then(
+  const statuses = await getStatus(candidates.map(({ clientAddress }) => clientAddress)).then(
     (status) => status.nodes,
     () => [],
   )
   return candidates.flatMap((node) => {
-    const found = answers.map((answer) => processOf(node, answer)).find((pid) => pid !== undefined)
+    const reportedPid = statuses.map((nodeStatus) => pidFromStatus(node, nodeStatus)).find((pid) => pid !== undefined)
     // A node that is hung or still starting does not respond, so fall back to the process id in the file.
-    const pid = found ?? (node.pid !== null && lives(node.pid) ? node.pid : undefined)
+    const pid = reportedPid ?? (node.pid !== null && isProcessAlive(node.pid) ? node.pid : undefined)
     return pid === undefined ? [] : [{ ...node, pid }]
   })
 }
 
-function listens(address: string): Promise<boolean> {
+function isListening(address: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(parseAddress(address))
-    const answer = (listening: boolean) => {
+    const finish = (listening: boolean) => {
       socket.destroy()
       resolve(listening)
     }
-    socket.setTimeout(1000, () => answer(false))
-    socket.once('connect', () => answer(true))
-    socket.once('error', () => answer(false))
+    socket.setTimeout(1000, () => finish(false))
+    socket.once('connect', () => finish(true))
+    socket.once('error', () => finish(false))
   })
 }

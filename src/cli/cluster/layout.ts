@@ -9,14 +9,14 @@ export const DEFAULT_NODES = 3
 export const DEFAULT_BASE_PORT = 7001
 
 /** A node's id and addresses. */
-export interface Place {
+export interface NodeAddresses {
   readonly id: string
   readonly clientAddress: string
   readonly peerAddress: string
 }
 
 /** Everything needed to start one node of a local cluster. */
-export interface NodeLayout extends Place {
+export interface NodeLayout extends NodeAddresses {
   readonly dataDir: string
   readonly logFile: string
   /** The arguments for `balsa` that start the node. */
@@ -25,13 +25,13 @@ export interface NodeLayout extends Place {
   readonly restartCommand: string
 }
 
-interface LayoutOptions extends Surroundings {
+interface LayoutOptions extends SharedSettings {
   readonly nodes: number
   readonly basePort: number
 }
 
 /** The settings shared by all nodes of a local cluster. */
-interface Surroundings {
+interface SharedSettings {
   /** An absolute path, so that `restartCommand` works from any directory. */
   readonly dir: string
   /** Undefined means the default name. */
@@ -46,7 +46,7 @@ interface Surroundings {
 }
 
 /** Settings that the local cluster determines for each node. The environment cannot override them. */
-const OWN: ReadonlySet<SettingKey> = new Set([
+const MANAGED_SETTINGS: ReadonlySet<SettingKey> = new Set([
   'id',
   'data',
   'listen',
@@ -61,46 +61,46 @@ const OWN: ReadonlySet<SettingKey> = new Set([
 ])
 
 /** Environment variables that must not be passed on to a node of a local cluster. */
-export const OWN_NAMES: readonly string[] = Object.freeze([
+export const MANAGED_VARIABLES: readonly string[] = Object.freeze([
   'BALSA_CONFIG',
-  ...[...OWN].flatMap((key) => variableNames(flagOf(key))),
+  ...[...MANAGED_SETTINGS].flatMap((key) => variableNames(flagOf(key))),
 ])
 
 /** The id and addresses of the node with this number and client port. */
-export function placeOf(number: number, port: number): Place {
+export function addressesOf(number: number, port: number): NodeAddresses {
   const [clientAddress, peerAddress] = [port, port + PEER_PORT_OFFSET].map((each) => `127.0.0.1:${each}`)
   return { id: `n${number}`, clientAddress: clientAddress!, peerAddress: peerAddress! }
 }
 
 /** The nodes n1, n2, … on consecutive ports. */
-export function placesFrom(basePort: number, nodes: number): Place[] {
-  return Array.from({ length: nodes }, (_, index) => placeOf(index + 1, basePort + index))
+export function consecutiveAddresses(basePort: number, nodes: number): NodeAddresses[] {
+  return Array.from({ length: nodes }, (_, index) => addressesOf(index + 1, basePort + index))
 }
 
 /** Plans the nodes n1, n2, … of a new local cluster: addresses, directories and arguments. */
-export function layoutCluster({ nodes, basePort, ...surroundings }: LayoutOptions): NodeLayout[] {
-  const places = placesFrom(basePort, nodes)
-  return layoutNodes(places, places, surroundings)
+export function layoutCluster({ nodes, basePort, ...shared }: LayoutOptions): NodeLayout[] {
+  const addresses = consecutiveAddresses(basePort, nodes)
+  return layoutNodes(addresses, addresses, shared)
 }
 
 /** Plans the given nodes. Those that are not founders join the others. */
 export function layoutNodes(
-  places: readonly Place[],
-  founders: readonly Pick<Place, 'id' | 'peerAddress'>[],
-  { dir, clusterName, self, env, route, tls }: Surroundings,
+  addresses: readonly NodeAddresses[],
+  founders: readonly Pick<NodeAddresses, 'id' | 'peerAddress'>[],
+  { dir, clusterName, self, env, route, tls }: SharedSettings,
 ): NodeLayout[] {
   const peersOf = (self: string) =>
     founders
       .map(({ id, peerAddress }) => `${id}=${id === self || !route ? peerAddress : route(self, id)}`)
       .join(',')
-  return places.map(({ id, clientAddress, peerAddress }) => {
+  return addresses.map(({ id, clientAddress, peerAddress }) => {
     const dataDir = join(dir, id)
     const args = ['serve', '--id', id, '--data', dataDir, '--listen', clientAddress, '--peer-listen']
     args.push(peerAddress)
     if (founders.some((founder) => founder.id === id)) args.push('--peers', peersOf(id))
-    else args.push('--join', places.find((other) => other.id !== id)?.clientAddress ?? clientAddress)
+    else args.push('--join', addresses.find((other) => other.id !== id)?.clientAddress ?? clientAddress)
     if (clusterName !== undefined) args.push('--cluster-name', clusterName)
-    args.push(...(tls?.(id) ?? []), ...flagsOf(env))
+    args.push(...(tls?.(id) ?? []), ...flagsFromEnv(env))
     return Object.freeze({
       id,
       clientAddress,
@@ -117,10 +117,10 @@ export function layoutNodes(
  * Converts the remaining settings in the environment to flags, so that a node restarted from another terminal keeps
  * them.
  */
-function flagsOf(env: Readonly<Record<string, string | undefined>>): string[] {
-  return SETTING_KEYS.filter((key) => !OWN.has(key)).flatMap((key) => {
+function flagsFromEnv(env: Readonly<Record<string, string | undefined>>): string[] {
+  return SETTING_KEYS.filter((key) => !MANAGED_SETTINGS.has(key)).flatMap((key) => {
     const flag = flagOf(key)
-    const given = variableOf(flag, env)
-    return given === undefined ? [] : [`--${flag}`, given.value]
+    const variable = variableOf(flag, env)
+    return variable === undefined ? [] : [`--${flag}`, variable.value]
   })
 }

@@ -29,7 +29,7 @@ export function lastError(path: string, from: number): string | undefined {
  * Reads a node's startup progress from the last line of its log. Returns undefined if that line is about something
  * else or is from another process.
  */
-export function startProgress(path: string, pid: number): string | undefined {
+export function startupProgress(path: string, pid: number): string | undefined {
   const record = lastRecord(path)
   if (record.pid !== pid || typeof record.starting !== 'string') return undefined
   return `${record.starting}, ${String(record.percent)}%`

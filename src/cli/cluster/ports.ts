@@ -22,7 +22,7 @@ export function portsOf(basePort: number, nodes: number): number[] {
 }
 
 /** The ports of these nodes: for each one, the client port and then the peer port. */
-export function portsAt(
+export function portsOfNodes(
   nodes: readonly { readonly clientAddress: string; readonly peerAddress: string }[],
 ): number[] {
   return nodes.flatMap(({ clientAddress, peerAddress }) =>
@@ -31,7 +31,7 @@ export function portsAt(
 }
 
 /** Returns the ports that are in use. */
-export async function takenPorts(ports: readonly number[]): Promise<number[]> {
+export async function portsInUse(ports: readonly number[]): Promise<number[]> {
   const free = await Promise.all(ports.map(isFree))
   return ports.filter((_, index) => !free[index])
 }
@@ -42,7 +42,7 @@ export async function takenPorts(ports: readonly number[]): Promise<number[]> {
  */
 export async function findFreeBase(candidates: Iterable<number>, nodes: number): Promise<number | undefined> {
   for (const base of candidates) {
-    if ((await takenPorts(portsOf(base, nodes))).length === 0) return base
+    if ((await portsInUse(portsOf(base, nodes))).length === 0) return base
   }
   return undefined
 }

@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, mkdirSync, openSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { lives } from '../../tools/chaos/local/processes.ts'
+import { isProcessAlive } from '../../tools/chaos/local/processes.ts'
 import type { NodeLayout } from './layout.ts'
 import { lastError, logSize } from './log-tail.ts'
 
@@ -38,9 +38,9 @@ export class Supervisor {
   readonly #options: SupervisorOptions
   readonly #children = new Map<string, { child: ChildProcess; ended: Promise<void> }>()
   /** Nodes that are being stopped on request. Their exit is not reported. */
-  readonly #leaving = new Set<string>()
+  readonly #expectedExits = new Set<string>()
   #stopping = false
-  #shared: Readonly<Record<string, string>> = {}
+  #sharedEnv: Readonly<Record<string, string>> = {}
 
   constructor(options: SupervisorOptions) {
     this.#options = Object.freeze({ ...options })
@@ -50,8 +50,8 @@ export class Supervisor {
    * Starts all nodes. A node that cannot be started is reported as dead.
    * @param sharedEnv extra environment variables for these nodes and all later ones
    */
-  start(shared: Readonly<Record<string, string>> = {}): void {
-    this.#shared = shared
+  start(sharedEnv: Readonly<Record<string, string>> = {}): void {
+    this.#sharedEnv = sharedEnv
     for (const node of this.#options.nodes) this.#spawn(node)
   }
 
@@ -59,8 +59,8 @@ export class Supervisor {
    * Starts a dead or new node. Does nothing if the node is alive.
    * @param nodeEnv extra environment variables for this node only
    */
-  run(node: NodeLayout, own: Readonly<Record<string, string>> = {}): void {
-    if (!this.#stopping && !this.#children.has(node.id)) this.#spawn(node, own)
+  run(node: NodeLayout, nodeEnv: Readonly<Record<string, string>> = {}): void {
+    if (!this.#stopping && !this.#children.has(node.id)) this.#spawn(node, nodeEnv)
   }
 
   /** The process id of a node that this supervisor started. Undefined if the node is dead. */
@@ -76,19 +76,19 @@ export class Supervisor {
   /** Signals all nodes to stop and waits for them. Kills any that remain after the grace period. */
   async stop(): Promise<void> {
     this.#stopping = true
-    await Promise.all([...this.#children.keys()].map((id) => this.end(id)))
+    await Promise.all([...this.#children.keys()].map((id) => this.stopNode(id)))
   }
 
   /** Stops one node in the same way. Its exit is not reported as a death. */
-  async end(id: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+  async stopNode(id: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const running = this.#children.get(id)
     if (running === undefined) return
-    this.#leaving.add(id)
+    this.#expectedExits.add(id)
     running.child.kill(signal)
     const timer = setTimeout(() => running.child.kill('SIGKILL'), this.#options.graceMs)
     await running.ended
     clearTimeout(timer)
-    this.#leaving.delete(id)
+    this.#expectedExits.delete(id)
   }
 
   /** Kills all nodes immediately. No acknowledged write is lost. */
@@ -97,35 +97,35 @@ export class Supervisor {
     for (const { child } of this.#children.values()) child.kill('SIGKILL')
   }
 
-  #spawn(node: NodeLayout, own: Readonly<Record<string, string>> = {}): void {
+  #spawn(node: NodeLayout, nodeEnv: Readonly<Record<string, string>> = {}): void {
     const { self, env, onDeath } = this.#options
     mkdirSync(dirname(node.logFile), { recursive: true })
-    const from = logSize(node.logFile)
+    const logOffset = logSize(node.logFile)
     const log = openSync(node.logFile, 'a')
-    const [binary, ...first] = self
-    const child = spawn(binary, [...first, ...node.args, '--with-parent'], {
+    const [binary, ...leadingArgs] = self
+    const child = spawn(binary, [...leadingArgs, ...node.args, '--with-parent'], {
       detached: true,
       stdio: ['ignore', log, log, 'ipc'],
-      env: { ...env, ...this.#shared, ...own },
+      env: { ...env, ...this.#sharedEnv, ...nodeEnv },
     })
     closeSync(log)
-    const ended = new Promise<void>((resolve) => {
-      const end = (how: string, exitCode: number | null) => {
+    const exited = new Promise<void>((resolve) => {
+      const onExit = (how: string, exitCode: number | null) => {
         if (this.#children.get(node.id)?.child !== child) return
         this.#children.delete(node.id)
         resolve()
-        if (!this.#stopping && !this.#leaving.has(node.id))
-          onDeath({ node, how, exitCode, reason: lastError(node.logFile, from) })
+        if (!this.#stopping && !this.#expectedExits.has(node.id))
+          onDeath({ node, how, exitCode, reason: lastError(node.logFile, logOffset) })
       }
       child.once('exit', (code, signal) =>
-        end(signal ? `was killed by ${signal}` : `exited with code ${code}`, code),
+        onExit(signal ? `was killed by ${signal}` : `exited with code ${code}`, code),
       )
       child.once('error', (error) => {
         // Also emitted if a signal could not be sent. Without a pid, the process never started.
-        if (child.pid === undefined) end(`could not be started: ${error.message}`, null)
+        if (child.pid === undefined) onExit(`could not be started: ${error.message}`, null)
       })
     })
-    this.#children.set(node.id, { child, ended })
+    this.#children.set(node.id, { child, ended: exited })
   }
 }
 
@@ -133,15 +133,15 @@ export class Supervisor {
 const POLL_MS = 20
 
 /** Terminates a process that is not a child of this one. Kills it after the grace period. */
-export async function endProcess(
+export async function terminateProcess(
   pid: number,
   graceMs: number,
-  first: NodeJS.Signals = 'SIGTERM',
+  firstSignal: NodeJS.Signals = 'SIGTERM',
 ): Promise<void> {
-  const until = performance.now() + graceMs
-  for (let signal: NodeJS.Signals | 0 = first; lives(pid); signal = 0) {
+  const deadline = performance.now() + graceMs
+  for (let signal: NodeJS.Signals | 0 = firstSignal; isProcessAlive(pid); signal = 0) {
     try {
-      process.kill(pid, performance.now() > until ? 'SIGKILL' : signal)
+      process.kill(pid, performance.now() > deadline ? 'SIGKILL' : signal)
     } catch {
       return // It has just exited.
     }

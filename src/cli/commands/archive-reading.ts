@@ -4,13 +4,13 @@ import type { Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import { UnavailableError } from '../../errors.ts'
 import {
-  addMomentOptions,
-  chooseMoment,
-  type MomentFlags,
-  momentJson,
-  momentWords,
+  addRestorePointOptions,
+  chooseRestorePoint,
+  type RestorePointFlags,
+  restorePointJson,
+  describeRestorePoint,
   openTimeline,
-  reporting,
+  progressReporter,
   timeOption,
 } from '../archive-source.ts'
 import { type CliContext, type Invocation, print, write } from '../context.ts'
@@ -23,7 +23,7 @@ import { formatTime } from '../times.ts'
 import { display, jsonEntry, jsonKey } from '../values.ts'
 import { type Call, withClient } from '../with-client.ts'
 
-interface Reading {
+interface ReadContext {
   readonly timeline: Timeline
   readonly context: CliContext
   readonly json: boolean
@@ -40,13 +40,13 @@ const FROM_ADVICE = 'To read an archive without a running cluster, pass --from L
 
 /** Maximum wait for the latest changes to reach the archive, and the polling interval, in milliseconds. */
 const CATCH_UP_MS = 10_000
-const LOOK_MS = 200
+const POLL_MS = 200
 
 /** A separate function, because tsc does not rewrite the extension of a dynamic import in a block with `using`. */
-const loadRebuilding = () => import('../../archive/reader/rebuilding.ts')
+const loadRebuildModule = () => import('../../archive/reader/rebuilding.ts')
 
 /** `balsa archive log`, `get` and `verify`. They read the archive directly, and use the cluster only to locate it. */
-export function addArchiveReading(group: Command, invocation: Invocation): void {
+export function addArchiveReadCommands(group: Command, invocation: Invocation): void {
   const add = (name: string, description: string): Command =>
     group
       .command(name)
@@ -59,38 +59,38 @@ export function addArchiveReading(group: Command, invocation: Invocation): void 
     .addOption(timeOption('--until <time>', 'show only changes until this time'))
     .option('--deleted', 'show only deletions')
     .action((prefix: string | undefined, flags: LogFlags, command: Command) =>
-      withArchive(command, invocation, (reading) => log(reading, Buffer.from(prefix ?? ''), flags)),
+      withArchive(command, invocation, (readContext) => log(readContext, Buffer.from(prefix ?? ''), flags)),
     )
-  addMomentOptions(
+  addRestorePointOptions(
     add('get', 'print the entries under a prefix as of a restore point, for `balsa import -`'),
   )
     .argument('<prefix>', 'key prefix, such as config/, or "" for all keys')
-    .action((prefix: string, flags: MomentFlags, command: Command) =>
-      withArchive(command, invocation, (reading) => get(reading, Buffer.from(prefix), flags)),
+    .action((prefix: string, flags: RestorePointFlags, command: Command) =>
+      withArchive(command, invocation, (readContext) => get(readContext, Buffer.from(prefix), flags)),
     )
-  addMomentOptions(
+  addRestorePointOptions(
     add(
       'verify',
       'verify the whole archive or one restore point; exits with 4 if it is damaged, 1 if it has gaps',
     ),
   )
     .argument('[location]', 'same as --from')
-    .action((place: string | undefined, flags: MomentFlags, command: Command) =>
-      withArchive(command, invocation, (reading) => verify(reading, flags), place),
+    .action((location: string | undefined, flags: RestorePointFlags, command: Command) =>
+      withArchive(command, invocation, (readContext) => verify(readContext, flags), location),
     )
 }
 
 async function withArchive(
   command: Command,
   invocation: Invocation,
-  action: (reading: Reading) => Promise<number>,
-  place = command.opts<{ from?: string }>().from,
+  action: (readContext: ReadContext) => Promise<number>,
+  location = command.opts<{ from?: string }>().from,
 ): Promise<void> {
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
-  if (place === undefined) {
+  if (location === undefined) {
     await withClient(command, invocation, async (call) => {
-      place = await askForPlace(call)
+      location = await locateArchive(call)
       return ExitCode.Ok
     }).catch((cause: unknown) => {
       throw cause instanceof UnavailableError
@@ -101,7 +101,7 @@ async function withArchive(
   invocation.exitCode = await interruptible(
     context.signals,
     async (signal) =>
-      action({ timeline: await openTimeline(place!, context, signal), context, json, signal }),
+      action({ timeline: await openTimeline(location!, context, signal), context, json, signal }),
     { withHangup: true },
   )
 }
@@ -110,34 +110,34 @@ async function withArchive(
  * Gets the archive's location from the cluster. Waits for the archive to catch up, because the change that the user
  * wants to undo may be only a second old.
  */
-async function askForPlace({ client, options, invocation }: Call): Promise<string> {
+async function locateArchive({ client, options, invocation }: Call): Promise<string> {
   const { stderr } = invocation.context
   const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : undefined
   const deadline = performance.now() + (timeoutMs ?? CATCH_UP_MS)
-  for (let wanted: number | undefined; ; await sleep(LOOK_MS)) {
+  for (let targetRevision: number | undefined; ; await sleep(POLL_MS)) {
     const nodes = (await client.status({ timeoutMs })).nodes.filter(({ reachable }) => reachable)
     const leader = nodes.find(({ role }) => role === 'leader')
     const node = leader ?? nodes[0]
     if (node === undefined) throw new UnavailableError('no node is reachable')
     const { archive } = node
     if (!archive?.location) throw new UsageError(`the cluster has no archive. ${FROM_ADVICE}`)
-    const place = `${archive.location.replace(/\/+$/, '')}/${archive.folder}`
-    const isFirstLook = wanted === undefined
-    wanted ??= node.revision ?? 0
-    if (archive.revision >= wanted) return place
-    if (isFirstLook && !options.json)
-      await write(stderr, `Waiting for the archive to reach revision ${wanted} …\n`)
+    const location = `${archive.location.replace(/\/+$/, '')}/${archive.folder}`
+    const isFirstPoll = targetRevision === undefined
+    targetRevision ??= node.revision ?? 0
+    if (archive.revision >= targetRevision) return location
+    if (isFirstPoll && !options.json)
+      await write(stderr, `Waiting for the archive to reach revision ${targetRevision} …\n`)
     if (leader !== undefined && !archive.error && performance.now() < deadline) continue
     await write(
       stderr,
-      `balsa: the archive may be missing the latest changes; the cluster is at revision ${wanted}\n`,
+      `balsa: the archive may be missing the latest changes; the cluster is at revision ${targetRevision}\n`,
     )
-    return place
+    return location
   }
 }
 
 async function log(
-  { timeline, context, json, signal }: Reading,
+  { timeline, context, json, signal }: ReadContext,
   prefix: Buffer,
   flags: LogFlags,
 ): Promise<number> {
@@ -178,14 +178,14 @@ async function log(
 }
 
 async function get(
-  { timeline, context, json, signal }: Reading,
+  { timeline, context, json, signal }: ReadContext,
   prefix: Buffer,
-  flags: MomentFlags,
+  flags: RestorePointFlags,
 ): Promise<number> {
-  const { entriesOf, materialOf, withState } = await loadRebuilding()
-  const moment = await chooseMoment(timeline, flags)
+  const { entriesOf, openRestorePoint: materialOf, withState } = await loadRebuildModule()
+  const restorePoint = await chooseRestorePoint(timeline, flags)
   using progress = showProgress(context.stderr, 'Reading', 0)
-  const material = materialOf(timeline.archive, moment, reporting(progress, signal))
+  const material = materialOf(timeline.archive, restorePoint, progressReporter(progress, signal))
   let keys = 0
   await withState(material, systemClock({ keepAlive: true }), async (state) => {
     progress[Symbol.dispose]()
@@ -198,41 +198,41 @@ async function get(
       keys += entries.length
     }
   })
-  const words = `${keys} ${keys === 1 ? 'key' : 'keys'} at ${momentWords(timeline, moment, flags)}`
+  const summary = `${keys} ${keys === 1 ? 'key' : 'keys'} at ${describeRestorePoint(timeline, restorePoint, flags)}`
   await write(
     context.stderr,
-    `${json ? JSON.stringify({ ...momentJson(timeline, moment, flags), keys }) : words}\n`,
+    `${json ? JSON.stringify({ ...restorePointJson(timeline, restorePoint, flags), keys }) : summary}\n`,
   )
   return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
 }
 
-async function verify({ timeline, context, json, signal }: Reading, flags: MomentFlags): Promise<number> {
-  const { materialOf, verifyAll, withState } = await loadRebuilding()
+async function verify({ timeline, context, json, signal }: ReadContext, flags: RestorePointFlags): Promise<number> {
+  const { openRestorePoint: materialOf, verifyAll, withState } = await loadRebuildModule()
   const { archive, catalog, end } = timeline
   const { location } = archive
-  const moment =
-    (flags.at ?? flags.revision ?? flags.base) === undefined ? undefined : await chooseMoment(timeline, flags)
+  const restorePoint =
+    (flags.at ?? flags.revision ?? flags.base) === undefined ? undefined : await chooseRestorePoint(timeline, flags)
   {
     using progress = showProgress(context.stderr, 'Verifying', 0)
-    const onRead = reporting(progress, signal)
+    const onRead = progressReporter(progress, signal)
     const clock = systemClock({ keepAlive: true })
-    await (moment === undefined
+    await (restorePoint === undefined
       ? verifyAll(timeline, clock, onRead)
-      : withState(materialOf(archive, moment, onRead), clock))
+      : withState(materialOf(archive, restorePoint, onRead), clock))
   }
-  const tell = (result: object, words: string) =>
-    write(context.stdout, `${json ? JSON.stringify(result) : words}\n`)
-  if (moment !== undefined) {
-    await tell(
-      momentJson(timeline, moment, flags),
-      `${location} can be restored to ${momentWords(timeline, moment, flags)}.`,
+  const report = (result: object, summary: string) =>
+    write(context.stdout, `${json ? JSON.stringify(result) : summary}\n`)
+  if (restorePoint !== undefined) {
+    await report(
+      restorePointJson(timeline, restorePoint, flags),
+      `${location} can be restored to ${describeRestorePoint(timeline, restorePoint, flags)}.`,
     )
     return ExitCode.Ok
   }
   const { bases, segments } = catalog
   const gaps = await timeline.gaps()
   const missing = gaps.map(({ first, last }) => `${first} to ${last}`).join(' and ')
-  await tell(
+  await report(
     {
       location,
       firstRevision: bases[0]!.revision,

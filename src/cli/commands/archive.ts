@@ -2,18 +2,18 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { type ArchiveStatus, setArchive } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
-import { archiveInWords, archiveOf, formatDuration, isArchiveFailing, summaryOf } from '../../overview.ts'
+import { describeArchive, archiveOf, formatDuration, isArchiveFailing, summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { durationOption } from '../option-values.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
-import { addArchiveReading } from './archive-reading.ts'
+import { addArchiveReadCommands } from './archive-reading.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the
  * leader's error reaches the user.
  */
-const SET_MS = 20_000
+const DEFAULT_TIMEOUT_MS = 20_000
 
 /** `balsa archive`: manages and reads the cluster's continuous backup. */
 export function addArchive(program: Command, invocation: Invocation): void {
@@ -23,7 +23,7 @@ export function addArchive(program: Command, invocation: Invocation): void {
   addStart(group, invocation)
   addStop(group, invocation)
   addStatus(group, invocation)
-  addArchiveReading(group, invocation)
+  addArchiveReadCommands(group, invocation)
 }
 
 function addStart(group: Command, invocation: Invocation): void {
@@ -37,8 +37,8 @@ function addStart(group: Command, invocation: Invocation): void {
     if (target.trim() === '') throw new UsageError('the target must not be empty: specify s3://bucket/path or a directory')
     const location = /^[a-z][a-z\d+.-]+:/i.test(target) ? target : resolve(target)
     await withClient(command, invocation, async (call) => {
-      const archive = await set(call, location, archiveLag, keep)
-      await printResult(call, { archive }, `Archiving to ${archive.location}.\n${rulesInWords(archive)}`)
+      const archive = await configureArchive(call, location, archiveLag, keep)
+      await printResult(call, { archive }, `Archiving to ${archive.location}.\n${formatSettings(archive)}`)
       return ExitCode.Ok
     })
   })
@@ -48,9 +48,9 @@ function addStop(group: Command, invocation: Invocation): void {
   const command = group.command('stop').description('archive the remaining changes and stop; deletes nothing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
-      const archive = await set(call, '')
+      const archive = await configureArchive(call, '')
       if (archive.location === '') await printResult(call, { archive: null }, 'Archiving is already off.')
-      else await printResult(call, { archive }, `Stopped. ${endInWords(archive)}`)
+      else await printResult(call, { archive }, `Stopped. ${formatFinalState(archive)}`)
       return ExitCode.Ok
     })
   })
@@ -66,27 +66,27 @@ function addStatus(group: Command, invocation: Invocation): void {
       const status = await call.client.status(isTimeoutGiven ? { timeoutMs } : {})
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
-      const words = archive
-        ? `${archiveInWords(archive)}\n${rulesInWords(archive)}`
+      const text = archive
+        ? `${describeArchive(archive)}\n${formatSettings(archive)}`
         : 'Archiving is off. Turn it on with `balsa archive start TARGET`.'
-      await printResult(call, { archive: archive ?? null }, words)
+      await printResult(call, { archive: archive ?? null }, text)
       return archive === undefined || isArchiveFailing(archive) ? ExitCode.Unavailable : ExitCode.Ok
     })
   })
 }
 
-function set({ options }: Call, location: string, lagMs = 0, keepMs = 0): Promise<ArchiveStatus> {
+function configureArchive({ options }: Call, location: string, lagMs = 0, keepMs = 0): Promise<ArchiveStatus> {
   return setArchive(
     { location, lagMs, keepMs },
-    { ...options, timeoutMs: options.isTimeoutGiven ? options.timeoutMs : SET_MS },
+    { ...options, timeoutMs: options.isTimeoutGiven ? options.timeoutMs : DEFAULT_TIMEOUT_MS },
   )
 }
 
-function rulesInWords({ folder, lagMs, keepMs }: ArchiveStatus): string {
+function formatSettings({ folder, lagMs, keepMs }: ArchiveStatus): string {
   return `Changes are written to ${folder} within ${formatDuration(lagMs)} and retained for ${formatDuration(keepMs)}.`
 }
 
-function endInWords({ location, baseAtMs, revision, error }: ArchiveStatus): string {
+function formatFinalState({ location, baseAtMs, revision, error }: ArchiveStatus): string {
   if (error !== '') return `The latest changes may be missing from ${location}: ${error}`
   return baseAtMs === 0
     ? `The first base backup had not been written to ${location} yet.`

@@ -5,8 +5,8 @@ import { systemClock } from '../../clock.ts'
 import { DamagedError } from '../../errors.ts'
 import type { BackupSummary } from '../../storage/backup/content.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
-import { counted, openBackupFile, summaryJson, summaryWords } from '../backup-file.ts'
-import { askForBackup } from '../backup-source.ts'
+import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../backup-file.ts'
+import { requestBackup } from '../backup-source.ts'
 import { openBackupTarget, type BackupTarget } from '../backup-target.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { decompressed } from '../decompression.ts'
@@ -83,11 +83,11 @@ async function backUp(
     let summary: BackupSummary
     try {
       const conversion = { target, context, signal, disableAuth, allowIncomplete }
-      const take = (stream: BackupStream): Promise<BackupSummary> =>
+      const writeStream = (stream: BackupStream): Promise<BackupSummary> =>
         etcd === undefined ? copy(stream, target, context) : etcd.convertStream(stream, conversion)
       if (etcd !== undefined && from !== undefined) summary = await etcd.convertFile(from, conversion)
-      else if (data !== undefined) summary = await copyStopped(data, take, conversion)
-      else summary = await take(await askForBackup(context, options, signal))
+      else if (data !== undefined) summary = await backUpStoppedNode(data, writeStream, conversion)
+      else summary = await writeStream(await requestBackup(context, options, signal))
       await target.finish()
     } catch (error) {
       await target.abandon()
@@ -97,9 +97,9 @@ async function backUp(
         { cause: error },
       )
     }
-    const words = options.json ? JSON.stringify(summaryJson(summary)) : `Backed up ${summaryWords(summary)}`
-    if (!target.isStandardOutput) await write(context.stdout, `${words}\n`)
-    else if (!options.json) await write(context.stderr, `${words}\n`)
+    const text = options.json ? JSON.stringify(summaryJson(summary)) : `Backed up ${formatSummary(summary)}`
+    if (!target.isStandardOutput) await write(context.stdout, `${text}\n`)
+    else if (!options.json) await write(context.stderr, `${text}\n`)
     await warnIfIncomplete(summary, context)
   })
 }
@@ -122,15 +122,15 @@ async function copy(
       chunks,
       createdAt: new Date(),
       write: (bytes) => target.write(bytes),
-      progress: (bytes, keys) => progress.at(bytes, keys),
+      progress: (bytes, keys) => progress.update(bytes, keys),
     })
   }
 }
 
 /** Backs up the data directory of a stopped node. */
-async function copyStopped(
+async function backUpStoppedNode(
   data: string,
-  take: (stream: BackupStream) => Promise<BackupSummary>,
+  writeStream: (stream: BackupStream) => Promise<BackupSummary>,
   {
     context,
     signal,
@@ -141,35 +141,35 @@ async function copyStopped(
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { copyDirectory } = await import('../../storage/recovery/copying.ts')
   const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
-  const { keepingOwner } = await import('../../storage/directory-owner.ts')
+  const { preserveOwnership: keepingOwner } = await import('../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)
   const use = async ({ head, chunks }: BackupStream): Promise<BackupSummary> => {
     checkComplete(decodeSnapshotMeta(head.meta).mirroring, data, flags)
-    async function* untilEnded(): AsyncGenerator<Uint8Array> {
+    async function* untilAborted(): AsyncGenerator<Uint8Array> {
       for await (const chunk of chunks) {
         signal.throwIfAborted()
         yield chunk
       }
     }
-    return take({ head, chunks: untilEnded() })
+    return writeStream({ head, chunks: untilAborted() })
   }
   return keepingOwner(data, () => copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use))
 }
 
 async function verifyFile(file: string, command: Command, invocation: Invocation): Promise<void> {
   const { readBackup } = await import('../../storage/backup/content.ts')
-  const { nowhere } = await import('../../storage/snapshot/builder.ts')
+  const { nullDestination: nowhere } = await import('../../storage/snapshot/builder.ts')
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
   const { name, size, bytes } = await decompressed(await openBackupFile(file, context))
   let summary: BackupSummary
   {
     using progress = showProgress(context.stderr, 'Verifying', size)
-    const source = counted(bytes, (count) => progress.at(count))
+    const source = withByteCount(bytes, (count) => progress.update(count))
     summary = await readBackup(source, { name, destination: nowhere() })
   }
   checkComplete(summary.meta.mirroring, name, command.optsWithGlobals<IncompleteFlag>())
-  const words = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${summaryWords(summary)}`
-  await write(context.stdout, `${words}\n`)
+  const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`
+  await write(context.stdout, `${text}\n`)
   await warnIfIncomplete(summary, context)
 }

@@ -2,22 +2,22 @@ import { basename } from 'node:path'
 import { Option, type Command } from 'commander'
 import {
   CertificateDirectory,
-  dayOf,
+  formatDate,
   RENEWAL_DAYS,
   type CertificateFiles,
 } from '../certs/certificate-directory.ts'
 import { parseClient, parseNode, type Subject } from '../certs/subject.ts'
 import { quote } from '../shell-words.ts'
 import { write, type Invocation } from '../context.ts'
-import { checked, parseCount, parseDirectory } from '../option-values.ts'
+import { withOptionErrors, parseCount, parseDirectory } from '../option-values.ts'
 
-const DIR = ['--dir <dir>', 'directory for the CA and the certificates', parseDirectory, 'certs'] as const
+const DIR_OPTION = ['--dir <dir>', 'directory for the CA and the certificates', parseDirectory, 'certs'] as const
 
 /** The certificates that `certs init` creates by default: enough for a cluster on one machine. */
-const USUAL: readonly Subject[] = [...['n1', 'n2', 'n3'].map(parseNode), parseClient('root')]
+const DEFAULT_SUBJECTS: readonly Subject[] = [...['n1', 'n2', 'n3'].map(parseNode), parseClient('root')]
 
 /** Width of the file name column. */
-const WIDTH = 26
+const FILE_COLUMN_WIDTH = 26
 
 interface Flags {
   readonly dir: string
@@ -33,14 +33,14 @@ export function addCerts(program: Command, invocation: Invocation): void {
     certs
       .command(name)
       .description(description)
-      .option(...DIR)
+      .option(...DIR_OPTION)
       .addOption(
         new Option('--days <n>', 'validity period in days').argParser(parseCount).default(365),
       )
-  const say = async (command: Command, directory: CertificateDirectory, { made, words }: Outcome) => {
+  const report = async (command: Command, directory: CertificateDirectory, { issued, words: output }: Outcome) => {
     const { json } = command.optsWithGlobals<{ json?: boolean }>()
-    const result = { authority: directory.authority, certificates: made }
-    await write(invocation.context.stdout, json ? `${JSON.stringify(result)}\n` : words)
+    const result = { authority: directory.authority, certificates: issued }
+    await write(invocation.context.stdout, json ? `${JSON.stringify(result)}\n` : output)
   }
 
   const init = add('init', 'create a CA and certificates for nodes and clients; existing files are kept')
@@ -48,49 +48,49 @@ export function addCerts(program: Command, invocation: Invocation): void {
       new Option(
         '--node <id=host,…>',
         'node id and its host names or IP addresses; repeatable (default: n1, n2 and n3 on localhost)',
-      ).argParser(each(parseNode)),
+      ).argParser(repeatable(parseNode)),
     )
     .addOption(
       new Option('--client <name>', 'client name; repeatable (default: root)').argParser(
-        each(parseClient),
+        repeatable(parseClient),
       ),
     )
   init.action(
     async ({ dir, days, node = [], client = [] }: Flags & { node?: Subject[]; client?: Subject[] }) => {
       const directory = await CertificateDirectory.init(dir)
-      const asked = [...node, ...client]
-      const made = await provide(directory, asked.length === 0 ? USUAL : asked, days)
-      await say(init, directory, { made, words: introduction(directory, made) })
+      const requested = [...node, ...client]
+      const issued = await ensureCertificates(directory, requested.length === 0 ? DEFAULT_SUBJECTS : requested, days)
+      await report(init, directory, { issued, words: formatInitSummary(directory, issued) })
     },
   )
 
-  const one = (
+  const addIssueCommand = (
     name: string,
     description: string,
     argument: string,
     parse: (text: string) => Subject,
   ): void => {
     const command = add(name, description).argument(argument, '', (text: string) =>
-      checked(() => parse(text)),
+      withOptionErrors(() => parse(text)),
     )
     command.action(async (subject: Subject, { dir, days }: Flags) => {
       const directory = CertificateDirectory.open(dir)
-      const made = await provide(directory, [subject], days)
-      await say(command, directory, { made, words: `${listed(made)}\n${usage(directory, made)}` })
+      const issued = await ensureCertificates(directory, [subject], days)
+      await report(command, directory, { issued, words: `${formatCertificates(issued)}\n${formatExamples(directory, issued)}` })
     })
   }
-  one('new-node', 'create a certificate for a new node', '<id=host,…>', parseNode)
-  one('new-client', 'create a certificate for a new client', '<name>', parseClient)
+  addIssueCommand('new-node', 'create a certificate for a new node', '<id=host,…>', parseNode)
+  addIssueCommand('new-client', 'create a certificate for a new client', '<name>', parseClient)
 
   const revoke = certs
     .command('revoke')
     .description('revoke a node or client certificate and delete its files')
     .argument('<name>', 'file name without the extension, such as n1 or client-app')
-    .option(...DIR)
+    .option(...DIR_OPTION)
   revoke.action(async (name: string, { dir }: Flags) => {
     const directory = CertificateDirectory.open(dir)
     const revoked = await directory.revoke(name)
-    await say(revoke, directory, { made: [revoked], words: farewell(directory, revoked) })
+    await report(revoke, directory, { issued: [revoked], words: formatRevokeSummary(directory, revoked) })
   })
 
   const renew = add('renew', `renew certificates that expire within ${RENEWAL_DAYS} days`).option(
@@ -99,45 +99,45 @@ export function addCerts(program: Command, invocation: Invocation): void {
   )
   renew.action(async ({ dir, days, all = false }: Flags & { all?: boolean }) => {
     const directory = CertificateDirectory.open(dir)
-    const made = await directory.renew({ days, all })
-    const words =
-      made.length === 0
+    const issued = await directory.renew({ days, all })
+    const output =
+      issued.length === 0
         ? `No certificates expire within ${RENEWAL_DAYS} days.\n`
-        : `${listed(made)}\nThe keys are unchanged. Copy each .crt over the old one; running nodes reload it automatically.\n`
-    await say(renew, directory, { made, words })
+        : `${formatCertificates(issued)}\nThe keys are unchanged. Copy each .crt over the old one; running nodes reload it automatically.\n`
+    await report(renew, directory, { issued, words: output })
   })
 }
 
 interface Outcome {
-  readonly made: readonly CertificateFiles[]
+  readonly issued: readonly CertificateFiles[]
   readonly words: string
 }
 
-async function provide(
+async function ensureCertificates(
   directory: CertificateDirectory,
   subjects: readonly Subject[],
   days: number,
 ): Promise<CertificateFiles[]> {
   const files: CertificateFiles[] = []
-  for (const subject of subjects) files.push(await directory.provide(subject, days))
+  for (const subject of subjects) files.push(await directory.ensure(subject, days))
   return files
 }
 
-function introduction(directory: CertificateDirectory, made: readonly CertificateFiles[]): string {
+function formatInitSummary(directory: CertificateDirectory, issued: readonly CertificateFiles[]): string {
   const { certificate, key, list } = directory.authority
-  const [crt, secret, revoked] = [certificate, key, list].map((path) => basename(path).padEnd(WIDTH))
+  const [crt, secret, revoked] = [certificate, key, list].map((path) => basename(path).padEnd(FILE_COLUMN_WIDTH))
   return `The files are in ${directory.path}. Keep the .key files secret.
 
   ${crt} the certificate authority (CA): copy it to every node and client
   ${secret} the CA's signing key: nodes do not need it, so store it elsewhere
   ${revoked} the revocation list, initially empty: copy it to every node
-${listed(made)}
+${formatCertificates(issued)}
 Each node needs only ca.crt, ca.crl and its own two files. Each client needs only ca.crt and its own two files.
-${usage(directory, made)}`
+${formatExamples(directory, issued)}`
 }
 
 /** The next steps after a certificate is revoked. */
-function farewell(
+function formatRevokeSummary(
   { path, authority }: CertificateDirectory,
   { kind, name, hosts }: CertificateFiles,
 ): string {
@@ -149,23 +149,23 @@ To create a new key and certificate: balsa certs new-${kind} ${quote(subject)} -
 }
 
 /** Formats one line per certificate. */
-function listed(made: readonly CertificateFiles[]): string {
-  return made
+function formatCertificates(issued: readonly CertificateFiles[]): string {
+  return issued
     .map(({ kind, name, hosts, certificate, until }) => {
-      const files = basename(certificate).replace(/crt$/, '{crt,key}').padEnd(WIDTH)
-      const where = kind === 'node' ? `, valid for ${[name, ...hosts].join(', ')}` : ''
-      return `  ${files} ${kind} ${name}${where}; expires ${dayOf(until)}\n`
+      const files = basename(certificate).replace(/crt$/, '{crt,key}').padEnd(FILE_COLUMN_WIDTH)
+      const validFor = kind === 'node' ? `, valid for ${[name, ...hosts].join(', ')}` : ''
+      return `  ${files} ${kind} ${name}${validFor}; expires ${formatDate(until)}\n`
     })
     .join('')
 }
 
 /** Example commands that use the certificates. */
-function usage({ authority }: CertificateDirectory, made: readonly CertificateFiles[]): string {
+function formatExamples({ authority }: CertificateDirectory, issued: readonly CertificateFiles[]): string {
   const [ca, list] = [quote(authority.certificate), quote(authority.list)]
   const flags = ({ certificate, key }: CertificateFiles, prefix: string): string =>
     `--${prefix}tls-cert ${quote(certificate)} --${prefix}tls-key ${quote(key)} --${prefix}tls-ca ${ca}`
-  const node = made.find(({ kind }) => kind === 'node')
-  const client = made.find(({ kind }) => kind === 'client')
+  const node = issued.find(({ kind }) => kind === 'node')
+  const client = issued.find(({ kind }) => kind === 'client')
   const lines = [
     ...(node
       ? [
@@ -181,6 +181,6 @@ function usage({ authority }: CertificateDirectory, made: readonly CertificateFi
 }
 
 /** Collects the values of a repeatable option. */
-function each(parse: (text: string) => Subject): (text: string, before?: Subject[]) => Subject[] {
-  return (text, before = []) => [...before, checked(() => parse(text))]
+function repeatable(parse: (text: string) => Subject): (text: string, previous?: Subject[]) => Subject[] {
+  return (text, previous = []) => [...previous, withOptionErrors(() => parse(text))]
 }

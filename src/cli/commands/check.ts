@@ -26,7 +26,7 @@ interface CheckFlags {
   readonly maxSteps?: number
 }
 
-const FORMAT = `
+const FORMAT_HELP = `
 Each event is a JSON object for an operation's start (invoke) or outcome (ok, fail, or info if unknown):
   {"process":"a","type":"invoke","op":"put","key":"x","value":"1"}
   {"process":"a","type":"ok"}
@@ -50,55 +50,55 @@ export function addCheck(program: Command, invocation: Invocation): void {
     .addOption(
       new Option('--max-steps <n>', 'give up after n steps (default: 5 million)').argParser(parseCount),
     )
-  command.addHelpText('after', FORMAT)
+  command.addHelpText('after', FORMAT_HELP)
   command.action(async (file: string, { model, html, maxSteps }: CheckFlags) => {
-    const result = await usable(sourceName(file), async () => {
+    const result = await withFileErrors(sourceName(file), async () => {
       const events = parseHistory(await readText(file, invocation.context))
       const options = maxSteps === undefined ? {} : { maxSteps }
-      const found = checkEvents(events, chooseModel(events, model), options)
-      if (found.operations > 0) return found
+      const checkResult = checkEvents(events, chooseModel(events, model), options)
+      if (checkResult.operations > 0) return checkResult
       throw new HistoryError('nothing to check: the history has no operations that could have taken effect')
     })
-    if (html !== undefined) await usable(html, () => writeFile(html, renderHtml(result, { title: file })))
+    if (html !== undefined) await withFileErrors(html, () => writeFile(html, renderHtml(result, { title: file })))
     const { json } = globalOptions(command, invocation.context.env)
     await write(invocation.context.stdout, json ? `${JSON.stringify(asJson(result))}\n` : renderText(result))
     invocation.exitCode = result.verdict === 'linearizable' ? ExitCode.Ok : ExitCode.NotFound
   })
 }
 
-function chooseModel(events: readonly HistoryEvent[], wanted: ModelName | undefined): ModelName {
-  const name = wanted ?? modelFor(events)
+function chooseModel(events: readonly HistoryEvent[], requested: ModelName | undefined): ModelName {
+  const name = requested ?? modelFor(events)
   if (name === undefined) throw new HistoryError('no model supports all of the operations in this history')
-  const foreign = foreignTo(name, events)
-  if (foreign !== undefined) throw new HistoryError(`the ${name} model does not support the operation "${foreign}"`)
+  const unsupported = foreignTo(name, events)
+  if (unsupported !== undefined) throw new HistoryError(`the ${name} model does not support the operation "${unsupported}"`)
   return name
 }
 
 /** Converts errors about the file or its contents to a UsageError, because the user can fix them. */
-async function usable<T>(file: string, work: () => Promise<T>): Promise<T> {
+async function withFileErrors<T>(file: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
-    const isSystem = error instanceof Error && 'syscall' in error
-    if (isSystem || error instanceof HistoryError) throw new UsageError(`${file}: ${error.message}`)
+    const isSystemError = error instanceof Error && 'syscall' in error
+    if (isSystemError || error instanceof HistoryError) throw new UsageError(`${file}: ${error.message}`)
     throw error
   }
 }
 
 function asJson({ verdict, violations, undecided, operations, keys, steps, model }: CheckResult) {
-  const shown = violations.map(({ key, window, explanation }) => ({
+  const formatted = violations.map(({ key, window, explanation }) => ({
     key,
     explanation,
     minimal: window.minimal,
     window: window.operations,
     context: window.context,
-    order: window.order.map((operation) => placeIn(window, operation)),
-    blocked: placeIn(window, window.blocked),
+    order: window.order.map((operation) => indexInWindow(window, operation)),
+    blocked: indexInWindow(window, window.blocked),
   }))
-  return { verdict, model: model.name, operations, keys, steps, undecided, violations: shown }
+  return { verdict, model: model.name, operations, keys, steps, undecided, violations: formatted }
 }
 
 /** The index of an operation in a window. Context operations are numbered after the window's own. */
-function placeIn(window: Window, operation: Window['blocked']): number {
+function indexInWindow(window: Window, operation: Window['blocked']): number {
   return [...window.operations, ...window.context].indexOf(operation)
 }

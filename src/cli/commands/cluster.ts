@@ -2,12 +2,12 @@ import { Option, type Command } from 'commander'
 import type { Invocation } from '../context.ts'
 import { addNode, removeNode } from '../cluster/change.ts'
 import { globalOptions } from '../global-options.ts'
-import { parseDirectory, wholeNumber } from '../option-values.ts'
+import { parseDirectory, integerParser } from '../option-values.ts'
 import { startCluster, type StartOptions } from '../cluster/start.ts'
 
-const DIR = ['--dir <dir>', 'directory for node data and logs', parseDirectory, '.balsa'] as const
+const DIR_OPTION = ['--dir <dir>', 'directory for node data and logs', parseDirectory, '.balsa'] as const
 
-const HIGHEST_PORT = 65_535
+const MAX_PORT = 65_535
 
 /**
  * `balsa cluster start`: runs a cluster of processes on this machine, for evaluation and development. `balsa cluster
@@ -23,15 +23,15 @@ export function addCluster(program: Command, invocation: Invocation): void {
     .description('start the nodes, one process each, and run until Ctrl-C')
     .addOption(
       new Option('--nodes <n>', 'number of nodes, 1 to 9 (default: the size of the existing cluster, or 3)').argParser(
-        wholeNumber(1, 9),
+        integerParser(1, 9),
       ),
     )
-    .option(...DIR)
+    .option(...DIR_OPTION)
     .addOption(
       new Option(
         '--base-port <port>',
         'first client port, or 0 for any free ports; peer ports are 1000 higher (default: 7001)',
-      ).argParser(wholeNumber(0, HIGHEST_PORT - 1008)),
+      ).argParser(integerParser(0, MAX_PORT - 1008)),
     )
     .option('--cluster-name <name>', 'name for a new cluster; a standby needs a different name than its source')
     .option('--relay', 'connect the nodes through a relay, so that `balsa chaos` can partition them')
@@ -42,7 +42,7 @@ export function addCluster(program: Command, invocation: Invocation): void {
   cluster
     .command('add')
     .description('add a node to the running cluster and wait until it is a voter')
-    .option(...DIR)
+    .option(...DIR_OPTION)
     .action(async ({ dir }: { dir: string }, command: Command) => {
       const { login } = globalOptions(command, invocation.context.env)
       invocation.exitCode = await addNode(dir, invocation.context, login)
@@ -51,7 +51,7 @@ export function addCluster(program: Command, invocation: Invocation): void {
     .command('remove')
     .description('remove a node from the running cluster and stop it; its data is kept')
     .argument('<id>', 'node id, such as n2')
-    .option(...DIR)
+    .option(...DIR_OPTION)
     .option('--force', 'skip the safety checks')
     .action(
       async (id: string, { dir, force = false }: { dir: string; force?: boolean }, command: Command) => {

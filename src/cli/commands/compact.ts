@@ -14,8 +14,8 @@ export function addCompact(program: Command, invocation: Invocation): void {
     .action(async (oldest: number) => {
       await withClient(command, invocation, async (call) => {
         const { revision } = await call.client.compact(oldest, callOptions(call.options))
-        const words = `compacted the history before revision ${oldest} (current revision ${revision})`
-        await printResult(call, { revision }, words)
+        const text = `compacted the history before revision ${oldest} (current revision ${revision})`
+        await printResult(call, { revision }, text)
         return ExitCode.Ok
       })
     })

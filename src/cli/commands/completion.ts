@@ -4,11 +4,11 @@ import { candidatesFor } from '../completion/candidates.ts'
 import { SCRIPTS } from '../completion/scripts.ts'
 import { type CliContext, print } from '../context.ts'
 import type { AddCommand, Commands } from '../run.ts'
-import { readLine, restOfWord, type TypedLine } from '../shell-words.ts'
+import { parseLine, restOfWord, type TypedLine } from '../shell-words.ts'
 
 type ShellName = keyof typeof SCRIPTS
 
-const SET_UP = `
+const SETUP_HELP = `
 To enable completion, add one line to your shell's startup file:
   ~/.bashrc                    eval "$(balsa completion bash)"
   ~/.zshrc, after compinit     eval "$(balsa completion zsh)"
@@ -18,23 +18,23 @@ To enable completion, add one line to your shell's startup file:
  * `balsa completion SHELL`: prints a completion script for these commands. The script calls back with `--line` to get
  * the candidates.
  */
-export function completionOf(commands: Commands): AddCommand {
+export function completionCommand(commands: Commands): AddCommand {
   return (program, { context }) => {
     program
       .command('completion')
       .description('print a completion script for bash, zsh or fish; it completes commands, options and keys')
       .addArgument(new Argument('<shell>', 'shell to generate the script for').choices(Object.keys(SCRIPTS)))
       .addOption(new Option('--line <text>', 'the command line up to the cursor').hideHelp())
-      .addHelpText('after', SET_UP)
+      .addHelpText('after', SETUP_HELP)
       .action(async (shell: ShellName, { line }: { readonly line?: string }) => {
         const text =
-          line === undefined ? SCRIPTS[shell] : await answer(shell, readLine(line), context, commands)
+          line === undefined ? SCRIPTS[shell] : await completeLine(shell, parseLine(line), context, commands)
         await print(context.stdout, text)
       })
   }
 }
 
-async function answer(
+async function completeLine(
   shell: ShellName,
   line: TypedLine,
   context: CliContext,
@@ -42,9 +42,9 @@ async function answer(
 ): Promise<string> {
   // The shell has not yet expanded `--tls-ca ~/ca.pem`.
   const before = line.words.slice(1).map((word) => (word.startsWith('~/') ? homedir() + word.slice(1) : word))
-  const found = await candidatesFor(before, line.last ?? '', context, commands)
-  if (found === 'files') return 'files\n'
-  const lines = found.flatMap(({ word, description }) => {
+  const candidates = await candidatesFor(before, line.last ?? '', context, commands)
+  if (candidates === 'files') return 'files\n'
+  const lines = candidates.flatMap(({ word, description }) => {
     if (shell === 'bash') return forBash(line, word) ?? []
     return description ? `${word}\t${description.replaceAll(/\s+/g, ' ')}` : word
   })

@@ -5,7 +5,7 @@ import { TextArgument } from '../command-line.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UnfinishedError, AlreadyExistsError, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
-import { printMiss, printResult, withClient, type Call } from '../with-client.ts'
+import { printExitReason, printResult, withClient, type Call } from '../with-client.ts'
 import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../values.ts'
@@ -20,13 +20,13 @@ interface CopyFlags extends NotationFlags {
 }
 
 /** The verb forms that a command uses in its output. */
-interface Words {
+interface Verbs {
   readonly doing: 'copying' | 'moving'
   readonly done: 'copied' | 'moved'
 }
 
 /** Totals across all batches so far. */
-interface Tally {
+interface Totals {
   keys: number
   bytes: number
   parts: number
@@ -34,9 +34,9 @@ interface Tally {
   revision: number
 }
 
-const NOTHING: Readonly<Tally> = Object.freeze({ keys: 0, bytes: 0, parts: 0, revision: 0 })
+const ZERO_TOTALS: Readonly<Totals> = Object.freeze({ keys: 0, bytes: 0, parts: 0, revision: 0 })
 
-const RULES = `
+const COMMON_HELP = `
 FROM and TO are prefixes: \`jobs/ old/\` maps jobs/1 to old/1, and \`jobs old\` also maps jobs-1 to old-1.
 
 If a destination key exists with a different value, nothing is written unless you pass --overwrite.
@@ -48,8 +48,8 @@ export function addCopy(program: Command, invocation: Invocation): void {
   const command = program
     .command('copy')
     .description('copy all keys under one prefix to another')
-    .addHelpText('after', `${RULES}\nThe copy is a consistent snapshot, regardless of concurrent writes.`)
-  addRelocation(command, invocation, { doing: 'copying', done: 'copied' })
+    .addHelpText('after', `${COMMON_HELP}\nThe copy is a consistent snapshot, regardless of concurrent writes.`)
+  configureRelocation(command, invocation, { doing: 'copying', done: 'copied' })
 }
 
 /** `balsa move FROM TO`: moves all keys under one prefix to another prefix. */
@@ -59,111 +59,111 @@ export function addMove(program: Command, invocation: Invocation): void {
     .description('move all keys under one prefix to another')
     .addHelpText(
       'after',
-      `${RULES}\nIf a key is modified during the move, its new value is moved.\n` + 'Keys created during the move stay in place, and the command reports how many there are.',
+      `${COMMON_HELP}\nIf a key is modified during the move, its new value is moved.\n` + 'Keys created during the move stay in place, and the command reports how many there are.',
     )
-  addRelocation(command, invocation, { doing: 'moving', done: 'moved' })
+  configureRelocation(command, invocation, { doing: 'moving', done: 'moved' })
 }
 
-function addRelocation(command: Command, invocation: Invocation, words: Words): void {
+function configureRelocation(command: Command, invocation: Invocation, verbs: Verbs): void {
   command
     .addArgument(new TextArgument('<from>', 'source prefix, such as jobs/'))
     .argument('<to>', 'destination prefix')
     .option('--overwrite', 'overwrite existing destination keys')
   addNotationOptions(command).action(async (from: string, to: string, flags: CopyFlags) => {
     const notation = notationOf(flags)
-    const show = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
-    const renaming = new Renaming(decode(from, notation), decode(to, notation), show)
-    const written: Tally = { ...NOTHING }
+    const formatKey = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
+    const mapper = new PrefixMapper(decode(from, notation), decode(to, notation), formatKey)
+    const written: Totals = { ...ZERO_TOTALS }
     try {
       await withClient(command, invocation, (call) =>
         interruptible(invocation.context.signals, async (stop) => {
-          const relocation = new Relocation(call.client, renaming, {
-            isMove: words.done === 'moved',
+          const relocator = new Relocator(call.client, mapper, {
+            isMove: verbs.done === 'moved',
             overwrite: flags.overwrite ?? false,
             stop,
             timeoutMs: call.options.timeoutMs,
             // A stale read might miss the write that made a transaction fail.
             calls: { ...callOptions(call.options), consistency: 'linearizable' },
           })
-          await relocate(relocation, call, words, written)
-          return await report(call, renaming, words, written)
+          await relocate(relocator, call, verbs, written)
+          return await report(call, mapper, verbs, written)
         }),
       )
     } catch (error) {
       throw written.keys === 0
         ? error
-        : new UnfinishedError(`${keysOf(written.keys)} were ${words.done}`, error)
+        : new UnfinishedError(`${formatKeyCount(written.keys)} were ${verbs.done}`, error)
     }
   })
 }
 
 /** Checks all keys, then writes them. `written` is accurate even if this throws. */
-async function relocate(relocation: Relocation, call: Call, { doing }: Words, written: Tally): Promise<void> {
+async function relocate(relocator: Relocator, call: Call, { doing }: Verbs, written: Totals): Promise<void> {
   const { stderr } = call.invocation.context
-  const found: Tally = { ...NOTHING }
-  await addUp(relocation.check(), found, stderr, 'checking')
+  const found: Totals = { ...ZERO_TOTALS }
+  await accumulate(relocator.check(), found, stderr, 'checking')
   written.revision = found.revision
   if (found.keys === 0) return
   if (found.parts > 1 && !call.options.json)
-    await write(stderr, `${doing} ${keysOf(found.keys)} in batches: they do not fit in one transaction\n`)
-  await addUp(relocation.write(found.revision, found.parts === 1), written, stderr, doing, found.bytes)
+    await write(stderr, `${doing} ${formatKeyCount(found.keys)} in batches: they do not fit in one transaction\n`)
+  await accumulate(relocator.write(found.revision, found.parts === 1), written, stderr, doing, found.bytes)
 }
 
-async function addUp(
-  parts: AsyncIterable<PartDone>,
-  tally: Tally,
+async function accumulate(
+  parts: AsyncIterable<BatchResult>,
+  totals: Totals,
   stderr: Writable,
-  what: string,
+  label: string,
   totalBytes = 0,
 ): Promise<void> {
-  using progress = showProgress(stderr, what, totalBytes)
+  using progress = showProgress(stderr, label, totalBytes)
   for await (const { keys, bytes, revision } of parts) {
-    tally.keys += keys
-    tally.bytes += bytes
-    tally.parts++
-    tally.revision = revision
-    progress.at(tally.bytes, tally.keys)
+    totals.keys += keys
+    totals.bytes += bytes
+    totals.parts++
+    totals.revision = revision
+    progress.update(totals.bytes, totals.keys)
   }
 }
 
 /** Prints the result and returns the exit code. */
 async function report(
   call: Call,
-  renaming: Renaming,
-  { done }: Words,
-  { keys, parts, revision }: Tally,
+  mapper: PrefixMapper,
+  { done }: Verbs,
+  { keys, parts, revision }: Totals,
 ): Promise<number> {
-  const prefix = renaming.from
+  const prefix = mapper.from
   const left = done === 'moved' ? await call.client.count({ prefix }, callOptions(call.options)) : undefined
-  const words = `${done} ${keys}${parts > 1 ? ` in ${parts} batches` : ''} (revision ${revision})`
-  await printResult(call, { [done]: keys, parts, revision, left }, words)
+  const text = `${done} ${keys}${parts > 1 ? ` in ${parts} batches` : ''} (revision ${revision})`
+  await printResult(call, { [done]: keys, parts, revision, left }, text)
   if (left)
-    await printMiss(
+    await printExitReason(
       call,
-      `not moved: ${keysOf(left)} created under ${renaming.show(prefix)} during the move`,
+      `not moved: ${formatKeyCount(left)} created under ${mapper.formatKey(prefix)} during the move`,
     )
   if (keys > 0) return ExitCode.Ok
-  await printMiss(call, `no keys with the prefix ${renaming.show(prefix)}`)
+  await printExitReason(call, `no keys with the prefix ${mapper.formatKey(prefix)}`)
   return ExitCode.NotFound
 }
 
-function keysOf(count: number): string {
+function formatKeyCount(count: number): string {
   return `${count.toLocaleString('en')} ${count === 1 ? 'key' : 'keys'}`
 }
 
 /**
  * Maximum number of keys per batch. Each key uses four of the 10,000 conditions and operations allowed in a request.
  */
-const MOST_KEYS = 2500
+const MAX_BATCH_KEYS = 2500
 
 /** Maximum batch size in bytes. The request limit is 4 MiB, unless the nodes are configured with a lower one. */
-const MOST_BYTES = 2 * 1024 * 1024
+const MAX_BATCH_BYTES = 2 * 1024 * 1024
 
 /** Upper bound on the bytes that an entry adds to a request, excluding its keys and value. */
 const ENTRY_OVERHEAD = 160
 
 /** Consecutive entries that fit in one transaction, as of one revision. */
-interface Part {
+interface Batch {
   readonly revision: number
   readonly entries: readonly Entry[]
   /** Total size of the keys and values. */
@@ -173,22 +173,22 @@ interface Part {
 }
 
 /** An entry and its destination key. */
-interface Renamed {
+interface MappedEntry {
   readonly entry: Entry
   readonly name: Uint8Array
   /** The destination key's modRevision if it already exists with the same value, otherwise 0. */
-  readonly existsSince: number
+  readonly existingRevision: number
 }
 
 /** A batch that has been checked or written. */
-interface PartDone {
+interface BatchResult {
   readonly keys: number
   readonly bytes: number
   /** The revision that was read or, for a written batch, the revision of its transaction. */
   readonly revision: number
 }
 
-interface RelocationOptions {
+interface RelocatorOptions {
   /** Delete each source key in the transaction that writes its destination key. */
   readonly isMove: boolean
   /** Overwrite existing destination keys. */
@@ -204,33 +204,33 @@ interface RelocationOptions {
  * Copies or moves all keys under a prefix in batches. Each batch is one transaction, conditional on its keys being
  * unchanged since they were read. No concurrent write is lost, and an interruption never leaves a partial batch.
  */
-class Relocation {
+class Relocator {
   readonly #client: CliClient
-  readonly #renaming: Renaming
-  readonly #options: RelocationOptions
+  readonly #mapper: PrefixMapper
+  readonly #options: RelocatorOptions
   /** The exclusive upper bound of the source prefix, or undefined if it is unbounded. */
   readonly #end: Uint8Array | undefined
 
-  constructor(client: CliClient, renaming: Renaming, options: RelocationOptions) {
+  constructor(client: CliClient, mapper: PrefixMapper, options: RelocatorOptions) {
     this.#client = client
-    this.#renaming = renaming
+    this.#mapper = mapper
     this.#options = options
-    this.#end = keyRange({ prefix: renaming.from }, DEFAULT_LIMITS).to
+    this.#end = keyRange({ prefix: mapper.from }, DEFAULT_LIMITS).to
   }
 
   /**
    * Reads all keys at one revision without writing anything. Yields each batch.
    * @throws AlreadyExistsError or UsageError if a destination key cannot be written
    */
-  async *check(): AsyncGenerator<PartDone> {
+  async *check(): AsyncGenerator<BatchResult> {
     let revision: number | undefined
-    let start: Uint8Array | undefined = this.#renaming.from
+    let start: Uint8Array | undefined = this.#mapper.from
     while (start !== undefined) {
-      const part: Part = await this.#read(start, MOST_KEYS, revision)
-      await this.#rename(part)
-      yield { keys: part.entries.length, bytes: part.bytes, revision: part.revision }
-      revision = part.revision
-      start = part.next
+      const batch: Batch = await this.#read(start, MAX_BATCH_KEYS, revision)
+      await this.#mapKeys(batch)
+      yield { keys: batch.entries.length, bytes: batch.bytes, revision: batch.revision }
+      revision = batch.revision
+      start = batch.next
     }
   }
 
@@ -241,25 +241,25 @@ class Relocation {
    * @param checkedRevision the revision that was checked
    * @param isAtomic all keys fit in one batch, which must not be split
    */
-  async *write(checked: number, atOnce: boolean): AsyncGenerator<PartDone> {
+  async *write(checkedRevision: number, isAtomic: boolean): AsyncGenerator<BatchResult> {
     const { isMove, timeoutMs } = this.#options
-    let mostKeys = MOST_KEYS
+    let maxKeys = MAX_BATCH_KEYS
     let deadline = performance.now() + timeoutMs
-    let start: Uint8Array | undefined = this.#renaming.from
+    let start: Uint8Array | undefined = this.#mapper.from
     while (start !== undefined) {
-      const part: Part = await this.#read(start, mostKeys, isMove ? undefined : checked, checked)
-      if (part.entries.length > 0) {
-        const revision = await this.#writePart(part)
+      const batch: Batch = await this.#read(start, maxKeys, isMove ? undefined : checkedRevision, checkedRevision)
+      if (batch.entries.length > 0) {
+        const revision = await this.#writeBatch(batch)
         if (revision === undefined) {
-          if (performance.now() > deadline) throw this.#tooBusy(part)
+          if (performance.now() > deadline) throw this.#contentionError(batch)
           // A smaller batch is less likely to change between the read and the write.
-          if (!atOnce) mostKeys = Math.ceil(part.entries.length / 2)
+          if (!isAtomic) maxKeys = Math.ceil(batch.entries.length / 2)
           continue
         }
-        yield { keys: part.entries.length, bytes: part.bytes, revision }
+        yield { keys: batch.entries.length, bytes: batch.bytes, revision }
       }
-      start = part.next
-      mostKeys = Math.min(2 * mostKeys, MOST_KEYS)
+      start = batch.next
+      maxKeys = Math.min(2 * maxKeys, MAX_BATCH_KEYS)
       deadline = performance.now() + timeoutMs
     }
   }
@@ -272,31 +272,31 @@ class Relocation {
    */
   async #read(
     start: Uint8Array,
-    mostKeys: number,
+    maxKeys: number,
     revision: number | undefined,
-    createdUntil = Infinity,
-  ): Promise<Part> {
+    maxCreateRevision = Infinity,
+  ): Promise<Batch> {
     const { calls, stop } = this.#options
     stop.throwIfAborted()
-    const limit = mostKeys + 1
+    const limit = maxKeys + 1
     const range = { from: start, to: this.#end }
     const scan = this.#client.scan(range, { ...calls, revision, limit, pageSize: limit })
     const entries: Entry[] = []
     let next: Uint8Array | undefined
     let keys = 0
     let bytes = 0
-    let room = MOST_BYTES
+    let remainingBytes = MAX_BATCH_BYTES
     for await (const entry of scan) {
       const { key, value, createRevision } = entry
       // The source and destination keys appear in the request up to seven times.
-      room -= value.length + 7 * (key.length + this.#renaming.to.length) + ENTRY_OVERHEAD
-      if (keys === mostKeys || (room < 0 && keys > 0)) {
+      remainingBytes -= value.length + 7 * (key.length + this.#mapper.to.length) + ENTRY_OVERHEAD
+      if (keys === maxKeys || (remainingBytes < 0 && keys > 0)) {
         next = key
         break
       }
       keys++
       bytes += key.length + value.length
-      if (createRevision <= createdUntil) entries.push(entry)
+      if (createRevision <= maxCreateRevision) entries.push(entry)
     }
     return { revision: scan.revision!, entries, bytes, next }
   }
@@ -306,37 +306,37 @@ class Relocation {
    * be rerun.
    * @throws AlreadyExistsError if one has a different value and `overwrite` is off
    */
-  async #rename({ entries }: Part): Promise<Renamed[]> {
-    const renaming = this.#renaming
-    const renamed = entries.map((entry) => ({ entry, name: renaming.newName(entry.key), existsSince: 0 }))
-    const [first, last] = [renamed[0]?.name, renamed.at(-1)?.name]
-    if (this.#options.overwrite || first === undefined || last === undefined) return renamed
-    const byName = new Map(renamed.map((each) => [textOf(each.name), each]))
+  async #mapKeys({ entries }: Batch): Promise<MappedEntry[]> {
+    const mapper = this.#mapper
+    const mapped = entries.map((entry) => ({ entry, name: mapper.destinationOf(entry.key), existsSince: 0 }))
+    const [first, last] = [mapped[0]?.name, mapped.at(-1)?.name]
+    if (this.#options.overwrite || first === undefined || last === undefined) return mapped
+    const byName = new Map(mapped.map((each) => [toMapKey(each.name), each]))
     // The destination keys sort in the same order as the source keys.
     for (const range of [{ from: first, to: last }, { key: last }]) {
       for await (const { key, value, modRevision } of this.#client.scan(range, this.#options.calls)) {
-        const own = byName.get(textOf(key))
-        if (own === undefined) continue
-        if (Buffer.compare(value, own.entry.value) !== 0) throw this.#exists(own)
-        own.existsSince = modRevision
+        const match = byName.get(toMapKey(key))
+        if (match === undefined) continue
+        if (Buffer.compare(value, match.entry.value) !== 0) throw this.#alreadyExistsError(match)
+        match.existsSince = modRevision
       }
     }
-    return renamed
+    return mapped
   }
 
   /** Returns the revision of the transaction, or undefined if a key has changed since it was read. */
-  async #writePart(part: Part): Promise<number | undefined> {
+  async #writeBatch(batch: Batch): Promise<number | undefined> {
     const { isMove, overwrite, calls } = this.#options
-    const renamed = await this.#rename(part)
+    const mapped = await this.#mapKeys(batch)
     const conditions: If[] = []
     const operations: Operation[] = []
-    for (const { entry, name, existsSince } of renamed) {
+    for (const { entry, name, existingRevision } of mapped) {
       if (isMove) {
         conditions.push({ key: entry.key, modRevision: entry.modRevision })
         operations.push({ delete: entry.key })
       }
-      if (!overwrite) conditions.push({ key: name, modRevision: existsSince })
-      if (existsSince === 0) operations.push({ put: name, value: entry.value })
+      if (!overwrite) conditions.push({ key: name, modRevision: existingRevision })
+      if (existingRevision === 0) operations.push({ put: name, value: entry.value })
     }
     const { succeeded, revision } = await this.#client.transaction(
       { if: conditions, then: operations },
@@ -345,42 +345,42 @@ class Relocation {
     return succeeded ? revision : undefined
   }
 
-  #exists({ entry, name }: Renamed): AlreadyExistsError {
-    const [old, taken] = [this.#renaming.show(entry.key), this.#renaming.show(name)]
+  #alreadyExistsError({ entry, name }: MappedEntry): AlreadyExistsError {
+    const [sourceKey, destinationKey] = [this.#mapper.formatKey(entry.key), this.#mapper.formatKey(name)]
     return new AlreadyExistsError(
-      `${taken} already exists with a different value than ${old}; use --overwrite to replace it`,
+      `${destinationKey} already exists with a different value than ${sourceKey}; use --overwrite to replace it`,
     )
   }
 
-  #tooBusy({ entries }: Part): TimeoutError {
-    const first = this.#renaming.show(entries[0]!.key)
+  #contentionError({ entries }: Batch): TimeoutError {
+    const first = this.#mapper.formatKey(entries[0]!.key)
     return new TimeoutError(`the keys starting at ${first} are being modified faster than they can be moved`)
   }
 }
 
 /** A string for use as a Map key: equal bytes give equal strings. */
-function textOf(key: Uint8Array): string {
+function toMapKey(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
 }
 
 /** Maps keys under one prefix to keys under another. */
-class Renaming {
+class PrefixMapper {
   readonly from: Uint8Array
   readonly to: Uint8Array
   /** Formats a key for a message. */
-  readonly show: (key: Uint8Array) => string
+  readonly formatKey: (key: Uint8Array) => string
 
   /** @throws UsageError if a prefix is empty, or if the destination keys would be under the source prefix */
-  constructor(from: Uint8Array, to: Uint8Array, show: (key: Uint8Array) => string) {
+  constructor(from: Uint8Array, to: Uint8Array, formatKey: (key: Uint8Array) => string) {
     this.from = from
     this.to = to
-    this.show = show
+    this.formatKey = formatKey
     // For example, `balsa move "$A" "$B"` in a script where one variable is unset.
     if (from.length === 0 || to.length === 0) throw new UsageError('FROM and TO must not be empty')
     if (Buffer.compare(from, to) === 0) throw new UsageError('FROM and TO are the same')
     if (startsWith(to, from))
       throw new UsageError(
-        `TO must not start with FROM, or every new key would be under ${this.show(from)} too: use an intermediate prefix`,
+        `TO must not start with FROM, or every new key would be under ${this.formatKey(from)} too: use an intermediate prefix`,
       )
   }
 
@@ -389,16 +389,16 @@ class Renaming {
    * @throws UsageError if the result is too long, or still starts with `from`, so that a second run would map it
    *   again
    */
-  newName(key: Uint8Array): Uint8Array {
+  destinationOf(key: Uint8Array): Uint8Array {
     const name = Buffer.concat([this.to, key.subarray(this.from.length)])
     const { maxKeyBytes } = DEFAULT_LIMITS
     if (name.length > maxKeyBytes)
       throw new UsageError(
-        `the destination key for ${this.show(key)} would be ${name.length} bytes long; the maximum is ${maxKeyBytes}`,
+        `the destination key for ${this.formatKey(key)} would be ${name.length} bytes long; the maximum is ${maxKeyBytes}`,
       )
     if (startsWith(name, this.from))
       throw new UsageError(
-        `the destination key for ${this.show(key)} would still start with ${this.show(this.from)}: use an intermediate prefix`,
+        `the destination key for ${this.formatKey(key)} would still start with ${this.formatKey(this.from)}: use an intermediate prefix`,
       )
     return name
   }

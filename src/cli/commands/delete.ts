@@ -4,7 +4,7 @@ import { PrefixOption, TextArgument } from '../command-line.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../values.ts'
-import { printMiss, printResult, suggestPrefix, withClient } from '../with-client.ts'
+import { printExitReason, printResult, suggestPrefix, withClient } from '../with-client.ts'
 
 /**
  * Deleting a range of millions of keys takes longer than other calls. The command still fails early if a majority is
@@ -29,15 +29,15 @@ export function addDelete(program: Command, invocation: Invocation): void {
       'after',
       '\nWith --prefix or --all, --timeout defaults to 2m, because deleting many keys takes a while.',
     )
-  addNotationOptions(command).action(async (word: string | undefined, given: DeleteOptions) => {
-    const notation = notationOf(given)
-    if ([word, given.prefix, given.all].filter((way) => way !== undefined).length !== 1)
+  addNotationOptions(command).action(async (keyArg: string | undefined, flags: DeleteOptions) => {
+    const notation = notationOf(flags)
+    if ([keyArg, flags.prefix, flags.all].filter((selector) => selector !== undefined).length !== 1)
       throw new UsageError('specify exactly one of a key, --prefix or --all')
     // For example, `--prefix "$P"` in a script where P is unset.
-    if (given.prefix === '')
+    if (flags.prefix === '')
       throw new UsageError('an empty prefix matches every key: use --all to delete them all')
-    if (word === undefined) {
-      const prefix = decode(given.prefix ?? '', notation)
+    if (keyArg === undefined) {
+      const prefix = decode(flags.prefix ?? '', notation)
       return await withClient(command, invocation, async (call) => {
         const { isTimeoutGiven, timeoutMs } = call.options
         const options = {
@@ -49,13 +49,13 @@ export function addDelete(program: Command, invocation: Invocation): void {
         return deleted > 0 ? ExitCode.Ok : ExitCode.NotFound
       })
     }
-    const key = decode(word, notation)
+    const key = decode(keyArg, notation)
     await withClient(command, invocation, async (call) => {
       const { deleted, revision } = await call.client.delete(key, callOptions(call.options))
       if (deleted || call.options.json) {
         await printResult(call, { deleted, revision }, `deleted (revision ${revision})`)
       } else {
-        await printMiss(call, `key not found: ${display(key, notation)}`)
+        await printExitReason(call, `key not found: ${display(key, notation)}`)
         await suggestPrefix(call, key, 'delete', revision)
       }
       return deleted ? ExitCode.Ok : ExitCode.NotFound

@@ -39,7 +39,7 @@ async function exportTo(
     for await (const entry of client.scan({ prefix }, callOptions(options))) {
       const line = Buffer.from(`${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`)
       await target.write(line)
-      progress.at((bytes += line.length), ++keys)
+      progress.update((bytes += line.length), ++keys)
     }
     await target.finish()
     return keys

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
-import { askFollow } from '../../client/operator-call.ts'
+import { callFollow } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
-import { followInWords, followStatusOf, summaryOf } from '../../overview.ts'
+import { describeStandby, followStatusOf, summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
@@ -11,7 +11,7 @@ import { type Call, printResult, withClient } from '../with-client.ts'
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive source, so that the
  * leader's error reaches the user.
  */
-const FOLLOW_MS = 20_000
+const DEFAULT_TIMEOUT_MS = 20_000
 
 interface FollowOptions {
   readonly prefix?: string
@@ -40,27 +40,27 @@ export function addFollow(program: Command, invocation: Invocation): void {
       if (source === '' || ((prefix !== undefined || recopy) && source === undefined))
         throw new UsageError('specify the address of the cluster to follow')
       await withClient(command, invocation, async (call) => {
-        if (source === undefined && !promote) return show(call)
+        if (source === undefined && !promote) return showStatus(call)
         const { options } = call
         const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force, recopy }
-        const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : FOLLOW_MS
-        const { revision, lastRevision } = await askFollow(request, { ...options, timeoutMs })
-        const words = promote
+        const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : DEFAULT_TIMEOUT_MS
+        const { revision, lastRevision } = await callFollow(request, { ...options, timeoutMs })
+        const text = promote
           ? `Promoted, with all changes up to revision ${lastRevision}. Writes continue after revision ${revision}.`
           : `Following ${source}, which is at revision ${revision}. Run \`balsa follow\` to see the progress.`
-        await printResult(call, promote ? { revision, lastRevision } : { source, revision }, words)
+        await printResult(call, promote ? { revision, lastRevision } : { source, revision }, text)
         return ExitCode.Ok
       })
     },
   )
 }
 
-async function show(call: Call): Promise<number> {
+async function showStatus(call: Call): Promise<number> {
   const status = await call.client.status()
   if (!status.leader) throw new UnavailableError(summaryOf(status))
   const follow = followStatusOf(status)
-  const words = follow ? followInWords(follow) : 'This cluster is not following another cluster.'
-  await printResult(call, { follow: follow ?? null }, escapeField(words, call.invocation.context.stdout))
-  const isWell = follow?.error === '' && !follow.copying && follow.sourceRevision > 0
-  return isWell ? ExitCode.Ok : ExitCode.Unavailable
+  const text = follow ? describeStandby(follow) : 'This cluster is not following another cluster.'
+  await printResult(call, { follow: follow ?? null }, escapeField(text, call.invocation.context.stdout))
+  const isHealthy = follow?.error === '' && !follow.copying && follow.sourceRevision > 0
+  return isHealthy ? ExitCode.Ok : ExitCode.Unavailable
 }

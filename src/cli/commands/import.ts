@@ -20,7 +20,7 @@ interface ImportOptions extends SourceOptions {
   readonly dryRun?: boolean
 }
 
-interface Tally {
+interface ImportStats {
   keys: number
   /** Counted only in a dry run. */
   changes: number
@@ -37,39 +37,39 @@ export function addImport(program: Command, invocation: Invocation): void {
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
     .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
     .option('--dry-run', 'list the keys that would be created or updated, without writing them')
-    .action(async (path: string, given: ImportOptions) => {
-      const tally: Tally = { keys: 0, changes: 0 }
+    .action(async (path: string, flags: ImportOptions) => {
+      const stats: ImportStats = { keys: 0, changes: 0 }
       try {
         await withClient(command, invocation, async (call) => {
-          await importFile(path, given, call, tally)
-          const summary = given.dryRun
-            ? `dry run: ${tally.changes} of ${keyCount(tally.keys)} would change`
-            : `imported ${keyCount(tally.keys)}`
+          await importFile(path, flags, call, stats)
+          const summary = flags.dryRun
+            ? `dry run: ${stats.changes} of ${formatKeyCount(stats.keys)} would change`
+            : `imported ${formatKeyCount(stats.keys)}`
           await write(invocation.context.stderr, `${summary}\n`)
           return ExitCode.Ok
         })
       } catch (error) {
-        throw importError(error, sourceName(path), given.dryRun ? 0 : tally.keys, tally.failed)
+        throw importError(error, sourceName(path), flags.dryRun ? 0 : stats.keys, stats.failed)
       }
     })
 }
 
-async function importFile(path: string, given: ImportOptions, call: Call, tally: Tally): Promise<void> {
+async function importFile(path: string, flags: ImportOptions, call: Call, stats: ImportStats): Promise<void> {
   const { context } = call.invocation
   const warn = (message: string): void =>
     void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
-  using progress = given.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
+  using progress = flags.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
   let bytes = 0
 
   async function send(batch: readonly Item[]): Promise<void> {
     // If a key repeats, the later line wins, as if the lines were written one by one.
     const items = [...new Map(batch.map((item) => [item.key.toString('latin1'), item])).values()]
     try {
-      if (given.dryRun) tally.changes += await preview(items, call)
+      if (flags.dryRun) stats.changes += await preview(items, call)
       else await store(items, call)
     } catch (error) {
       if (batch.length === 1 || !isRefusal(error)) {
-        tally.failed = batch
+        stats.failed = batch
         throw error
       }
       // A refused request changes nothing. Bisecting it finds either the offending line or a size that the cluster
@@ -78,12 +78,12 @@ async function importFile(path: string, given: ImportOptions, call: Call, tally:
       await send(batch.slice(0, half))
       return await send(batch.slice(half))
     }
-    tally.keys += batch.length
+    stats.keys += batch.length
     for (const item of batch) bytes += sizeOf(item)
-    progress?.at(bytes, tally.keys)
+    progress?.update(bytes, stats.keys)
   }
 
-  for await (const batch of batchesOf(readItems(path, given, context, warn))) await send(batch)
+  for await (const batch of batchesOf(readItems(path, flags, context, warn))) await send(batch)
 }
 
 async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly Item[]> {
@@ -136,7 +136,7 @@ function isRefusal(error: unknown): boolean {
 }
 
 function importError(error: unknown, name: string, written: number, failed?: readonly Item[]): ImportError {
-  const progress = `${keyCount(written)} ${written === 1 ? 'was' : 'were'} already written`
+  const progress = `${formatKeyCount(written)} ${written === 1 ? 'was' : 'were'} already written`
   if (error instanceof TextError) return new ImportError(`${name}: `, progress, new UsageError(error.message))
   if (failed === undefined) return new ImportError('', progress, error)
   const lines = failed.map(({ line }) => line)
@@ -153,6 +153,6 @@ function sizeOf({ key, value }: Item): number {
   return key.length + value.length
 }
 
-function keyCount(count: number): string {
+function formatKeyCount(count: number): string {
   return `${count} ${count === 1 ? 'key' : 'keys'}`
 }

@@ -11,9 +11,9 @@ import {
   type Notation,
   type NotationFlags,
   notationOf,
-  timeLeft,
+  formatTimeLeft,
 } from '../values.ts'
-import { type Call, printMiss, printResult, withClient } from '../with-client.ts'
+import { type Call, printExitReason, printResult, withClient } from '../with-client.ts'
 
 const ID_HELP =
   'lease id from `balsa lease ls` or `balsa get --long`; prefix an id from a lock key or etcdctl with 0x'
@@ -56,21 +56,21 @@ export function addLease(program: Command, invocation: Invocation): void {
 
 async function list({ client, options, invocation }: Call): Promise<number> {
   const leases = await client.leases({ timeoutMs: options.timeoutMs })
-  leases.sort((one, other) => one.leftMs - other.leftMs)
+  leases.sort((a, b) => a.leftMs - b.leftMs)
   const lines = options.json
     ? [JSON.stringify({ leases })]
-    : leases.map((lease) => `${lease.id}\t${timeLeft(lease)}`)
+    : leases.map((lease) => `${lease.id}\t${formatTimeLeft(lease)}`)
   await print(invocation.context.stdout, lines.map((line) => `${line}\n`).join(''))
   return ExitCode.Ok
 }
 
-async function show(call: Call, given: LeaseId, notation: Notation): Promise<number> {
-  const { id } = given
+async function show(call: Call, leaseId: LeaseId, notation: Notation): Promise<number> {
+  const { id } = leaseId
   const [lease] = await call.client.leases({ ids: [id], keys: true, timeoutMs: call.options.timeoutMs })
-  if (lease === undefined) return missing(call, given, { lease: null })
+  if (lease === undefined) return reportNotFound(call, leaseId, { lease: null })
   const { keys = [] } = lease
   const lines = [
-    `lease ${id}, ${timeLeft(lease)}, ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}`,
+    `lease ${id}, ${formatTimeLeft(lease)}, ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}`,
     ...keys.map((key) => escapeField(display(key, notation), call.invocation.context.stdout)),
   ]
   const result = { lease: { ...lease, keys: keys.map((key) => jsonKey(key, notation)) } }
@@ -78,8 +78,8 @@ async function show(call: Call, given: LeaseId, notation: Notation): Promise<num
   return ExitCode.Ok
 }
 
-async function revoke(call: Call, given: LeaseId): Promise<number> {
-  const { id, hexId } = given
+async function revoke(call: Call, leaseId: LeaseId): Promise<number> {
+  const { id, hexId } = leaseId
   // The revoke response does not list the keys.
   const [keys, hexKeys] = await Promise.all([
     keysOf(call, id),
@@ -93,9 +93,9 @@ async function revoke(call: Call, given: LeaseId): Promise<number> {
     )
   }
   const result = await call.client.revokeLease(id, callOptions(call.options))
-  if (!result.revoked) return missing(call, given, result)
-  const shown = { ...result, keys: keys?.map((key) => jsonKey(key, 'utf8')) ?? null }
-  await printResult(call, shown, `revoked (revision ${result.revision})`)
+  if (!result.revoked) return reportNotFound(call, leaseId, result)
+  const output = { ...result, keys: keys?.map((key) => jsonKey(key, 'utf8')) ?? null }
+  await printResult(call, output, `revoked (revision ${result.revision})`)
   const { stderr } = call.invocation.context
   if (!call.options.json) await write(stderr, `balsa: ${escapeField(deletionNote(keys), stderr)}\n`)
   return ExitCode.Ok
@@ -125,10 +125,10 @@ function deletionNote(keys: readonly Uint8Array[] | undefined): string {
   return `deleted ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}: ${names.join(', ')}${more}`
 }
 
-async function missing(call: Call, { id, hexId }: LeaseId, result: object): Promise<number> {
+async function reportNotFound(call: Call, { id, hexId }: LeaseId, result: object): Promise<number> {
   if (call.options.json) await printResult(call, result, '')
   const hint = hexId === undefined ? '' : `. If the id is from a lock key or etcdctl, use 0x${id}`
-  await printMiss(call, `lease ${id} not found: it has expired, was revoked or never existed${hint}`)
+  await printExitReason(call, `lease ${id} not found: it has expired, was revoked or never existed${hint}`)
   return ExitCode.NotFound
 }
 

@@ -21,15 +21,15 @@ export function addList(program: Command, invocation: Invocation): void {
     .command('ls')
     .description('list the keys directly under a prefix; deeper keys are collapsed into one line that ends in /')
     .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
-  addNotationOptions(command).action(async (prefix: string, given: NotationFlags) => {
-    const notation = notationOf(given)
+  addNotationOptions(command).action(async (prefix: string, flags: NotationFlags) => {
+    const notation = notationOf(flags)
     await withClient(command, invocation, async ({ client, options }) => {
       const { stdout } = invocation.context
       for await (const { key, isFolder } of client.list(decode(prefix, notation), callOptions(options))) {
         const isBinary = notation === 'utf8' && !isUtf8(key)
         if (options.json) {
-          const shown = isBinary ? jsonKey(key, notation) : { key: encode(key, notation) }
-          await print(stdout, `${JSON.stringify({ ...shown, isFolder })}\n`)
+          const keyFields = isBinary ? jsonKey(key, notation) : { key: encode(key, notation) }
+          await print(stdout, `${JSON.stringify({ ...keyFields, isFolder })}\n`)
         } else if (isBinary && stdout.isTTY !== true) {
           await print(stdout, Buffer.concat([key, Buffer.from('\n')]))
         } else {
@@ -47,9 +47,9 @@ export function addCount(program: Command, invocation: Invocation): void {
     .command('count')
     .description('count the keys with a prefix')
     .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
-  addNotationOptions(command).action(async (prefix: string, given: NotationFlags) => {
+  addNotationOptions(command).action(async (prefix: string, flags: NotationFlags) => {
     await withClient(command, invocation, async (call) => {
-      const range = { prefix: decode(prefix, notationOf(given)) }
+      const range = { prefix: decode(prefix, notationOf(flags)) }
       const count = await call.client.count(range, callOptions(call.options))
       await printResult(call, { count }, `${count}`)
       return ExitCode.Ok

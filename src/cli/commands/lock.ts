@@ -23,10 +23,10 @@ export function addLock(program: Command, invocation: Invocation): void {
     .usage('[options] <name> -- <command> [arguments...]')
     .argument('<name>')
     .argument('<command...>')
-  command.action((name: string, words: string[], given: HoldOptions) =>
-    whileWaiting(command, invocation, given, async (call, options) => {
+  command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
+    withInterruptibleClient(command, invocation, flags, async (call, options) => {
       await using lock = await call.client.lock(name, options)
-      return await run(call, words, lock, options)
+      return await run(call, commandArgs, lock, options)
     }),
   )
 }
@@ -43,16 +43,16 @@ export function addElect(program: Command, invocation: Invocation): void {
     .argument('<name>')
     .argument('[command...]')
     .option('--value <value>', 'value to publish for this candidate', '')
-  command.action((name: string, words: string[], given: HoldOptions) =>
-    whileWaiting(command, invocation, given, async (call, options) => {
+  command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
+    withInterruptibleClient(command, invocation, flags, async (call, options) => {
       const { signal } = options
-      await using leadership = await call.client.elect(name, { value: given.value ?? '', ...options })
-      if (words.length > 0) return await run(call, words, leadership, options)
+      await using leadership = await call.client.elect(name, { value: flags.value ?? '', ...options })
+      if (commandArgs.length > 0) return await run(call, commandArgs, leadership, options)
       const { token } = leadership
       await printResult(call, { token }, `elected (token ${token})`)
       await aborted(AbortSignal.any([leadership.signal, signal]))
       signal.throwIfAborted()
-      await tellLoss(call)
+      await reportLoss(call)
       return ExitCode.Unavailable
     }),
   )
@@ -76,14 +76,14 @@ function addHoldOptions(command: Command): Command {
     )
 }
 
-type Terms = QueueOptions & { readonly ttlMs: number; readonly signal: AbortSignal }
+type AcquireOptions = QueueOptions & { readonly ttlMs: number; readonly signal: AbortSignal }
 
 /** Runs an action with a client. The signal in its options aborts when this process receives a termination signal. */
-function whileWaiting(
+function withInterruptibleClient(
   command: Command,
   invocation: Invocation,
   { ttl: ttlMs, wait: waitMs }: HoldOptions,
-  action: (call: Call, options: Terms) => Promise<number>,
+  action: (call: Call, options: AcquireOptions) => Promise<number>,
 ): Promise<void> {
   return withClient(command, invocation, (call) =>
     interruptible(
@@ -97,30 +97,30 @@ function whileWaiting(
 /** Runs a command for as long as the lock is held. Resolves to its exit code once it is safe to release the lock. */
 async function run(
   call: Call,
-  words: readonly string[],
+  commandArgs: readonly string[],
   held: Lock | Leadership,
-  { ttlMs, signal }: Terms,
+  { ttlMs, signal }: AcquireOptions,
 ): Promise<number> {
   signal.throwIfAborted()
   const { context } = call.invocation
-  const job = new Job(words, { context, env: { BALSA_LOCK_TOKEN: `${held.token}` } })
-  const lose = (): void => {
+  const job = new Job(commandArgs, { context, env: { BALSA_LOCK_TOKEN: `${held.token}` } })
+  const onLost = (): void => {
     // If the cluster was unreachable, a tenth of the TTL remains. Half of that is reserved for clock drift.
-    const isInTime = held.signal.reason instanceof BalsaError && held.signal.reason.code === 'TIMEOUT'
-    job.end(isInTime ? ttlMs / 20 : 0)
-    void tellLoss(call)
+    const hasTimeLeft = held.signal.reason instanceof BalsaError && held.signal.reason.code === 'TIMEOUT'
+    job.terminate(hasTimeLeft ? ttlMs / 20 : 0)
+    void reportLoss(call)
   }
-  held.signal.addEventListener('abort', lose)
-  if (held.signal.aborted) lose()
+  held.signal.addEventListener('abort', onLost)
+  if (held.signal.aborted) onLost()
   try {
-    const { exitCode } = await job.ended
+    const { exitCode } = await job.exited
     return held.signal.aborted ? ExitCode.Unavailable : exitCode
   } finally {
-    held.signal.removeEventListener('abort', lose)
+    held.signal.removeEventListener('abort', onLost)
   }
 }
 
-function tellLoss({ invocation }: Call): Promise<void> {
+function reportLoss({ invocation }: Call): Promise<void> {
   return write(
     invocation.context.stderr,
     'balsa: lost the lock or leadership: the cluster was unreachable for too long, or the key was deleted\n',

@@ -1,5 +1,5 @@
 import { Argument, type Command } from 'commander'
-import { askLogLevel } from '../../client/log-level.ts'
+import { callLogLevel } from '../../client/log-level.ts'
 import type { NodeStatus } from '../../client/status.ts'
 import { LOG_LEVELS } from '../../config/settings.ts'
 import { BalsaError } from '../../errors.ts'
@@ -27,17 +27,17 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
       const { nodes: all } = await call.client.status()
       // If no node is reachable, their ids are unknown. Select them all, so that the user sees the cause.
       const isDown = !all.some(({ reachable }) => reachable)
-      const chosen = all.filter(({ id }) => node === undefined || id === node || isDown)
-      if (chosen.length === 0)
+      const selected = all.filter(({ id }) => node === undefined || id === node || isDown)
+      if (selected.length === 0)
         throw new UsageError(`unknown node ${node}: expected one of ${all.map(({ id }) => id).join(', ')}`)
-      const nodes = await Promise.all(chosen.map((each) => ask(each, level, call.options)))
-      await printResult(call, { nodes }, nodes.map(inWords).join('\n'))
+      const nodes = await Promise.all(selected.map((each) => queryNode(each, level, call.options)))
+      await printResult(call, { nodes }, nodes.map(formatNodeLevel).join('\n'))
       return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
     })
   })
 }
 
-async function ask(node: NodeStatus, level: string | undefined, options: GlobalOptions): Promise<NodeLevel> {
+async function queryNode(node: NodeStatus, level: string | undefined, options: GlobalOptions): Promise<NodeLevel> {
   const { id, clientAddress: endpoint } = node
   if (!node.reachable) return { id, endpoint, error: node.health }
   let failure: string | undefined
@@ -47,7 +47,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
       return {
         id,
         endpoint: address,
-        ...(await askLogLevel(address, { level: level ?? '', node: id }, options)),
+        ...(await callLogLevel(address, { level: level ?? '', node: id }, options)),
       }
     } catch (error) {
       // Every node would reject these credentials, so fail the whole command.
@@ -64,7 +64,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
   return { id, endpoint, error: failure! }
 }
 
-function inWords(node: NodeLevel): string {
+function formatNodeLevel(node: NodeLevel): string {
   const name = node.id || node.endpoint
   if ('error' in node) return `${name} failed (${withoutErrno(node.error)})`
   return node.level === node.previous

@@ -1,13 +1,13 @@
 import { Option, type Command } from 'commander'
 import { pino } from 'pino'
 import { systemClock } from '../../clock.ts'
-import { READS } from '../../tools/maelstrom/store.ts'
+import { READ_MODES } from '../../tools/maelstrom/store.ts'
 import type { MaelstromSettings } from '../../tools/maelstrom/node.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { UsageError } from '../failure.ts'
-import { wholeNumber } from '../option-values.ts'
+import { integerParser } from '../option-values.ts'
 
-const milliseconds = wholeNumber(1, 3_600_000, 'milliseconds: ')
+const parseMilliseconds = integerParser(1, 3_600_000, 'milliseconds: ')
 
 /** `balsa maelstrom`: runs a node for Maelstrom on standard input and output, until the input ends. */
 export function addMaelstrom(program: Command, invocation: Invocation): void {
@@ -17,17 +17,17 @@ export function addMaelstrom(program: Command, invocation: Invocation): void {
     .configureHelp({ showGlobalOptions: false })
     .addOption(
       new Option('--reads <mode>', 'how to confirm reads: with a majority, through the log, or not at all (not linearizable)')
-        .choices(READS)
+        .choices(READ_MODES)
         .default('index'),
     )
     .addOption(
       new Option('--heartbeat-ms <ms>', 'heartbeat interval')
-        .argParser(milliseconds)
+        .argParser(parseMilliseconds)
         .default(50),
     )
     .addOption(
       new Option('--election-ms <ms>', 'election timeout; a follower waits between one and two times this long')
-        .argParser(milliseconds)
+        .argParser(parseMilliseconds)
         .default(500),
     )
     .action(async (settings: MaelstromSettings) => {

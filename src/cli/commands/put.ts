@@ -32,23 +32,23 @@ export function addPut(program: Command, invocation: Invocation): void {
       '--fast',
       'complete in one round trip if the nodes allow it (--write-mode); prints no revision',
     )
-  addNotationOptions(command).action(async (words: string[], given: PutFlags) => {
-    const { ttl: ttlMs, fast = false } = given
-    if (words.length % 2 !== 0) {
+  addNotationOptions(command).action(async (args: string[], flags: PutFlags) => {
+    const { ttl: ttlMs, fast = false } = flags
+    if (args.length % 2 !== 0) {
       throw new UsageError(
-        `put takes key-value pairs, but "${words.at(-1)}" has no value ` + '(use "" for an empty value, and put arguments that start with a dash after --)',
+        `put takes key-value pairs, but "${args.at(-1)}" has no value ` + '(use "" for an empty value, and put arguments that start with a dash after --)',
       )
     }
     if (ttlMs !== undefined && fast) throw new UsageError('specify either --ttl or --fast, not both')
-    const notation = notationOf(given)
-    const keys = words.filter((_, index) => index % 2 === 0).map((word) => decode(word, notation))
-    const texts = words.filter((_, index) => index % 2 === 1)
-    const values = await decodeValues(texts, notation, invocation.context)
+    const notation = notationOf(flags)
+    const keys = args.filter((_, index) => index % 2 === 0).map((arg) => decode(arg, notation))
+    const valueArgs = args.filter((_, index) => index % 2 === 1)
+    const values = await decodeValues(valueArgs, notation, invocation.context)
     const pairs = keys.map((key, index) => [key, values[index]!] as const)
     await withClient(command, invocation, async (call) => {
       const options = callOptions(call.options)
-      const report = async (result: object, words: string): Promise<number> => {
-        await printResult(call, result, words)
+      const report = async (result: object, text: string): Promise<number> => {
+        await printResult(call, result, text)
         // An unquoted value, or Redis's `EX 60`, creates unintended pairs.
         if (pairs.length > 1 && !call.options.json)
           await write(invocation.context.stderr, `balsa: wrote ${pairs.length} keys\n`)

@@ -6,10 +6,10 @@ import { DamagedError } from '../../errors.ts'
 import type { Identity } from '../../storage/identity.ts'
 import type { NodeDisk } from '../../storage/node-disk.ts'
 import type { Examination } from '../../storage/recovery/examination.ts'
-import type { WholeLog } from '../../storage/recovery/rebuild.ts'
+import type { IntactLog } from '../../storage/recovery/rebuild.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
-import { counted } from '../backup-file.ts'
-import { askForBackup } from '../backup-source.ts'
+import { withByteCount } from '../backup-file.ts'
+import { requestBackup } from '../backup-source.ts'
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { UsageError } from '../failure.ts'
@@ -69,12 +69,12 @@ export function addRecover(program: Command, invocation: Invocation): void {
   command.action(async (flags: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
-    const { keepingOwner } = await import('../../storage/directory-owner.ts')
+    const { preserveOwnership: keepingOwner } = await import('../../storage/directory-owner.ts')
     // If a signal killed the process, file ownership would not be restored.
     const report = await interruptible(context.signals, (signal) =>
       keepingOwner(flags.data!, () => recover(flags, options, { ...context, signal })),
     )
-    await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : wordsOf(report))
+    await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : formatReport(report))
     if (!report.done) invocation.exitCode = EXIT_CODES[report.damaged]
   })
 }
@@ -104,9 +104,9 @@ async function recover(
   // Loaded lazily, so that other commands do not load LevelDB.
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { examine } = await import('../../storage/recovery/examination.ts')
-  const progress = new Checking(context)
+  const progress = new VerificationProgress(context)
   const disk = await NodeDisk.open(directory, {
-    verifying(name, bytes, of) {
+    onVerifyProgress(name, bytes, of) {
       context.signal.throwIfAborted()
       progress.at(name, bytes, of)
     },
@@ -118,30 +118,30 @@ async function recover(
   try {
     context.signal.throwIfAborted()
     if (flags.forceNewCluster === true) {
-      if (found.damage === undefined) return await newCluster(disk, found, flags)
+      if (found.damage === undefined) return await forceNewCluster(disk, found, flags)
       // Only report the damage. Repairing it is a separate decision.
       flags = { data: directory }
     }
-    if (found.damage?.part === 'promises') return await lostPromises(directory, found, flags)
-    if (found.verdict?.leftBehind === true) return await leftBehind(disk, found, flags, options, context)
-    if (found.verdict !== undefined) return await lostPromises(directory, found, flags)
-    if (found.damage === undefined && flags.rebuild !== true) return intact(directory, found)
-    return await damagedState(disk, found, flags, options, context)
+    if (found.damage?.part === 'promises') return await handleLostPromises(directory, found, flags)
+    if (found.verdict?.leftBehind === true) return await handleLeftBehind(disk, found, flags, options, context)
+    if (found.verdict !== undefined) return await handleLostPromises(directory, found, flags)
+    if (found.damage === undefined && flags.rebuild !== true) return reportIntact(directory, found)
+    return await handleDamagedState(disk, found, flags, options, context)
   } finally {
     await found.close()
   }
 }
 
-function intact(directory: string, { identity, log, leftBehind }: Examination): Report {
-  const whole = `No damage found: identity, mark, log (${entriesOf(log!)}) and state are intact.`
-  const newest =
+function reportIntact(directory: string, { identity, log, leftBehind }: Examination): Report {
+  const intactNote = `No damage found: identity, mark, log (${describeLog(log!)}) and state are intact.`
+  const olderCopyNote =
     'If this is an older copy of the directory, the other nodes will reject the node when it starts. ' + 'In a single-node cluster, an older copy goes undetected.'
-  const gone =
+  const missingWritesNote =
     'However, it was an older copy, and the cluster has continued from it. Acknowledged writes may be ' + `missing that still exist on ${leftBehind.join(' and ')}. Run \`balsa recover\` there.`
   return {
-    ...about(directory, identity),
+    ...identityFields(directory, identity),
     damaged: 'nothing',
-    found: `${whole} ${leftBehind.length === 0 ? newest : gone}`,
+    found: `${intactNote} ${leftBehind.length === 0 ? olderCopyNote : missingWritesNote}`,
     meaning: '',
     remedy: 'Nothing needs to be done.',
     done: false,
@@ -149,29 +149,29 @@ function intact(directory: string, { identity, log, leftBehind }: Examination): 
 }
 
 /** Reports a directory whose node may have forgotten a vote or an acknowledged entry, or sets it aside. */
-async function lostPromises(directory: string, found: Examination, flags: RecoverFlags): Promise<Report> {
+async function handleLostPromises(directory: string, found: Examination, flags: RecoverFlags): Promise<Report> {
   const { identity, damage, verdict } = found
   const report = {
-    ...about(directory, identity),
+    ...identityFields(directory, identity),
     damaged: damage === undefined ? ('copy' as const) : ('promises' as const),
     found: damage?.error.message ?? verdict!.finding,
     meaning:
       'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' + 'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' + 'this cannot be repaired from the other nodes. ' + 'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' + 'running. If there are no other nodes, the data exists only in backups.',
   }
-  const way =
+  const nextStep =
     'Then start the node with the empty directory and replace the old member: balsa members replace ' + `${identity?.nodeId ?? 'ID'}. If it was the only node in its cluster, restore a backup (\`balsa restore FILE\`).`
   if (flags.setAside !== true) {
-    const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${way}`
+    const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${nextStep}`
     return { ...report, remedy, done: false }
   }
   await found.close()
   const { setDirectoryAside } = await import('../../storage/recovery/set-aside.ts')
   const aside = await setDirectoryAside(directory)
-  return { ...report, remedy: `The data was moved to ${aside}. ${way}`, done: true }
+  return { ...report, remedy: `The data was moved to ${aside}. ${nextStep}`, done: true }
 }
 
 /** Reports or repairs a directory that the cluster has left behind by continuing without its data. */
-async function leftBehind(
+async function handleLeftBehind(
   disk: NodeDisk,
   found: Examination,
   flags: RecoverFlags,
@@ -179,29 +179,29 @@ async function leftBehind(
   context: RecoverContext,
 ): Promise<Report> {
   const report = {
-    ...about(disk.path, found.identity),
+    ...identityFields(disk.path, found.identity),
     damaged: 'leftBehind' as const,
     found: found.verdict!.finding,
     meaning:
-      `The log (${entriesOf(found.log!)}) and state are intact, and may hold the only copy of some writes. ` + 'The cluster has since accepted different writes, and the two histories cannot be merged.',
+      `The log (${describeLog(found.log!)}) and state are intact, and may hold the only copy of some writes. ` + 'The cluster has since accepted different writes, and the two histories cannot be merged.',
   }
   if (flags.yes !== true) {
-    const again = `balsa recover --data ${quote(disk.path)} --yes --endpoints HOST:PORT,…`
+    const repairCommand = `balsa recover --data ${quote(disk.path)} --yes --endpoints HOST:PORT,…`
     const remedy =
-      `Back up this directory with \`balsa backup FILE --data ${quote(disk.path)}\`, and restore it as a separate ` + `cluster (\`balsa restore\`) to look for the missing writes. Then run \`${again}\`, which renames ` + "the log and state and gives the node the cluster's state."
+      `Back up this directory with \`balsa backup FILE --data ${quote(disk.path)}\`, and restore it as a separate ` + `cluster (\`balsa restore\`) to look for the missing writes. Then run \`${repairCommand}\`, which renames ` + "the log and state and gives the node the cluster's state."
     return { ...report, remedy, done: false }
   }
   const { rejoin } = await import('../../storage/recovery/rebuild.ts')
   await found.close()
   const kept = await rejoin(disk, systemClock({ keepAlive: true }), (log) =>
-    fromPeer(disk, found.identity!, log, options, context),
+    fetchStateFromPeer(disk, found.identity!, log, options, context),
   )
   const remedy = `The old data is in ${kept.map((name) => `${disk.path}/${name}`).join(' and ')}. Start the node.`
   return { ...report, remedy, done: true }
 }
 
 /** Reports or rebuilds a damaged state. */
-async function damagedState(
+async function handleDamagedState(
   disk: NodeDisk,
   found: Examination,
   flags: RecoverFlags,
@@ -210,43 +210,43 @@ async function damagedState(
 ): Promise<Report> {
   const log = found.log!
   const report = {
-    ...about(disk.path, found.identity),
+    ...identityFields(disk.path, found.identity),
     damaged: 'state' as const,
     found:
       found.damage?.error.message ??
       "The state's checksums are valid, but --rebuild treats it as diverged from the other nodes.",
     meaning:
-      `The log is intact (${entriesOf(log)}), so the node still has all its votes and acknowledged entries. ` + 'Only the state, which is derived from the log, is damaged. It can be rebuilt, and the node keeps its id.',
+      `The log is intact (${describeLog(log)}), so the node still has all its votes and acknowledged entries. ` + 'Only the state, which is derived from the log, is damaged. It can be rebuilt, and the node keeps its id.',
   }
-  const ownLog = log.recovered.boundary.index === 0
-  const source = ownLog
+  const canReplayLog = log.recovered.boundary.index === 0
+  const source = canReplayLog
     ? 'the node rebuilds it from its log when it starts'
     : `replaces it with a copy fetched from ${options.endpoints.join(', ')} ` + `(the log alone is not enough, because it starts after entry ${log.recovered.boundary.index})`
   if (flags.yes !== true) {
-    const again = `balsa recover --data ${quote(disk.path)}${found.damage === undefined ? ' --rebuild' : ''} --yes${ownLog ? '' : ' --endpoints HOST:PORT,…'}`
-    return { ...report, remedy: `\`${again}\` sets the damaged state aside, and ${source}.`, done: false }
+    const repairCommand = `balsa recover --data ${quote(disk.path)}${found.damage === undefined ? ' --rebuild' : ''} --yes${canReplayLog ? '' : ' --endpoints HOST:PORT,…'}`
+    return { ...report, remedy: `\`${repairCommand}\` sets the damaged state aside, and ${source}.`, done: false }
   }
   const { rebuildFromLog } = await import('../../storage/recovery/rebuild.ts')
-  const aside = ownLog
+  const aside = canReplayLog
     ? await rebuildFromLog(disk, systemClock({ keepAlive: true }), log)
-    : await fromPeer(disk, found.identity!, log, options, context)
+    : await fetchStateFromPeer(disk, found.identity!, log, options, context)
   const kept =
     aside === undefined ? '' : `The damaged state was moved to ${disk.path}/${aside} and can be deleted. `
-  const remedy = ownLog
+  const remedy = canReplayLog
     ? `${kept}Start the node, and it will rebuild the state from its log.`
     : `${kept}A copy of another node's state has been installed. Start the node.`
   return { ...report, remedy, done: true }
 }
 
-async function fromPeer(
+async function fetchStateFromPeer(
   disk: NodeDisk,
   identity: Identity,
-  log: WholeLog,
+  log: IntactLog,
   options: GlobalOptions,
   context: RecoverContext,
 ): Promise<string | undefined> {
   const { rebuildFromPeer } = await import('../../storage/recovery/rebuild.ts')
-  const { head, chunks } = await askForBackup(context, options, context.signal)
+  const { head, chunks } = await requestBackup(context, options, context.signal)
   if (!Buffer.from(head.clusterId).equals(identity.clusterId)) {
     throw new UsageError(
       `${head.nodeId} belongs to cluster "${head.clusterName}", but this directory belongs to "${identity.clusterName}": ` + 'set --endpoints to nodes of that cluster',
@@ -256,7 +256,7 @@ async function fromPeer(
     using progress = showProgress(context.stderr, `State from ${head.nodeId}`, head.estimatedBytes)
     return await rebuildFromPeer(disk, systemClock({ keepAlive: true }), log, {
       meta: head.meta,
-      chunks: counted(chunks, (bytes) => progress.at(bytes)),
+      chunks: withByteCount(chunks, (bytes) => progress.update(bytes)),
     })
   } catch (error) {
     if (!(error instanceof SnapshotError)) throw error
@@ -270,25 +270,25 @@ async function fromPeer(
 }
 
 /** Shows verification progress, one database at a time. */
-class Checking {
+class VerificationProgress {
   readonly #context: CliContext
-  #shown: { readonly name: string; readonly progress: Progress } | undefined
+  #current: { readonly name: string; readonly progress: Progress } | undefined
 
   constructor(context: CliContext) {
     this.#context = context
   }
 
-  at(name: string, bytes: number, ofBytes: number): void {
-    if (this.#shown?.name !== name) {
+  at(name: string, bytes: number, totalBytes: number): void {
+    if (this.#current?.name !== name) {
       this.stop()
-      this.#shown = { name, progress: showProgress(this.#context.stderr, `Checking ${name}`, ofBytes) }
+      this.#current = { name, progress: showProgress(this.#context.stderr, `Checking ${name}`, totalBytes) }
     }
-    this.#shown.progress.at(bytes)
+    this.#current.progress.update(bytes)
   }
 
   stop(): void {
-    this.#shown?.progress[Symbol.dispose]()
-    this.#shown = undefined
+    this.#current?.progress[Symbol.dispose]()
+    this.#current = undefined
   }
 }
 
@@ -296,7 +296,7 @@ class Checking {
  * Turns an intact directory whose cluster has lost its majority into a new cluster. Without `--yes`, only describes
  * the effect.
  */
-async function newCluster(
+async function forceNewCluster(
   disk: NodeDisk,
   { identity, log, verdict }: Examination,
   flags: RecoverFlags,
@@ -313,7 +313,7 @@ async function newCluster(
       ? ''
       : ` It belongs to a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
     (incomplete === undefined ? '' : ` ${incomplete}`)
-  const report = { ...about(disk.path, identity), damaged: 'nothing' as const, found }
+  const report = { ...identityFields(disk.path, identity), damaged: 'nothing' as const, found }
   if (flags.yes !== true) {
     return {
       ...report,
@@ -346,22 +346,22 @@ async function newCluster(
 }
 
 /** The report fields that identify the directory and its node. */
-function about(directory: string, identity: Identity | undefined): Pick<Report, 'directory' | 'node'> {
+function identityFields(directory: string, identity: Identity | undefined): Pick<Report, 'directory' | 'node'> {
   return { directory, node: identity?.nodeId ?? null }
 }
 
 /** Describes the range of entries in a log, and its term. */
-function entriesOf({ recovered }: WholeLog): string {
+function describeLog({ recovered }: IntactLog): string {
   const { boundary, last, hardState } = recovered
   const entries =
     last.index === boundary.index ? 'no entries' : `entries ${boundary.index + 1} to ${last.index}`
   return `${entries}, term ${hardState.currentTerm}`
 }
 
-function wordsOf({ directory, node, damaged, found, meaning, remedy }: Report): string {
-  const whose = node === null ? '' : `, node ${node}`
-  const what = damaged === 'copy' || damaged === 'leftBehind' ? 'Do not use it' : 'Damaged'
-  const finding = damaged === 'nothing' ? found : `\n${what}: ${found}`
+function formatReport({ directory, node, damaged, found, meaning, remedy }: Report): string {
+  const nodeSuffix = node === null ? '' : `, node ${node}`
+  const heading = damaged === 'copy' || damaged === 'leftBehind' ? 'Do not use it' : 'Damaged'
+  const finding = damaged === 'nothing' ? found : `\n${heading}: ${found}`
   const advice = meaning === '' ? '' : `\nWhat it means: ${meaning}\n\nWhat to do: ${remedy}\n`
-  return `${directory}${whose}\n${finding}\n${advice}`
+  return `${directory}${nodeSuffix}\n${finding}\n${advice}`
 }

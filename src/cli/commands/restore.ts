@@ -3,41 +3,41 @@ import { rmdirSync, accessSync, constants, readdirSync } from 'node:fs'
 import type { FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
-import type { Moment, Timeline } from '../../archive/reader/timeline.ts'
+import type { RestorePoint, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { NewCluster } from '../../storage/backup/restoring.ts'
 import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
 import {
-  addMomentOptions,
-  chooseMoment,
+  addRestorePointOptions,
+  chooseRestorePoint,
   isArchive,
-  type MomentFlags,
-  momentJson,
-  momentWords,
+  type RestorePointFlags,
+  restorePointJson,
+  describeRestorePoint,
   openTimeline,
-  reporting,
+  progressReporter,
 } from '../archive-source.ts'
 import {
   type BackupSource,
-  counted,
+  withByteCount,
   openBackupFile,
   openSeekable,
   summaryJson,
-  summaryWords,
+  formatSummary,
 } from '../backup-file.ts'
 import {
   fileEntry,
   markUnfinished,
   readClusterFile,
-  removeMark,
+  removeUnfinishedMarker,
   writeClusterFile,
 } from '../cluster/cluster-file.ts'
 import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../cluster/layout.ts'
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { decompressed } from '../decompression.ts'
-import { formerName, parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
-import { describeSnapshot, recognize } from '../etcd-snapshot-file.ts'
+import { formerName, parseDirectory, parseRevision, integerParser } from '../option-values.ts'
+import { describeSnapshot, detectFormat } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
 import { resolveLink } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
@@ -53,7 +53,7 @@ import { readText } from '../text-input.ts'
 import { countsAsData, makePrivateDirectory } from '../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../storage/sync.ts'
 
-interface RestoreFlags extends MomentFlags, IncompleteFlag {
+interface RestoreFlags extends RestorePointFlags, IncompleteFlag {
   readonly restorePoint?: string
   readonly dir?: string
   readonly nodes?: number
@@ -67,13 +67,13 @@ interface RestoreFlags extends MomentFlags, IncompleteFlag {
 }
 
 /** A backup file, an etcd snapshot, or a restore point in an archive. */
-interface Origin {
+interface RestoreSource {
   /** In bytes, or 0 if unknown. */
   readonly size: number
-  restore(cluster: NewCluster, progress: Progress): Promise<Outcome>
+  restore(cluster: NewCluster, progress: Progress): Promise<RestoreResult>
 }
 
-interface Outcome {
+interface RestoreResult {
   /** The revision at which the new cluster starts. */
   readonly revision: number
   /** What was restored, as text and for `--json`. */
@@ -112,7 +112,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
       new Option(
         '--nodes <n>',
         `number of nodes in the new cluster, 1 to 9 (default: ${DEFAULT_NODES})`,
-      ).argParser(wholeNumber(1, 9)),
+      ).argParser(integerParser(1, 9)),
     )
     .addOption(
       new Option('--node <id>', 'restore only this node, for `balsa serve --id`; requires --data').conflicts(
@@ -155,7 +155,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     '--restore-point <id>',
     'restore point id, so that every machine restores the same state; run with --node to get it',
   ).conflicts(['at', 'revision', 'base'])
-  addMomentOptions(command).addOption(point).addOption(formerName(point, '--moment <id>'))
+  addRestorePointOptions(command).addOption(point).addOption(formerName(point, '--moment <id>'))
   command.addHelpText('after', '\nBy default, an archive is restored to its latest state.')
   command.action(async (file: string, flags: RestoreFlags) => await restore(file, flags, command, invocation))
 }
@@ -174,24 +174,24 @@ async function restore(
     flags.rootPassword === '-' ? (await readText('-', context)).replace(/\r?\n$/, '') : flags.rootPassword
   if (rootPassword === '') throw new UsageError('--root-password must not be empty')
   await interruptible(context.signals, async (signal) => {
-    const restoreFrom = async (origin: Origin): Promise<void> => {
+    const restoreFrom = async (restoreSource: RestoreSource): Promise<void> => {
       const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
       const nameOf = (oldName: string) => flags.clusterName ?? newName(oldName)
-      const outcome = await fill(
+      const result = await executePlan(
         plan,
-        origin,
+        restoreSource,
         { nameOf, firstRevision: flags.firstRevision, signal },
         context,
       )
-      const { clusterName, revision, warnings } = outcome
+      const { clusterName, revision, warnings } = result
       const nodes = plan.nodes.map(({ id }) => id)
-      const done = { clusterName, nodes, revision, ...outcome.json }
+      const done = { clusterName, nodes, revision, ...result.json }
       const isProvisional =
         nodes.length < plan.members.length && flags.firstRevision === undefined && !flags.final
-      const words =
-        `Restored ${outcome.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
+      const description =
+        `Restored ${result.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
         plan.advice
-      await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
+      await write(context.stdout, `${json ? JSON.stringify(done) : description}\n`)
       for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
     }
     if (isArchive(file)) return restoreFrom(await fromArchive(file, flags, context, signal))
@@ -202,7 +202,7 @@ async function restore(
         : 'restore-point'
     if (flag !== undefined)
       throw new UsageError(`--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`)
-    await using source = await recognize(await decompressed(opened, signal))
+    await using source = await detectFormat(await decompressed(opened, signal))
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
     const etcd = { handle, name: source.name, isFinal: flags.final === true, rootPassword }
@@ -212,21 +212,21 @@ async function restore(
 
 // Loaded lazily, so that other commands start quickly. Not inlined, because tsc leaves `.ts` in an import path next
 // to `using`.
-const restoring = () => import('../../storage/backup/restoring.ts')
-const ownership = () => import('../../storage/directory-owner.ts')
-const etcdModules = () =>
+const loadRestoreModule = () => import('../../storage/backup/restoring.ts')
+const loadOwnerModule = () => import('../../storage/directory-owner.ts')
+const loadEtcdModules = () =>
   Promise.all([
     import('../../storage/etcd-snapshot/reading.ts'),
     import('../../storage/etcd-snapshot/importing.ts'),
   ])
 
-function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): Origin {
-  refuseEtcdFlags(name, flags)
+function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): RestoreSource {
+  rejectEtcdFlags(name, flags)
   return {
     size,
     async restore(cluster, progress) {
-      const { restoreBackup } = await restoring()
-      const source = counted(bytes, (count) => progress.at(count))
+      const { restoreBackup } = await loadRestoreModule()
+      const source = withByteCount(bytes, (count) => progress.update(count))
       const restored = await restoreBackup({
         ...cluster,
         name,
@@ -235,16 +235,16 @@ function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): O
       })
       return {
         revision: restored.revision,
-        words: summaryWords(restored),
+        words: formatSummary(restored),
         json: { backup: summaryJson(restored) },
-        warnings: warningsAbout(restored.meta),
+        warnings: restoreWarnings(restored.meta),
       }
     },
   }
 }
 
 /** Warns about the ways in which the new cluster differs from the old one. */
-function warningsAbout({ mirroring }: SnapshotMeta): string[] {
+function restoreWarnings({ mirroring }: SnapshotMeta): string[] {
   const { archive, following } = mirroring
   return [
     incompleteWarning(mirroring, 'the new cluster'),
@@ -266,32 +266,32 @@ async function fromEtcd(
   { handle, name, isFinal, rootPassword }: EtcdFile,
   context: CliContext,
   signal: AbortSignal,
-): Promise<Origin> {
-  const [{ readEtcdSnapshot }, { importRights }] = await etcdModules()
+): Promise<RestoreSource> {
+  const [{ readEtcdSnapshot }, { importAccessControl: importRights }] = await loadEtcdModules()
   const reportTo = (progress: Progress) => (bytes: number) => {
     signal.throwIfAborted()
-    progress.at(bytes)
+    progress.update(bytes)
   }
   using checking = showProgress(context.stderr, 'Checking', (await handle.stat()).size)
   const snapshot = await readEtcdSnapshot(handle, name, reportTo(checking))
-  const rights = await importRights(snapshot, rootPassword)
+  const accessControl = await importRights(snapshot, rootPassword)
   return {
     size: snapshot.bytes,
     async restore(cluster, progress) {
-      const { restoreEtcdSnapshot } = await restoring()
+      const { restoreEtcdSnapshot } = await loadRestoreModule()
       const revision = await restoreEtcdSnapshot({
         ...cluster,
         snapshot,
-        rights,
+        rights: accessControl,
         isFinal,
         report: reportTo(progress),
       })
-      return { revision, ...describeSnapshot(snapshot, rights.table) }
+      return { revision, ...describeSnapshot(snapshot, accessControl.table) }
     },
   }
 }
 
-function refuseEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): void {
+function rejectEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): void {
   if (final === undefined && rootPassword === undefined) return
   throw new UsageError(
     `${final ? '--final' : '--root-password'} requires a file from \`etcdctl snapshot save\`, and ${name} is not one`,
@@ -299,32 +299,32 @@ function refuseEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): v
 }
 
 async function fromArchive(
-  place: string,
+  location: string,
   flags: RestoreFlags,
   context: CliContext,
   signal: AbortSignal,
-): Promise<Origin> {
-  refuseEtcdFlags(place, flags)
-  const { materialOf } = await import('../../archive/reader/rebuilding.ts')
-  const timeline = await openTimeline(place, context, signal)
+): Promise<RestoreSource> {
+  rejectEtcdFlags(location, flags)
+  const { openRestorePoint: materialOf } = await import('../../archive/reader/rebuilding.ts')
+  const timeline = await openTimeline(location, context, signal)
   const moment =
     flags.restorePoint === undefined
-      ? await chooseMoment(timeline, flags)
-      : momentOf(flags.restorePoint, timeline)
-  const words = momentWords(timeline, moment, flags)
+      ? await chooseRestorePoint(timeline, flags)
+      : parseRestorePointId(flags.restorePoint, timeline)
+  const description = describeRestorePoint(timeline, moment, flags)
   // Clocks and time zones differ between machines, and the archive may grow between restores. Members that start from
   // different states never converge.
   if (flags.node !== undefined && flags.members?.length !== 1 && flags.restorePoint === undefined) {
     throw new UsageError(
-      `all members must be restored to exactly the same moment. For ${words}, ` +
-        `give this on each machine, without --at or --revision: --restore-point ${idOf(moment)}`,
+      `all members must be restored to exactly the same moment. For ${description}, ` +
+        `give this on each machine, without --at or --revision: --restore-point ${formatRestorePointId(moment)}`,
     )
   }
   return {
     size: 0,
     async restore(cluster, progress) {
-      const { restoreBackup } = await restoring()
-      const material = materialOf(timeline.archive, moment, reporting(progress, signal))
+      const { restoreBackup } = await loadRestoreModule()
+      const material = materialOf(timeline.archive, moment, progressReporter(progress, signal))
       const { revision, head, meta } = await restoreBackup({
         ...cluster,
         ...material,
@@ -332,19 +332,19 @@ async function fromArchive(
       })
       return {
         revision,
-        words: `cluster "${head.clusterName}" at ${words}`,
-        json: { archive: momentJson(timeline, moment, flags) },
-        warnings: warningsAbout(meta),
+        words: `cluster "${head.clusterName}" at ${description}`,
+        json: { archive: restorePointJson(timeline, moment, flags) },
+        warnings: restoreWarnings(meta),
       }
     },
   }
 }
 
-function idOf({ revision, base, untilMs, reached = 0 }: Moment): string {
+function formatRestorePointId({ revision, base, untilMs, reached = 0 }: RestorePoint): string {
   return `${revision}-${base.timeMs}-${untilMs}${reached > revision ? `-${reached}` : ''}`
 }
 
-function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
+function parseRestorePointId(id: string, { catalog, archive, end }: Timeline): RestorePoint {
   const [, revision = 0, baseMs, untilMs = 0, later] =
     /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
@@ -362,18 +362,18 @@ function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
 }
 
 /** Executes the plan. On failure, removes everything that was created. */
-async function fill(
+async function executePlan(
   plan: Plan,
-  origin: Origin,
+  restoreSource: RestoreSource,
   options: Pick<NewCluster, 'nameOf' | 'firstRevision' | 'signal'>,
   { stderr }: CliContext,
-): Promise<Outcome & { clusterName: string }> {
-  const { discardRestored } = await restoring()
-  const { giveTo, otherOwnerOf } = await ownership()
+): Promise<RestoreResult & { clusterName: string }> {
+  const { discardRestored } = await loadRestoreModule()
+  const { transferOwnership: giveTo, nonRootOwnerOf: otherOwnerOf } = await loadOwnerModule()
   const owner = otherOwnerOf(plan.directory)
-  const begun: string[] = []
+  const startedDirs: string[] = []
   try {
-    using progress = showProgress(stderr, 'Restoring', origin.size)
+    using progress = showProgress(stderr, 'Restoring', restoreSource.size)
     let clusterName = ''
     const cluster: NewCluster = {
       members: plan.members,
@@ -382,14 +382,14 @@ async function fill(
       nameOf: (oldName) => (clusterName = options.nameOf(oldName)),
       firstRevision: options.firstRevision,
       clock: systemClock({ keepAlive: true }),
-      began: (directory) => begun.push(directory),
+      onDirectoryClaimed: (directory) => startedDirs.push(directory),
     }
-    const outcome = await origin.restore(cluster, progress)
+    const result = await restoreSource.restore(cluster, progress)
     await plan.finish(clusterName)
     giveTo(owner, plan.directory)
-    return { ...outcome, clusterName }
+    return { ...result, clusterName }
   } catch (error) {
-    for (const directory of begun) await discardRestored(directory)
+    for (const directory of startedDirs) await discardRestored(directory)
     plan.abandon()
     throw error
   }
@@ -406,10 +406,10 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
   if (flags.data !== undefined || flags.members !== undefined)
     throw new UsageError('--data and --members require --node')
   readClusterFile(resolve(flags.dir)) // throws if a restore into it is running or was killed
-  const directory = await EmptyDirectory.take(flags.dir)
+  const directory = await EmptyDirectory.claim(flags.dir)
   const dir = directory.path
-  const place = { nodes: flags.nodes ?? DEFAULT_NODES, dir, basePort: DEFAULT_BASE_PORT, self, env: {} }
-  const nodes = layoutCluster(place).map(({ id, dataDir }) => ({ id, directory: dataDir }))
+  const layoutOptions = { nodes: flags.nodes ?? DEFAULT_NODES, dir, basePort: DEFAULT_BASE_PORT, self, env: {} }
+  const nodes = layoutCluster(layoutOptions).map(({ id, dataDir }) => ({ id, directory: dataDir }))
   try {
     markUnfinished(dir)
   } catch (error) {
@@ -422,15 +422,15 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     nodes,
     advice: `To start it:\n  npx balsa cluster start --dir ${quote(flags.dir)}`,
     async finish(clusterName) {
-      const layout = layoutCluster({ ...place, clusterName })
+      const layout = layoutCluster({ ...layoutOptions, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
       await syncFile(join(dir, 'cluster.json'))
       await syncDirectory(dir)
       await syncDirectory(dirname(dir))
     },
     abandon() {
-      for (const node of nodes) removeEmpty(node.directory)
-      removeMark(dir)
+      for (const node of nodes) removeIfEmpty(node.directory)
+      removeUnfinishedMarker(dir)
       directory.discard()
     },
   }
@@ -453,7 +453,7 @@ async function planNode({
     )
   }
   if (!members.includes(node)) throw new UsageError(`${node} is not one of the members ${members.join(', ')}`)
-  const directory = await EmptyDirectory.take(data)
+  const directory = await EmptyDirectory.claim(data)
   return {
     directory: directory.path,
     members,
@@ -466,7 +466,7 @@ async function planNode({
   }
 }
 
-function removeEmpty(directory: string): void {
+function removeIfEmpty(directory: string): void {
   try {
     rmdirSync(directory)
   } catch {
@@ -483,33 +483,33 @@ function newName(name: string): string {
 class EmptyDirectory {
   /** The absolute path, with symlinks unresolved. */
   readonly path: string
-  readonly #real: string
+  readonly #realPath: string
   /** The topmost directory that had to be created, or undefined if the directory already existed. */
-  readonly #made: string | undefined
+  readonly #firstCreated: string | undefined
 
-  private constructor(path: string, real: string, made: string | undefined) {
+  private constructor(path: string, realPath: string, firstCreated: string | undefined) {
     this.path = path
-    this.#real = real
-    this.#made = made
+    this.#realPath = realPath
+    this.#firstCreated = firstCreated
   }
 
   /**
    * Creates the directory with owner-only permissions if it is missing.
    * @throws UsageError if it is not empty or not writable
    */
-  static async take(name: string): Promise<EmptyDirectory> {
+  static async claim(name: string): Promise<EmptyDirectory> {
     const path = resolve(name)
-    const real = await resolveLink(path)
+    const realPath = await resolveLink(path)
     let names: string[]
-    let made: string | undefined
+    let firstCreated: string | undefined
     try {
-      made = makePrivateDirectory(real)
-      names = readdirSync(real).filter(countsAsData)
-      accessSync(real, constants.W_OK | constants.X_OK)
+      firstCreated = makePrivateDirectory(realPath)
+      names = readdirSync(realPath).filter(countsAsData)
+      accessSync(realPath, constants.W_OK | constants.X_OK)
     } catch (error) {
       throw new UsageError(`${path} cannot be used: ${(error as Error).message}`)
     }
-    if (names.length === 0) return new EmptyDirectory(path, real, made)
+    if (names.length === 0) return new EmptyDirectory(path, realPath, firstCreated)
     throw new UsageError(
       `${path} is not empty (it contains ${names[0]}). A backup can only be restored into a new or empty ` + 'directory: choose another, or move its contents away',
     )
@@ -517,14 +517,14 @@ class EmptyDirectory {
 
   /** Removes the directories that were created for it, unless they are no longer empty. */
   discard(): void {
-    if (this.#made === undefined) return
-    for (let at = this.#real; ; at = dirname(at)) {
+    if (this.#firstCreated === undefined) return
+    for (let current = this.#realPath; ; current = dirname(current)) {
       try {
-        rmdirSync(at)
+        rmdirSync(current)
       } catch {
         return
       }
-      if (at === this.#made) return
+      if (current === this.#firstCreated) return
     }
   }
 }

@@ -6,23 +6,23 @@ import { type Invocation, write } from '../context.ts'
 import { durationOption } from '../option-values.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { type Call, printResult, printTable, withClient } from '../with-client.ts'
-import { colours, drawTable } from '../terminal.ts'
+import { createColors, formatTable } from '../terminal.ts'
 import { readText } from '../text-input.ts'
 import { decode, display } from '../values.ts'
 
 const NOTATION = 'utf8'
 
 /** Shown when access control is turned on over an unencrypted connection. */
-const NO_TLS =
+const NO_TLS_WARNING =
   'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' + '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
 
 /** `$(cat FILE)` strips trailing newlines, so logging in with the same file that set such a password would fail. */
-const PADDED_PASSWORD =
+const PADDED_PASSWORD_WARNING =
   'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.\n' +
   'If that is a mistake, set it again with `balsa user password`.\n'
 
-const WAYS = ['read', 'write', 'readwrite'] as const
-type Way = (typeof WAYS)[number]
+const ACCESS_MODES = ['read', 'write', 'readwrite'] as const
+type AccessMode = (typeof ACCESS_MODES)[number]
 
 /** `balsa auth`: turns access control on and off. */
 export function addAuth(program: Command, invocation: Invocation): void {
@@ -36,9 +36,9 @@ export function addAuth(program: Command, invocation: Invocation): void {
     }),
   )
   for (const action of ['enable', 'disable'] as const) {
-    const what =
+    const description =
       action === 'enable' ? 'require authentication and enforce permissions' : 'allow all requests without authentication'
-    changing(auth.command(action).description(what), invocation, () => ({ action }))
+    setChangeAction(auth.command(action).description(description), invocation, () => ({ action }))
   }
 }
 
@@ -55,12 +55,12 @@ async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): 
 /** `balsa user`: manages users and their roles. */
 export function addUser(program: Command, invocation: Invocation): void {
   const user = program.command('user').description('list or manage users')
-  listing(user, invocation, ({ enabled, users }) => {
+  setListAction(user, invocation, ({ enabled, users }) => {
     const rows = users.map(({ name, roles }) => [name, roles.join(', ')])
-    return `${drawTable(['user', 'roles'], rows, colours(invocation.context))}\n${enabled ? 'Access control is on.' : 'Access control is off. Turn it on with `balsa auth enable`.'}`
+    return `${formatTable(['user', 'roles'], rows, createColors(invocation.context))}\n${enabled ? 'Access control is on.' : 'Access control is off. Turn it on with `balsa auth enable`.'}`
   })
   const passwordHelp = 'the password, or "-" to read it from standard input'
-  changing(
+  setChangeAction(
     user
       .command('add')
       .description('add a user; omit the password for certificate-only login')
@@ -70,10 +70,10 @@ export function addUser(program: Command, invocation: Invocation): void {
     async ([user = '', password]) => ({
       action: 'addUser',
       user,
-      password: await read(password, invocation),
+      password: await readPassword(password, invocation),
     }),
   )
-  changing(
+  setChangeAction(
     user
       .command('password')
       .description("set a user's password")
@@ -83,10 +83,10 @@ export function addUser(program: Command, invocation: Invocation): void {
     async ([user = '', password]) => ({
       action: 'setPassword',
       user,
-      password: (await read(password, invocation)) ?? '',
+      password: (await readPassword(password, invocation)) ?? '',
     }),
   )
-  changing(
+  setChangeAction(
     user.command('delete').description('delete a user').argument('<name>'),
     invocation,
     ([name = '']) => ({
@@ -99,10 +99,10 @@ export function addUser(program: Command, invocation: Invocation): void {
     ['grant', 'grantRole', 'grant a role to a user; the "root" role allows everything'],
     ['revoke', 'revokeRole', 'revoke a role from a user'],
   ] as const) {
-    changing(
+    setChangeAction(
       user.command(name).description(description).argument('<user>').argument('<role>'),
       invocation,
-      ([of = '', role = '']) => ({ action, user: of, role }),
+      ([subject = '', role = '']) => ({ action, user: subject, role }),
     )
   }
 }
@@ -110,30 +110,30 @@ export function addUser(program: Command, invocation: Invocation): void {
 /** `balsa role`: manages roles and their permissions. */
 export function addRole(program: Command, invocation: Invocation): void {
   const role = program.command('role').description('list or manage roles')
-  listing(role, invocation, ({ roles }) => {
+  setListAction(role, invocation, ({ roles }) => {
     const rows = roles.flatMap(({ name, permissions }) =>
       permissions.length === 0
         ? [[name, 'none', '']]
-        : permissions.map((each) => [name, wayOf(each), keysOf(each)]),
+        : permissions.map((each) => [name, formatAccess(each), formatKeyRange(each)]),
     )
-    return drawTable(['role', 'permission', 'keys'], rows, colours(invocation.context))
+    return formatTable(['role', 'permission', 'keys'], rows, createColors(invocation.context))
   })
   for (const [name, action, description] of [
     ['add', 'addRole', 'add a role with no permissions'],
     ['delete', 'deleteRole', 'delete a role and revoke it from all users'],
   ] as const) {
-    changing(role.command(name).description(description).argument('<role>'), invocation, ([of = '']) => ({
+    setChangeAction(role.command(name).description(description).argument('<role>'), invocation, ([subject = '']) => ({
       action,
-      role: of,
+      role: subject,
     }))
   }
-  const ranged = (command: Command): Command =>
+  const withRangeArguments = (command: Command): Command =>
     command
       .argument('<key>', 'a key, or the start of a range')
       .argument('[to]', 'end of the range (exclusive)')
       .option('--prefix', 'treat the key as a prefix')
-  changing(
-    ranged(
+  setChangeAction(
+    withRangeArguments(
       role
         .command('grant')
         .description('grant a role permission to read or write keys')
@@ -141,18 +141,18 @@ export function addRole(program: Command, invocation: Invocation): void {
         .argument('<read|write|readwrite>'),
     ),
     invocation,
-    ([of = '', way, key = '', to], flags) => {
-      if (!WAYS.includes(way as Way)) throw new UsageError(`invalid permission "${way}": expected one of ${WAYS.join(', ')}`)
-      const [read, write] = [way !== 'write', way !== 'read']
-      return { action: 'grantPermission', role: of, range: rangeOf(key, to, flags), read, write }
+    ([subject = '', mode, key = '', to], flags) => {
+      if (!ACCESS_MODES.includes(mode as AccessMode)) throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
+      const [read, write] = [mode !== 'write', mode !== 'read']
+      return { action: 'grantPermission', role: subject, range: rangeOf(key, to, flags), read, write }
     },
   )
-  changing(
-    ranged(role.command('revoke').description("revoke a role's permission for these keys").argument('<role>')),
+  setChangeAction(
+    withRangeArguments(role.command('revoke').description("revoke a role's permission for these keys").argument('<role>')),
     invocation,
-    ([of = '', key = '', to], flags) => ({
+    ([subject = '', key = '', to], flags) => ({
       action: 'revokePermission',
-      role: of,
+      role: subject,
       range: rangeOf(key, to, flags),
     }),
   )
@@ -166,42 +166,42 @@ interface Flags {
  * Sets up a command that changes users, roles or access control.
  * @param changeOf builds the change from the arguments and flags
  */
-function changing(
+function setChangeAction(
   command: Command,
   invocation: Invocation,
-  changeOf: (words: readonly string[], flags: Flags) => RightsChange | Promise<RightsChange>,
+  changeOf: (args: readonly string[], flags: Flags) => RightsChange | Promise<RightsChange>,
 ): void {
   command.action(async () => {
-    const words = command.processedArgs as string[]
-    const change = await changeOf(words, command.opts<Flags>())
+    const args = command.processedArgs as string[]
+    const change = await changeOf(args, command.opts<Flags>())
     await withClient(command, invocation, async (call) => {
       await call.client.changeRights(change, { timeoutMs: call.options.timeoutMs })
       await printResult(call, {}, 'OK')
       const { json, tls } = call.options
       if (change.action === 'enable' && tls === undefined && !json)
-        await write(invocation.context.stderr, NO_TLS)
+        await write(invocation.context.stderr, NO_TLS_WARNING)
       return ExitCode.Ok
     })
   })
 }
 
 /** Without a subcommand, the command lists the users or roles. */
-function listing(command: Command, invocation: Invocation, inWords: (rights: Rights) => string): void {
+function setListAction(command: Command, invocation: Invocation, format: (accessControl: Rights) => string): void {
   const show = async (call: Call): Promise<number> => {
-    const rights = await call.client.rights({ timeoutMs: call.options.timeoutMs })
-    const roles = rights.roles.map(({ name, permissions }) => ({
+    const accessControl = await call.client.rights({ timeoutMs: call.options.timeoutMs })
+    const roles = accessControl.roles.map(({ name, permissions }) => ({
       name,
-      permissions: permissions.map((each) => ({ may: wayOf(each), keys: keysOf(each) })),
+      permissions: permissions.map((each) => ({ may: formatAccess(each), keys: formatKeyRange(each) })),
     }))
-    await printTable(call, { ...rights, roles }, inWords(rights))
+    await printTable(call, { ...accessControl, roles }, format(accessControl))
     return ExitCode.Ok
   }
   command.action(() => withClient(command, invocation, show))
 }
 
-async function read(password: string | undefined, { context }: Invocation): Promise<string | undefined> {
+async function readPassword(password: string | undefined, { context }: Invocation): Promise<string | undefined> {
   const text = password === '-' ? (await readText(password, context)).replace(/\r?\n$/, '') : password
-  if (text !== undefined && text !== text.trim()) await write(context.stderr, PADDED_PASSWORD)
+  if (text !== undefined && text !== text.trim()) await write(context.stderr, PADDED_PASSWORD_WARNING)
   return text
 }
 
@@ -212,11 +212,11 @@ function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range 
   return to === undefined ? { key: from } : { from, to: decode(to, NOTATION) }
 }
 
-function wayOf({ read, write }: RolePermission): string {
+function formatAccess({ read, write }: RolePermission): string {
   return read && write ? 'read and write' : read ? 'read' : 'write'
 }
 
-function keysOf({ from, to }: RolePermission): string {
+function formatKeyRange({ from, to }: RolePermission): string {
   const text = (bytes: Uint8Array): string => display(bytes, NOTATION)
   if (to === undefined) return from.length === 0 ? 'all' : `from ${text(from)} onward`
   if (Buffer.concat([from, Buffer.of(0)]).equals(to)) return text(from)

@@ -5,24 +5,24 @@ import { pino } from 'pino'
 import { loginOf, type TlsFlags } from '../global-options.ts'
 import { ConfigurationError } from '../../errors.ts'
 import { resolveConfig, type ConfigFile, type ConfigSources } from '../../config/config.ts'
-import { invisibleIn } from '../../config/spelling.ts'
+import { describeInvisible } from '../../config/spelling.ts'
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/settings.ts'
 import { environmentName } from '../../config/variables.ts'
 import { parseJson } from '../../json.ts'
 import type { RunningNode } from '../../server/node.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 import { TextError } from '../../text.ts'
-import { controlIn } from '../cluster/manager.ts'
+import { nodeControlFromEnv } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { escapeText } from '../escape.ts'
-import { Joining } from '../joining.ts'
+import { Joiner } from '../joining.ts'
 import { stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
 
 /** The process exits this long after `--drain-ms`, even if the node has not stopped. */
 const STOP_GRACE_MS = 10_000
 
-const EXIT_CODES = `
+const EXIT_CODES_HELP = `
 Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unavailable, 4 damaged
 data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 older copy of the
 data, 70 a bug. The last line of the log explains what to do.`
@@ -43,13 +43,13 @@ export function addServe(program: Command, invocation: Invocation): void {
     const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`
     command.addOption(
       // Collect all values, so that a repeated setting is an error instead of being silently overridden.
-      new Option(`--${flag} <${placeholder}>`, help).argParser((text, before: string[] = []) => [
-        ...before,
+      new Option(`--${flag} <${placeholder}>`, help).argParser((text, previous: string[] = []) => [
+        ...previous,
         text,
       ]),
     )
   }
-  command.addHelpText('after', EXIT_CODES)
+  command.addHelpText('after', EXIT_CODES_HELP)
   command.action(async (options: ServeOptions) => {
     // The program has global options with the same names, which consume these flags first.
     const { tlsCa, tlsCert, tlsKey } = command.optsWithGlobals<TlsFlags>()
@@ -78,8 +78,8 @@ async function serve(
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
-  const joining =
-    config.join === undefined ? undefined : new Joining(config.join, config, logger, loginOf(env))
+  const joiner =
+    config.join === undefined ? undefined : new Joiner(config.join, config, logger, loginOf(env))
   let node: RunningNode | string
   try {
     const started = context.startNode(config, {
@@ -87,19 +87,19 @@ async function serve(
       version: context.version,
       buildCommit: context.buildCommit,
       traces: true,
-      join: joining?.cluster,
-      controlNode: withParent ? controlIn(env) : undefined,
+      join: joiner?.cluster,
+      controlNode: withParent ? nodeControlFromEnv(env) : undefined,
     })
     started.catch(() => {}) // reported below, unless the process exits first
     // Verifying large files can take minutes. It is safe to abandon the node during that time, because it has not
     // voted or acknowledged anything yet.
-    node = await Promise.race([started, stop.asked])
+    node = await Promise.race([started, stop.received])
   } catch (error) {
     logger.fatal({ err: error }, 'the node could not start')
     throw error
   }
   if (typeof node === 'string') {
-    joining?.stop()
+    joiner?.stop()
     logger.info({ reason: node }, 'startup was interrupted')
     return 0
   }
@@ -108,10 +108,10 @@ async function serve(
     { clientAddress, peerAddress, healthAddress, dataDir: config.dataDir, pid: process.pid },
     'the node is up',
   )
-  const joined = joining?.join(node).finally(() => joining.stop())
+  const joined = joiner?.join(node).finally(() => joiner.stop())
   joined?.catch((error: unknown) => logger.error({ err: error }, 'this node failed to join the cluster'))
-  const reason = await Promise.race([node.stopped.then((error) => error ?? 'stopped'), stop.asked])
-  joining?.stop()
+  const reason = await Promise.race([node.stopped.then((error) => error ?? 'stopped'), stop.received])
+  joiner?.stop()
   if (typeof reason !== 'string') {
     logger.fatal({ err: reason }, 'the node stopped unexpectedly')
     throw reason
@@ -120,18 +120,18 @@ async function serve(
   logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
   // A second signal skips the wait for load balancers to drain.
   stop.onRepeat(() => void node.stop())
-  await bounded(node.stop(), drainMs + STOP_GRACE_MS)
-  const late = await bounded(node.stopped, STOP_GRACE_MS)
-  if (late) throw late
+  await withTimeout(node.stop(), drainMs + STOP_GRACE_MS)
+  const stopError = await withTimeout(node.stopped, STOP_GRACE_MS)
+  if (stopError) throw stopError
   logger.info('the node has stopped')
   return 0
 }
 
 /** Waits for a promise with a timeout. Returns undefined if it times out. */
-async function bounded<T>(promise: Promise<T>, milliseconds: number): Promise<T | undefined> {
+async function withTimeout<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined
   const timeout = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), milliseconds)
+    timer = setTimeout(() => resolve(undefined), timeoutMs)
   })
   try {
     return await Promise.race([promise, timeout])
@@ -145,7 +145,7 @@ async function readConfigFile(
   context: CliContext,
 ): Promise<ConfigFile | undefined> {
   if (path === undefined) return undefined
-  const invisible = invisibleIn(path)
+  const invisible = describeInvisible(path)
   if (invisible !== undefined) {
     throw new ConfigurationError(`The configuration file name contains ${invisible}. Remove it.`)
   }
@@ -159,7 +159,7 @@ async function readConfigFile(
   try {
     return { path, content: parseJson(text) }
   } catch (error) {
-    const problem = error instanceof TextError ? ': ' : ' is not valid JSON: '
-    throw new ConfigurationError(`${path}${problem}${(error as Error).message}`, { cause: error })
+    const separator = error instanceof TextError ? ': ' : ' is not valid JSON: '
+    throw new ConfigurationError(`${path}${separator}${(error as Error).message}`, { cause: error })
   }
 }

@@ -11,16 +11,16 @@ import { write, type CliClient, type CliContext } from '../context.ts'
 import { ExitCode, explain, formatFailure, UsageError } from '../failure.ts'
 import { globalOptions, type GlobalOptions } from '../global-options.ts'
 import { type AddCommand, addCommands, type Commands, newProgram, run } from '../run.ts'
-import { readLine, restOfWord, splitWords } from '../shell-words.ts'
+import { parseLine, restOfWord, splitWords } from '../shell-words.ts'
 import { InterruptedError, SIGNALS } from '../signals.ts'
-import { textPieces } from '../text-input.ts'
-import { colours } from '../terminal.ts'
+import { textChunks } from '../text-input.ts'
+import { createColors } from '../terminal.ts'
 
 /**
  * `balsa shell`: an interactive prompt for these commands. All lines share one client, and an error does not end the
  * session.
  */
-export function shellOf(commands: Commands): AddCommand {
+export function shellCommand(commands: Commands): AddCommand {
   return (program, invocation) => {
     program
       .command('shell')
@@ -28,7 +28,7 @@ export function shellOf(commands: Commands): AddCommand {
       .action(async () => {
         const { context } = invocation
         await using shell = new Shell(program, context, commands)
-        if (context.stdin.isTTY === true && context.stdout.isTTY === true) await shell.runAtTerminal()
+        if (context.stdin.isTTY === true && context.stdout.isTTY === true) await shell.runInteractive()
         else invocation.exitCode = await shell.runScript()
       })
   }
@@ -51,19 +51,19 @@ class Shell {
 
   /** Runs each line of standard input. Resolves to the last nonzero exit code, so that scripts can detect errors. */
   async runScript(): Promise<number> {
-    const lines = createInterface({ input: Readable.from(textPieces('-', this.#context)) })
-    let failed: number = ExitCode.Ok
+    const lines = createInterface({ input: Readable.from(textChunks('-', this.#context)) })
+    let lastFailureCode: number = ExitCode.Ok
     for await (const line of lines) {
       const code = await this.#runUntilSignal(line)
       if (code === 'exit') break
-      if (code !== ExitCode.Ok) failed = code
+      if (code !== ExitCode.Ok) lastFailureCode = code
     }
     lines.close()
-    return failed
+    return lastFailureCode
   }
 
   /** Prompts for lines until `exit` or Ctrl-D. */
-  async runAtTerminal(): Promise<void> {
+  async runInteractive(): Promise<void> {
     const { stdin, stdout, env, version } = this.#context
     await write(stdout, `Balsa ${version}, ${this.#options.endpoints.join(', ')}.\nType help or exit.\n`)
     const historyPath = historyFile(env)
@@ -71,9 +71,9 @@ class Shell {
       input: stdin,
       output: stdout,
       terminal: true,
-      prompt: colours(this.#context).strong('balsa> '),
+      prompt: createColors(this.#context).strong('balsa> '),
       history: loadHistory(historyPath),
-      historySize: MOST_LINES,
+      historySize: MAX_HISTORY_LINES,
       removeHistoryDuplicates: true,
       completer: (text: string, done: (error: Error | null, result?: CompleterResult) => void) =>
         void this.#complete(text).then((result) => done(null, result), done),
@@ -109,25 +109,25 @@ class Shell {
    * @param cancelSignal the signal that cancels only the command, not the shell
    * @throws InterruptedError on any other signal
    */
-  async #runUntilSignal(line: string, survived?: string): Promise<number | 'exit'> {
+  async #runUntilSignal(line: string, cancelSignal?: string): Promise<number | 'exit'> {
     const { signals, stdout } = this.#context
     let fatal: InterruptedError | undefined
     let abandon: (code: 'exit') => void
     const abandoned = new Promise<'exit'>((resolve) => (abandon = resolve))
     const listeners = [...SIGNALS, 'SIGHUP'].map((name) => {
-      const withoutCommand = signals.listenerCount(name) + 1
-      const heard = (): void => {
-        if (name === survived) void write(stdout, '\n')
+      const baseListenerCount = signals.listenerCount(name) + 1
+      const onSignal = (): void => {
+        if (name === cancelSignal) void write(stdout, '\n')
         else fatal = new InterruptedError(name)
-        if (signals.listenerCount(name) > withoutCommand) return
+        if (signals.listenerCount(name) > baseListenerCount) return
         if (fatal !== undefined) abandon('exit')
         else void this.#disconnect()
       }
-      signals.on(name, heard)
-      return { name, heard }
+      signals.on(name, onSignal)
+      return { name, heard: onSignal }
     })
     const code = await Promise.race([this.#run(line), abandoned])
-    for (const { name, heard } of listeners) signals.off(name, heard)
+    for (const { name, heard: onSignal } of listeners) signals.off(name, onSignal)
     if (fatal !== undefined) throw fatal
     return code
   }
@@ -183,9 +183,9 @@ class Shell {
     for (const [name, value] of Object.entries(this.#program.opts()))
       program.setOptionValueWithSource(name, value, this.#program.getOptionValueSource(name))
     return program.hook('preAction', () => {
-      const given = globalOptions(program, this.#context.env)
+      const lineOptions = globalOptions(program, this.#context.env)
       const fixed = ['endpoints', 'tls', 'login'] as const
-      if (fixed.every((name) => isDeepStrictEqual(given[name], this.#options[name]))) return
+      if (fixed.every((name) => isDeepStrictEqual(lineOptions[name], this.#options[name]))) return
       throw new UsageError(
         'cannot change the endpoints, certificates or user in a shell: start a new shell with these options',
       )
@@ -193,20 +193,20 @@ class Shell {
   }
 
   async #complete(text: string): Promise<CompleterResult> {
-    const line = readLine(text)
+    const line = parseLine(text)
     const { words, last = '', openQuote = '' } = line
-    const found = await candidatesFor(
+    const candidates = await candidatesFor(
       words,
       last,
       await this.#lineContext(),
       this.#commands,
       this.#lineProgram(),
     )
-    const whole = (found === 'files' ? await filesFor(last) : found).map(({ word }) => word)
-    if (words.length === 0 && 'exit'.startsWith(last)) whole.push('exit')
-    const typed = text.slice(line.lastAt)
-    const end = whole.length === 1 && !whole[0]!.endsWith('/') ? `${openQuote} ` : ''
-    return [whole.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end), typed]
+    const completions = (candidates === 'files' ? await filesFor(last) : candidates).map(({ word }) => word)
+    if (words.length === 0 && 'exit'.startsWith(last)) completions.push('exit')
+    const typed = text.slice(line.lastWordIndex)
+    const end = completions.length === 1 && !completions[0]!.endsWith('/') ? `${openQuote} ` : ''
+    return [completions.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end), typed]
   }
 
   /** Lists the shell's commands by group, with their descriptions. */
@@ -215,19 +215,19 @@ class Shell {
     await addCommands(program, { context: this.#context, exitCode: ExitCode.Ok }, this.#commands)
     const help = program.createHelp()
     const width = help.longestSubcommandTermLength(program, help)
-    const lines = program.commands.flatMap((command, at, all) => [
-      ...(command.helpGroup() === all[at - 1]?.helpGroup() ? [] : [command.helpGroup()]),
+    const lines = program.commands.flatMap((command, index, all) => [
+      ...(command.helpGroup() === all[index - 1]?.helpGroup() ? [] : [command.helpGroup()]),
       help.formatItem(command.name(), width, help.subcommandDescription(command), help),
     ])
-    const more = [
+    const footer = [
       'Type "help COMMAND" for details. Tab completes. Type exit or press Ctrl-D to quit.',
       'Quote arguments that contain spaces: put greeting "hello world"',
     ]
-    return [...lines, '', ...more, ''].join('\n')
+    return [...lines, '', ...footer, ''].join('\n')
   }
 }
 
-const MOST_LINES = 1000
+const MAX_HISTORY_LINES = 1000
 
 /** Matches lines that may contain a password or token. These are not saved. */
 const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|--(?:user|token)[\s=])/
@@ -254,7 +254,7 @@ export function saveHistory(path: string, lines: readonly string[]): void {
     mkdirSync(dirname(path), { recursive: true })
     const text = lines
       .filter((line) => !HAS_SECRET.test(line))
-      .slice(0, MOST_LINES)
+      .slice(0, MAX_HISTORY_LINES)
       .reverse()
       .join('\n')
     // Values may be secrets, so only the owner may read the file.

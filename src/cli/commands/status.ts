@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
 import {
-  archiveInWords,
+  describeArchive,
   archiveOf,
   conditionOf,
-  CURES,
-  followInWords,
+  REMEDIES,
+  describeStandby,
   followStatusOf,
   formatBytes,
   summaryOf,
@@ -14,15 +14,15 @@ import { accessAdvice } from '../access-advice.ts'
 import type { Invocation } from '../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../node-table.ts'
-import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
+import { createColors, type Colors, formatTable, NO_COLORS, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
 import { formatBuild } from '../build.ts'
 
 /** A node that does not respond within this time is considered unreachable. */
-const LONGEST_WAIT_MS = 2000
+const MAX_WAIT_MS = 2000
 
 /** The output width when there is no terminal to report one. */
-const WIDTH = 80
+const DEFAULT_WIDTH = 80
 
 /** `balsa status`: prints one row per node. Exits with 3 if there is no leader. */
 export function addStatus(program: Command, invocation: Invocation): void {
@@ -33,44 +33,44 @@ export function addStatus(program: Command, invocation: Invocation): void {
     .option('--wide', 'show all columns in one table, without wrapping lines')
   command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
     await withClient(command, invocation, async (call) => {
-      const timeoutMs = Math.min(call.options.timeoutMs, LONGEST_WAIT_MS)
+      const timeoutMs = Math.min(call.options.timeoutMs, MAX_WAIT_MS)
       const status = await call.client.status({ timeoutMs })
-      const paint = colours(invocation.context)
-      const width = wide ? Infinity : invocation.context.stdout.columns || WIDTH
-      const tables = disk ? split(diskColumns(status), width) : [statusColumns(status, width)]
-      const lines = (notes: readonly string[], colour: keyof Colours) =>
-        notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
+      const paint = createColors(invocation.context)
+      const width = wide ? Infinity : invocation.context.stdout.columns || DEFAULT_WIDTH
+      const tables = disk ? splitColumns(diskColumns(status), width) : [statusColumns(status, width)]
+      const lines = (notes: readonly string[], color: keyof Colors) =>
+        notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
       const problems = problemLines(status)
-      const words = [
+      const output = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines(problems, 'bad'),
-        ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
+        ...lines([...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)], 'plain'),
         ...lines(
-          progress(status).filter((line) => !problems.includes(line)),
+          replicationLines(status).filter((line) => !problems.includes(line)),
           'plain',
         ),
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
-      await printTable(call, status, words.join('\n'))
+      await printTable(call, status, output.join('\n'))
       return status.leader ? ExitCode.Ok : ExitCode.Unavailable
     })
   })
 }
 
-function tableOf(columns: readonly Column[], paint: Colours): string {
+function tableOf(columns: readonly Column[], paint: Colors): string {
   const head = columns.map(({ title }) => title)
   const rows = columns[0]!.cells.map((_, row) => columns.map(({ cells }) => cells[row]!))
-  return drawTable(head, rows, paint, new Set(head.filter(isNumeric)))
+  return formatTable(head, rows, paint, new Set(head.filter(isNumeric)))
 }
 
-function fit(columns: readonly Column[], width: number): boolean {
-  return tableOf(columns, UNPAINTED).indexOf('\n') <= width
+function fitsWidth(columns: readonly Column[], width: number): boolean {
+  return tableOf(columns, NO_COLORS).indexOf('\n') <= width
 }
 
 /** Each node's role and health, plus as many other columns as fit, in order of usefulness. */
 function statusColumns(status: ClusterStatus, width: number): Column[] {
   const all = columnsOf(status.nodes, {
-    '': ({ id }) => (id === status.leader ? { text: '*', colour: 'good' } : ''),
+    '': ({ id }) => (id === status.leader ? { text: '*', color: 'good' } : ''),
     node: ({ id }) => id || '?',
     role: ({ role }) => role,
     term: ({ term }) => term,
@@ -86,7 +86,7 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
   const shown = ['', 'node', 'role', 'health']
   const version = versionsOf(status).length > 1 || width === Infinity ? ['version'] : []
   for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last'])
-    if (fit(only([...shown, title]), width)) shown.push(title)
+    if (fitsWidth(only([...shown, title]), width)) shown.push(title)
   return only(shown)
 }
 
@@ -106,37 +106,37 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
     free: ({ disk }) => bytes(disk?.freeBytes),
     total: ({ disk }) => bytes(disk?.totalBytes),
     space: ({ disk, reachable }) => {
-      if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', colour: 'bad' }
-      return disk.lowOnSpace ? { text: 'low: no writes', colour: 'bad' } : { text: 'ok', colour: 'good' }
+      if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', color: 'bad' }
+      return disk.lowOnSpace ? { text: 'low: no writes', color: 'bad' } : { text: 'ok', color: 'good' }
     },
   })
 }
 
 /** Splits the columns across as many tables as needed. Each table repeats the first column. */
-function split([first, ...others]: readonly Column[], width: number): Column[][] {
+function splitColumns([first, ...others]: readonly Column[], width: number): Column[][] {
   const tables: Column[][] = []
   for (const column of others) {
     const last = tables.at(-1)
-    if (last !== undefined && fit([...last, column], width)) last.push(column)
+    if (last !== undefined && fitsWidth([...last, column], width)) last.push(column)
     else tables.push([first!, column])
   }
   return tables
 }
 
 /** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
-function cures({ nodes }: ClusterStatus): Set<string> {
-  const cureOf = (node: NodeStatus): string | undefined => {
+function remedies({ nodes }: ClusterStatus): Set<string> {
+  const remedyFor = (node: NodeStatus): string | undefined => {
     const access = node.reachable ? undefined : accessAdvice(node.health)
-    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : CURES[conditionOf(node)])
+    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : REMEDIES[conditionOf(node)])
   }
-  return new Set(nodes.flatMap((node) => cureOf(node) ?? []))
+  return new Set(nodes.flatMap((node) => remedyFor(node) ?? []))
 }
 
 /** One line each for the archive and the standby, if configured. */
-function progress(status: ClusterStatus): string[] {
+function replicationLines(status: ClusterStatus): string[] {
   const archive = archiveOf(status)
   const follow = followStatusOf(status)
-  return [...(archive ? [archiveInWords(archive)] : []), ...(follow ? [followInWords(follow)] : [])]
+  return [...(archive ? [describeArchive(archive)] : []), ...(follow ? [describeStandby(follow)] : [])]
 }
 
 function versionOf({ version, buildCommit }: NodeStatus): string | null {
@@ -148,7 +148,7 @@ function versionsOf({ nodes }: ClusterStatus): string[] {
 }
 
 /** A line about the upgrade in progress, if the nodes run different versions. */
-function upgrade(status: ClusterStatus): string[] {
+function upgradeLines(status: ClusterStatus): string[] {
   const versions = versionsOf(status)
   if (versions.length < 2) return []
   const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
@@ -158,7 +158,7 @@ function upgrade(status: ClusterStatus): string[] {
 }
 
 /** A line about fast writes, if there have been any. */
-function fastWrites({ nodes }: ClusterStatus): string[] {
+function fastWriteLines({ nodes }: ClusterStatus): string[] {
   const total = { held: 0, refused: 0, pending: 0 }
   for (const { fastWrites } of nodes) {
     total.held += fastWrites?.held ?? 0

@@ -1,25 +1,25 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
-import { type Figure, figureOf, formatBytes, formatFigure, summaryOf } from '../../overview.ts'
-import { type CliContext, draw, type Invocation, print } from '../context.ts'
+import { type ActivityMetric, metricOf, formatBytes, formatMetric, summaryOf } from '../../overview.ts'
+import { type CliContext, writeRaw, type Invocation, print } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../node-table.ts'
 import { stopSignal } from '../signals.ts'
-import { type Cell, colours, type Colours, wrap } from '../terminal.ts'
+import { type Cell, createColors, type Colors, wrap } from '../terminal.ts'
 import { type Call, withClient } from '../with-client.ts'
 
-const EVERY_MS = 1000
+const REFRESH_MS = 1000
 
 /** Escape sequences that enter and leave the alternate screen, with the cursor hidden and line wrapping off. */
-const ENTER = '\u001b[?1049h\u001b[?25l\u001b[?7l'
-const LEAVE = '\u001b[?7h\u001b[?25h\u001b[?1049l'
+const ENTER_SCREEN = '\u001b[?1049h\u001b[?25l\u001b[?7l'
+const LEAVE_SCREEN = '\u001b[?7h\u001b[?25h\u001b[?1049l'
 
 /** The keys that quit: q, Ctrl-C and Ctrl-D. */
 const QUIT_KEYS = ['q', '\u0003', '\u0004'] as const
 
 /** Seconds of history kept for the plots: enough for a wide terminal. */
-const KEPT = 300
+const HISTORY_SECONDS = 300
 
 /** `balsa top`: shows the nodes and their load, refreshed every second. */
 export function addTop(program: Command, invocation: Invocation): void {
@@ -32,28 +32,28 @@ export function addTop(program: Command, invocation: Invocation): void {
     const { stdout } = context
     await withClient(command, invocation, async (call) => {
       const { options } = call
-      const look = observer(call)
-      const ended = new AbortController()
+      const pollStatus = statusPoller(call)
+      const controller = new AbortController()
       using stop = stopSignal(context.signals)
-      void stop.asked.then(() => ended.abort())
+      void stop.received.then(() => controller.abort())
       const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
       // The interactive shell keeps the keyboard for its next line, and turns Ctrl-C into a signal.
-      const quit = context.shellClient ? undefined : () => ended.abort()
+      const quit = context.shellClient ? undefined : () => controller.abort()
       using screen = isLive ? openScreen(context, quit) : undefined
       const hint = `Press ${quit ? 'q' : 'Ctrl-C'} to quit.`
-      const paint = colours(context)
+      const paint = createColors(context)
       const history: ClusterStatus[] = []
-      while (!ended.signal.aborted && !stdout.destroyed) {
-        const next = performance.now() + EVERY_MS
-        const status = await look()
-        if (history.push(status) > KEPT) history.shift()
+      while (!controller.signal.aborted && !stdout.destroyed) {
+        const next = performance.now() + REFRESH_MS
+        const status = await pollStatus()
+        if (history.push(status) > HISTORY_SECONDS) history.shift()
         const width = stdout.columns || (isLive ? 80 : Infinity)
         const lines = overview(status, width, paint)
         if (screen) await screen.show([...lines, '', ...plots(history, width, paint), '', hint])
         else if (options.json) await print(stdout, `${JSON.stringify(status)}\n`)
-        else await (stdout.isTTY ? draw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
+        else await (stdout.isTTY ? writeRaw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
         if (once) return status.leader ? ExitCode.Ok : ExitCode.Unavailable
-        await sleep(Math.max(0, next - performance.now()), undefined, { signal: ended.signal }).catch(
+        await sleep(Math.max(0, next - performance.now()), undefined, { signal: controller.signal }).catch(
           () => {},
         )
       }
@@ -66,9 +66,9 @@ export function addTop(program: Command, invocation: Invocation): void {
  * Returns a function that polls the status. If all endpoints are down, it falls back to the other members that they
  * last reported.
  */
-function observer({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
+function statusPoller({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
   const { tls, login, isTimeoutGiven } = options
-  const timeoutMs = isTimeoutGiven ? options.timeoutMs : EVERY_MS
+  const timeoutMs = isTimeoutGiven ? options.timeoutMs : REFRESH_MS
   let members: string[] = []
   return async () => {
     const status = await client.status({ timeoutMs })
@@ -77,48 +77,48 @@ function observer({ client, options, invocation }: Call): () => Promise<ClusterS
       return status
     }
     if (members.every((address) => options.endpoints.includes(address))) return status
-    await using others = await invocation.context.connect({ endpoints: members, timeoutMs, tls, login })
-    return await others.status({ timeoutMs })
+    await using fallbackClient = await invocation.context.connect({ endpoints: members, timeoutMs, tls, login })
+    return await fallbackClient.status({ timeoutMs })
   }
 }
 
 /** Takes over the terminal, and the keyboard too if `quit` is given. Restores both when disposed. */
 function openScreen({ stdin, stdout }: CliContext, quit: (() => void) | undefined) {
-  const pressed = (keys: Buffer): void => {
+  const onKeypress = (keys: Buffer): void => {
     if (QUIT_KEYS.some((key) => keys.includes(key))) quit?.()
   }
   const keyboard = quit && stdin.isTTY ? stdin : undefined
   keyboard?.setRawMode?.(true)
-  keyboard?.on('data', pressed)
-  stdout.write(ENTER)
+  keyboard?.on('data', onKeypress)
+  stdout.write(ENTER_SCREEN)
   return {
     /** Overwrites line by line, because clearing the screen first would flicker. */
     show(lines: readonly string[]): Promise<void> {
       const rows = lines.slice(0, stdout.rows || undefined).map((line) => `\u001b[K${line}`)
-      return draw(stdout, `\u001b[H${rows.join('\n')}\u001b[J`)
+      return writeRaw(stdout, `\u001b[H${rows.join('\n')}\u001b[J`)
     },
     [Symbol.dispose](): void {
-      stdout.write(LEAVE)
-      keyboard?.off('data', pressed).pause()
+      stdout.write(LEAVE_SCREEN)
+      keyboard?.off('data', onKeypress).pause()
       keyboard?.setRawMode?.(false)
     },
   }
 }
 
-function overview(status: ClusterStatus, width: number, paint: Colours): string[] {
-  const lines = (note: string, colour: keyof Colours) =>
-    wrap(paint.plain(note), width).map((line) => paint[colour](line))
+function overview(status: ClusterStatus, width: number, paint: Colors): string[] {
+  const lines = (note: string, color: keyof Colors) =>
+    wrap(paint.plain(note), width).map((line) => paint[color](line))
   return [
     ...lines(summaryOf(status), status.leader ? 'strong' : 'bad'),
     '',
-    ...rowsOf(fitting(columns(status), width), paint),
+    ...rowsOf(columnsThatFit(columns(status), width), paint),
     ...problemLines(status).flatMap((note) => lines(note, 'bad')),
   ]
 }
 
 /** The columns, in order of usefulness. */
 function columns({ nodes }: ClusterStatus): Column[] {
-  const figure = (name: Figure) => (node: NodeStatus) => formatFigure(name, figureOf(node.activity, name))
+  const figure = (name: ActivityMetric) => (node: NodeStatus) => formatMetric(name, metricOf(node.activity, name))
   return columnsOf(nodes, {
     node: ({ id }) => id || '?',
     role: ({ role }) => role,
@@ -144,18 +144,18 @@ function widthOf({ title, cells }: Column): number {
   return Math.max(title.length, ...cells.map((cell) => (typeof cell === 'string' ? cell : cell.text).length))
 }
 
-function fitting(all: readonly Column[], width: number): Column[] {
+function columnsThatFit(all: readonly Column[], width: number): Column[] {
   let used = -GAP.length
   return all.filter((column, i) => (used += GAP.length + widthOf(column)) <= width || i === 0)
 }
 
 /** Draws a borderless table, because borders would take up the space of two columns. */
-function rowsOf(shown: readonly Column[], paint: Colours): string[] {
+function rowsOf(shown: readonly Column[], paint: Colors): string[] {
   const painted = shown.map((column) => {
-    const cells: Cell[] = [{ text: column.title, colour: 'strong' }, ...column.cells]
+    const cells: Cell[] = [{ text: column.title, color: 'strong' }, ...column.cells]
     return cells.map((cell) => {
-      const { text, colour } = typeof cell === 'string' ? ({ text: cell, colour: 'plain' } as const) : cell
-      return paint[colour](text[isNumeric(column.title) ? 'padStart' : 'padEnd'](widthOf(column)))
+      const { text, color } = typeof cell === 'string' ? ({ text: cell, colour: 'plain' } as const) : cell
+      return paint[color](text[isNumeric(column.title) ? 'padStart' : 'padEnd'](widthOf(column)))
     })
   })
   return painted[0]!.map((_, row) => painted.map((cells) => cells[row]).join(GAP))
@@ -175,18 +175,18 @@ const BARS = '▁▂▃▄▅▆▇█'
 const LABELS_WIDTH = 34
 
 /** Plots the load of whichever node was leader at the time, one character per second. */
-function plots(history: readonly ClusterStatus[], width: number, paint: Colours): string[] {
+function plots(history: readonly ClusterStatus[], width: number, paint: Colors): string[] {
   const leaders = history
     .slice(-Math.max(1, width - LABELS_WIDTH))
     .map(({ nodes, leader }) => nodes.find(({ id }) => id === leader))
   const lines = PLOTTED.map(([title, figure]) => {
-    const values = leaders.map((node) => figureOf(node?.activity, figure))
+    const values = leaders.map((node) => metricOf(node?.activity, figure))
     const peak = Math.max(...values.map((value) => value ?? 0))
     const bars = values.map((value) =>
       value === undefined ? ' ' : BARS[Math.ceil((value / (peak || 1)) * (BARS.length - 1))],
     )
     const numbers = [values.at(-1), values.some((value) => value !== undefined) ? peak : undefined].map(
-      (value) => formatFigure(figure, value).padStart(10),
+      (value) => formatMetric(figure, value).padStart(10),
     )
     return `${title.padEnd(10)}${numbers.join('')}${GAP}${bars.join('')}`
   })

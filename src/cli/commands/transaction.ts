@@ -5,7 +5,7 @@ import { TextError } from '../../text.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
-import { printMiss, printResult, withClient } from '../with-client.ts'
+import { printExitReason, printResult, withClient } from '../with-client.ts'
 import { readText } from '../text-input.ts'
 
 /** `balsa transaction JSON`: runs `client.transaction`. Exits with 1 if a condition fails. */
@@ -17,19 +17,19 @@ export function addTransaction(program: Command, invocation: Invocation): void {
       '<json>',
       '{"if":[{"key":"a","value":"1"}], "then":[{"put":"a","value":"2"}], "else":[{"get":"a"}]}; "-" reads it from standard input',
     )
-  command.action(async (word: string) => {
-    const body = bodyOf(word === '-' ? await readText(word, invocation.context) : word)
+  command.action(async (arg: string) => {
+    const body = parseBody(arg === '-' ? await readText(arg, invocation.context) : arg)
     await withClient(command, invocation, async (call) => {
       const result = await call.client.transaction(body, callOptions(call.options))
       await printResult(call, result, JSON.stringify(result, undefined, 2))
       if (result.succeeded) return ExitCode.Ok
-      await printMiss(call, 'a condition failed, so the "else" branch ran')
+      await printExitReason(call, 'a condition failed, so the "else" branch ran')
       return ExitCode.NotFound
     })
   })
 }
 
-function bodyOf(text: string): TransactionBody {
+function parseBody(text: string): TransactionBody {
   try {
     return parseJson(text) as TransactionBody
   } catch (error) {

@@ -16,7 +16,7 @@ import {
   type NotationFlags,
   notationOf,
 } from '../values.ts'
-import { Job, type JobEnd } from '../job.ts'
+import { Job, type JobResult } from '../job.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
@@ -38,31 +38,31 @@ export function addWatch(program: Command, invocation: Invocation): void {
       '--exec <command>',
       'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' + '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
     )
-  addNotationOptions(command).action(async (word: string, given: WatchCommandOptions) => {
-    const notation = notationOf(given)
-    const prefix = decode(word, notation)
+  addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
+    const notation = notationOf(flags)
+    const prefix = decode(prefixArg, notation)
     const { stdout } = invocation.context
     await withClient(command, invocation, async ({ client, options }) => {
       // This read fails fast if the cluster is unreachable, whereas the watch would wait for it. Anyone who can watch
       // the prefix can also read this key.
       const { revision } = await client.read([prefix.length > 0 ? prefix : '-'], callOptions(options))
-      const watch = client.watch({ prefix }, { fromRevision: given.fromRevision ?? revision + 1 })
+      const watch = client.watch({ prefix }, { fromRevision: flags.fromRevision ?? revision + 1 })
       for await (const change of watch) {
-        if (given.exec !== undefined) {
-          const { exitCode, signal } = await run(given.exec, change, notation, invocation.context)
+        if (flags.exec !== undefined) {
+          const { exitCode, signal } = await run(flags.exec, change, notation, invocation.context)
           if (exitCode === 0 && signal === undefined) continue
           const code = exitCode || new InterruptedError(signal!).exitCode
           // Rerunning the command from this revision misses no change.
-          const again = `resume with --from-revision ${change.revision}`
+          const resumeHint = `resume with --from-revision ${change.revision}`
           await write(
             invocation.context.stderr,
-            `balsa: ${signal === undefined ? `the command exited with code ${code}` : `interrupted by ${signal}`}; ${again}\n`,
+            `balsa: ${signal === undefined ? `the command exited with code ${code}` : `interrupted by ${signal}`}; ${resumeHint}\n`,
           )
           return code
         } else {
           const line = options.json
             ? JSON.stringify(jsonChange(change, notation))
-            : inWords(change, notation, stdout)
+            : formatChange(change, notation, stdout)
           await print(stdout, `${line}\n`)
           // For example, `balsa watch | head -1`.
           if (stdout.destroyed) break
@@ -73,9 +73,9 @@ export function addWatch(program: Command, invocation: Invocation): void {
   })
 }
 
-function inWords({ revision, key, entry }: Change, notation: Notation, to: Destination): string {
+function formatChange({ revision, key, entry }: Change, notation: Notation, destination: Destination): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
-  return `${revision}\t${escapeField(display(key, notation), to)}\t${escapeField(value, to)}`
+  return `${revision}\t${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
 }
 
 /** Runs the `--exec` command for one change. */
@@ -84,13 +84,13 @@ async function run(
   change: Change,
   notation: Notation,
   context: CliContext,
-): Promise<JobEnd> {
+): Promise<JobResult> {
   const { type, key, revision, entry } = change
   // Environment variables cannot contain a null byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
   const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
   try {
-    return await new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).ended
+    return await new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).exited
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
     // Linux allows 128 KiB per variable, which a 64 KiB key exceeds in hexadecimal but not in base64.

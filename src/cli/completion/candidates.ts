@@ -1,6 +1,6 @@
 import { readdir } from 'node:fs/promises'
 import type { Command, Option } from 'commander'
-import { commandIn, expandAliases, placeAfter } from '../command-line.ts'
+import { commandNameIn, expandAliases, placeAfter } from '../command-line.ts'
 import type { CliContext } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
@@ -35,7 +35,7 @@ export async function candidatesFor(
   commands: Commands,
   program = newProgram(context),
 ): Promise<readonly Candidate[] | 'files'> {
-  const isHelp = commandIn(before, program) === 'help'
+  const isHelp = commandNameIn(before, program) === 'help'
   const takesOptions = !before.includes('--')
   // `--prefix=a` is completed like `--prefix a`.
   const [lead = '', flag] = (takesOptions ? /^(--[^=]+)=/.exec(typed) : null) ?? []
@@ -43,16 +43,16 @@ export async function candidatesFor(
   const named = expandAliases(isHelp ? before.toSpliced(before.indexOf('help'), 1) : before, program)
   const words = [...named, ...(flag ? [flag] : [])]
 
-  const name = commandIn(words, program)
+  const name = commandNameIn(words, program)
   const needed = Object.entries(commands).filter(([each]) =>
     name === undefined ? each.startsWith(typed) : each === name,
   )
   await addCommands(program, { context, exitCode: ExitCode.Ok }, Object.fromEntries(needed))
 
-  const { command, options, operands, awaitsValue } = placeAfter(words, program)
+  const { command, options, operands, awaitsValue: pendingOption } = placeAfter(words, program)
   let expected: Expected = []
   let subcommands: Candidate[] = []
-  if (awaitsValue !== undefined) expected = valuesOf(awaitsValue)
+  if (pendingOption !== undefined) expected = valuesOf(pendingOption)
   else if (takesOptions && typed.startsWith('-')) expected = flagsOf(options.filter(({ hidden }) => !hidden))
   else {
     if (operands.length === 0)
@@ -74,9 +74,9 @@ export async function candidatesFor(
 
 /** Completes a file name. */
 export async function filesFor(typed: string): Promise<Candidate[]> {
-  const folder = typed.slice(0, typed.lastIndexOf('/') + 1)
-  const entries = await readdir(folder || '.', { withFileTypes: true }).catch(() => [])
-  const files = entries.map((entry) => ({ word: folder + entry.name + (entry.isDirectory() ? '/' : '') }))
+  const dir = typed.slice(0, typed.lastIndexOf('/') + 1)
+  const entries = await readdir(dir || '.', { withFileTypes: true }).catch(() => [])
+  const files = entries.map((entry) => ({ word: dir + entry.name + (entry.isDirectory() ? '/' : '') }))
   return matching(files, typed)
 }
 

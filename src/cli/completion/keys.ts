@@ -8,8 +8,8 @@ import type { CliClient, CliContext } from '../context.ts'
 import { globalOptions } from '../global-options.ts'
 
 /** Default timeout for fetching keys, in milliseconds. The prompt is blocked in the meantime. */
-const KEYS_MS = 500
-const MOST_KEYS = 500
+const DEFAULT_TIMEOUT_MS = 500
+const MAX_KEYS = 500
 
 /**
  * Lists the keys with a prefix, each truncated after the next `/`. Uses the cluster and user from the command line.
@@ -22,8 +22,8 @@ export async function keysFor(
 ): Promise<string[]> {
   if (words.includes('--hex') || words.includes('--base64')) return []
   program.parseOptions([...words])
-  const { endpoints, tls, login, isTimeoutGiven, timeoutMs: givenMs } = globalOptions(program, context.env)
-  const timeoutMs = isTimeoutGiven ? givenMs : KEYS_MS
+  const { endpoints, tls, login, isTimeoutGiven, timeoutMs: explicitTimeoutMs } = globalOptions(program, context.env)
+  const timeoutMs = isTimeoutGiven ? explicitTimeoutMs : DEFAULT_TIMEOUT_MS
   const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
   try {
     // A stale read needs no leader.
@@ -41,8 +41,8 @@ export async function keysFor(
 
 async function childrenOf(prefix: string, client: CliClient, options: ReadOptions): Promise<Uint8Array[]> {
   const keys: Uint8Array[] = []
-  for await (const { key } of client.list(prefix, { ...options, limit: MOST_KEYS })) keys.push(key)
-  return withLast(keys, { prefix }, client, options)
+  for await (const { key } of client.list(prefix, { ...options, limit: MAX_KEYS })) keys.push(key)
+  return withLastKey(keys, { prefix }, client, options)
 }
 
 /** For a user who cannot read the whole prefix: lists each range that their roles grant. */
@@ -59,29 +59,29 @@ async function readableChildrenOf(
   const found = await Promise.all(
     ranges.map(async (range) => {
       const keys: Uint8Array[] = []
-      for await (const key of client.keys(range, { ...options, limit: MOST_KEYS })) keys.push(key)
-      return withLast(keys, range, client, options)
+      for await (const key of client.keys(range, { ...options, limit: MAX_KEYS })) keys.push(key)
+      return withLastKey(keys, range, client, options)
     }),
   )
-  const folded = (key: Uint8Array) =>
+  const truncateToChild = (key: Uint8Array) =>
     key.subarray(0, Buffer.from(key).indexOf('/', start.length) + 1 || key.length)
   return found
     .flat()
-    .map(folded)
-    .sort((one, other) => Buffer.compare(one, other))
+    .map(truncateToChild)
+    .sort((a, b) => Buffer.compare(a, b))
 }
 
 /**
  * A shell inserts the common prefix of all candidates. Adding the last key keeps that prefix correct for the keys
  * beyond the limit, too.
  */
-async function withLast(
+async function withLastKey(
   keys: Uint8Array[],
   range: Range,
   client: CliClient,
   options: ReadOptions,
 ): Promise<Uint8Array[]> {
-  if (keys.length === MOST_KEYS)
+  if (keys.length === MAX_KEYS)
     for await (const key of client.keys(range, { ...options, limit: 1, reverse: true })) keys.push(key)
   return keys
 }

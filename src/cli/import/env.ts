@@ -32,9 +32,9 @@ export function envItems(text: string, warn: Warn): Item[] {
       if (quoted?.startsWith('"') && /\\(?!n)/.test(quoted))
         throw lineError(line, `ambiguous backslash in ${name}: use single quotes to keep it`)
       // Some versions of the parser trim only spaces, or mishandle a value that is only a comment.
-      const written = quoted ?? bare.replace(/#.*/s, '').trim()
-      const { VALUE: value = '' } = parseEnv(`VALUE=${written}\n`) as { VALUE?: string }
-      if (!written.startsWith("'") && /\$[{(A-Za-z_]/.test(value)) warn(line, 'variables are not expanded')
+      const rawValue = quoted ?? bare.replace(/#.*/s, '').trim()
+      const { VALUE: value = '' } = parseEnv(`VALUE=${rawValue}\n`) as { VALUE?: string }
+      if (!rawValue.startsWith("'") && /\$[{(A-Za-z_]/.test(value)) warn(line, 'variables are not expanded')
       items.set(name, { key: Buffer.from(name), value: Buffer.from(value), line })
     }
     line += whole.split('\n').length - 1

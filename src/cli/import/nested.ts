@@ -95,7 +95,7 @@ export function yamlItems(text: string): Item[] {
       }
       const name = key.source ?? ''
       const earlier = own.get(name)
-      if (earlier) throw duplicate(name, line, earlier.line)
+      if (earlier) throw duplicateKeyError(name, line, earlier.line)
       own.set(name, { node, line })
     }
     return new Map([...merged, ...own])
@@ -118,7 +118,7 @@ export function yamlItems(text: string): Item[] {
     if (key === '') throw lineError(line, 'the key is empty')
     if (!key.isWellFormed() || !value.isWellFormed()) throw lineError(line, 'unpaired surrogate in a string')
     const earlier = items.get(key)
-    if (earlier) throw duplicate(key, line, earlier.line)
+    if (earlier) throw duplicateKeyError(key, line, earlier.line)
     items.set(key, { key: Buffer.from(key), value: Buffer.from(value), line })
   }
   walk({ node: root, line: lineOf(root) }, [])
@@ -130,7 +130,7 @@ interface Child {
   readonly line: number
 }
 
-function duplicate(key: string, line: number, earlier: number): Error {
+function duplicateKeyError(key: string, line: number, earlier: number): Error {
   return lineError(line, `duplicate key ${JSON.stringify(key)}, first defined on line ${earlier}`)
 }
 

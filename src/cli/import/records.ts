@@ -23,24 +23,24 @@ const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
 
 /**
  * Streams the records of a Balsa, Consul or etcd export.
- * @param given undefined to detect the format from the fields
+ * @param explicitFormat undefined to detect the format from the fields
  * @throws TextError
  */
 export async function* recordItems(
-  pieces: AsyncIterable<string>,
-  given: RecordFormat | undefined,
+  chunks: AsyncIterable<string>,
+  explicitFormat: RecordFormat | undefined,
   warn: Warn,
 ): AsyncGenerator<Item> {
   let fileFormat: RecordFormat | undefined
-  for await (const part of partsOf(pieces)) {
+  for await (const part of partsOf(chunks)) {
     const { line } = part
     const fields = fieldsOf(part)
     if (isEmptyEnvelope(fields)) {
-      warnOfUnknown(fields, ENVELOPE_FIELDS, line, warn)
+      warnAboutUnknownFields(fields, ENVELOPE_FIELDS, line, warn)
       if (fields.more === true) warn(line, 'the export is incomplete: it was truncated by --limit')
       continue
     }
-    const format = given ?? formatOf(fields)
+    const format = explicitFormat ?? formatOf(fields)
     // A record that has lost the field marking it as base64 must not be mistaken for text.
     if (fields.encoding === undefined && format !== (fileFormat ??= format))
       throw lineError(line, `a record in ${format} format follows ${fileFormat} records: pass --format`)
@@ -61,9 +61,9 @@ export function looksLikeRecord(text: string): boolean {
   return isEmptyEnvelope(fields) || ('key' in fields && ('value' in fields || formatOf(fields) !== 'balsa'))
 }
 
-async function* partsOf(pieces: AsyncIterable<string>): AsyncGenerator<JsonPart> {
+async function* partsOf(chunks: AsyncIterable<string>): AsyncGenerator<JsonPart> {
   const splitter = new JsonSplitter(isEnvelope)
-  for await (const piece of pieces) yield* splitter.split(piece)
+  for await (const chunk of chunks) yield* splitter.split(chunk)
   yield* splitter.end()
 }
 
@@ -133,7 +133,7 @@ function itemOf(fields: Fields, format: RecordFormat, line: number, warn: Warn):
     value: bytesOf('value', value, format !== 'balsa'),
   }
 
-  warnOfUnknown(fields, KNOWN_FIELDS[format], line, warn)
+  warnAboutUnknownFields(fields, KNOWN_FIELDS[format], line, warn)
   if (fields.value === undefined)
     warn(line, 'records without a value are imported as empty; do not export with --keys-only')
   if (format === 'consul' && Number(fields.flags) > 0) warn(line, 'Consul flags are not imported')
@@ -157,7 +157,7 @@ function ttlOf(fields: Fields, line: number): number | undefined {
   return times.length === 0 ? undefined : Math.min(...times)
 }
 
-function warnOfUnknown(fields: Fields, known: readonly string[], line: number, warn: Warn): void {
+function warnAboutUnknownFields(fields: Fields, known: readonly string[], line: number, warn: Warn): void {
   for (const name of Object.keys(fields))
     if (!known.includes(name)) warn(line, `ignoring unknown field ${JSON.stringify(name)}`)
 }

@@ -2,7 +2,7 @@ import { basename } from 'node:path'
 import { JsonSplitter } from '../../json.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
-import { sourceName, textPieces } from '../text-input.ts'
+import { sourceName, textChunks } from '../text-input.ts'
 import { envItems } from './env.ts'
 import { type Item, lineError, type Warn } from './item.ts'
 import { isEnvelope, looksLikeRecord, recordItems } from './records.ts'
@@ -30,7 +30,7 @@ const MAX_WARNINGS = 20
  */
 export async function* readItems(
   path: string,
-  { format: given, prefix }: SourceOptions,
+  { format: explicitFormat, prefix }: SourceOptions,
   context: CliContext,
   report: (message: string) => void,
 ): AsyncGenerator<Item> {
@@ -40,23 +40,23 @@ export async function* readItems(
     warned.add(message)
     report(warned.size > MAX_WARNINGS ? 'further warnings are omitted' : `line ${line}: ${message}`)
   }
-  const source = textPieces(path, context)
+  const source = textChunks(path, context)
   try {
     const head: string[] = []
-    const format = given ?? (await detect(path, source, head))
-    const pieces = (async function* () {
+    const format = explicitFormat ?? (await detectFormat(path, source, head))
+    const chunks = (async function* () {
       yield* head
       yield* source
     })()
     let items: AsyncIterable<Item> | Item[]
     if (format === 'json' || format === 'yaml' || format === 'env') {
-      items = await settingsItems(pieces, format, warn)
+      items = await settingsItems(chunks, format, warn)
       if (prefix === undefined)
         throw new UsageError(
           `${sourceName(path)} contains settings: pass --prefix, such as --prefix app/, or --prefix "" for none`,
         )
     } else {
-      items = recordItems(pieces, format, warn)
+      items = recordItems(chunks, format, warn)
     }
     const start = Buffer.from(prefix ?? '')
     for await (const item of items) {
@@ -69,7 +69,7 @@ export async function* readItems(
 }
 
 /** Returns undefined for records, regardless of the file name. Appends the text that it consumes to `head`. */
-async function detect(
+async function detectFormat(
   path: string,
   source: AsyncIterator<string>,
   head: string[],
@@ -95,13 +95,13 @@ function formatOfName(name: string): SettingsFormat | undefined {
 }
 
 async function settingsItems(
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   format: SettingsFormat,
   warn: Warn,
 ): Promise<Item[]> {
   let text = ''
-  for await (const piece of pieces) {
-    text += piece
+  for await (const chunk of chunks) {
+    text += chunk
     if (text.length > MAX_SETTINGS_LENGTH)
       throw lineError(text.split('\n').length, 'settings are limited to 16 MiB: split the file')
   }

@@ -4,16 +4,16 @@ import type { Holding } from '../../wire/fast-writes.ts'
 /**
  * The minimum fraction of latency that copies must save. Without them, a write takes two round trips instead of one.
  */
-const ENOUGH = 0.25
+const MIN_SAVINGS = 0.25
 
 /** The weight of one sample in the moving average. */
-const WEIGHT = 1 / 16
+const SAMPLE_WEIGHT = 1 / 16
 
 /** While copies save too little, one write per interval is still copied to detect a change. In milliseconds. */
-const PAUSE_MS = 100
+const PROBE_INTERVAL_MS = 100
 
 /** A sample is discarded if its write has no response after this many milliseconds. */
-const FULL_MS = 2000
+const SAMPLE_TIMEOUT_MS = 2000
 
 /**
  * Measures how much latency fast writes save by sending copies to the followers.
@@ -24,14 +24,14 @@ const FULL_MS = 2000
  */
 export class CopyBenefit {
   readonly #clock: Clock
-  #average = 2 * ENOUGH
+  #average = 2 * MIN_SAVINGS
   /** The id of the write being sampled (one at a time), or 0. */
-  #measured = 0
+  #sampledId = 0
   #sentAt = 0
   #doneAt = 0
   /** The earliest time for the next sample. */
-  #nextAt = -Infinity
-  #isFull = false
+  #nextSampleAt = -Infinity
+  #isDiskFull = false
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -39,38 +39,38 @@ export class CopyBenefit {
 
   /** True if the next fast write should be copied. */
   get worthwhile(): boolean {
-    if (this.#isFull) return false
-    return this.#average >= ENOUGH || this.#clock.now() >= this.#nextAt
+    if (this.#isDiskFull) return false
+    return this.#average >= MIN_SAVINGS || this.#clock.now() >= this.#nextSampleAt
   }
 
   /** Nodes that are low on disk space refuse writes. Copies would only make their outcome unknown. */
-  setDiskFull(isFull: boolean): void {
-    this.#isFull = isFull
+  setDiskFull(isDiskFull: boolean): void {
+    this.#isDiskFull = isDiskFull
   }
 
   /** Records that copies of a write were sent. */
   sent(id: number): void {
     const now = this.#clock.now()
-    if (now < this.#nextAt) return
-    this.#measured = id
+    if (now < this.#nextSampleAt) return
+    this.#sampledId = id
     this.#sentAt = now
     this.#doneAt = Infinity
-    this.#nextAt = now + FULL_MS
+    this.#nextSampleAt = now + SAMPLE_TIMEOUT_MS
   }
 
   /** Records that enough nodes hold a write. */
   done(id: number): void {
-    if (id === this.#measured) this.#doneAt = this.#clock.now()
+    if (id === this.#sampledId) this.#doneAt = this.#clock.now()
   }
 
   /** Records the leader's response to a write, which is when it would have completed without copies. */
   responded(id: number): void {
-    if (id !== this.#measured) return
+    if (id !== this.#sampledId) return
     const now = this.#clock.now()
     const saved = Math.max(0, now - this.#doneAt) / Math.max(1e-3, now - this.#sentAt)
-    this.#average += WEIGHT * (saved - this.#average)
-    this.#measured = 0
-    this.#nextAt = this.#average >= ENOUGH ? now : now + PAUSE_MS
+    this.#average += SAMPLE_WEIGHT * (saved - this.#average)
+    this.#sampledId = 0
+    this.#nextSampleAt = this.#average >= MIN_SAVINGS ? now : now + PROBE_INTERVAL_MS
   }
 }
 
@@ -87,20 +87,20 @@ export class Tally {
   #holders = 0
   /** The number of nodes that the leader requires; 0 until the leader holds the write. */
   #quorum = 0
-  #isRenamed = false
+  #isInvalid = false
 
   /**
    * Called when the write moves to a new session. The copies belong to the old session and would never be applied.
    */
   invalidate(): void {
-    this.#isRenamed = true
+    this.#isInvalid = true
   }
 
   /**
    * Records that a node holds the write. Each node must be counted only once. Returns true if the write is complete.
    */
   add({ term, configuration, rights, quorum }: Holding): boolean {
-    if (this.#isRenamed) return false
+    if (this.#isInvalid) return false
     const isNewer = term > this.#term || (term === this.#term && configuration > this.#configuration)
     if (isNewer) {
       this.#term = term

@@ -11,10 +11,10 @@ import { NodeStream } from './node-stream.ts'
  * Calls fail once only other clusters have responded for this many milliseconds. Until then, the right nodes may just
  * be restarting.
  */
-const MISLED_MS = 500
+const WRONG_CLUSTER_GRACE_MS = 500
 
 /** How long to remember that an address belongs to another cluster, in milliseconds. */
-const MEMORY_MS = 2000
+const FOREIGN_TTL_MS = 2000
 
 /**
  * The cluster that a client and all its streams follow. Its sessions, leases and revisions are meaningless in any
@@ -24,21 +24,21 @@ const MEMORY_MS = 2000
  * one and never switches back: nodes of the old cluster may still be running with old data.
  */
 export class FollowedCluster {
-  readonly #given: readonly string[]
+  readonly #configured: readonly string[]
   readonly #clock: Clock
   #ids: ClusterIds = { clusterId: NO_BYTES, ancestors: [] }
-  readonly #restored: ((why: RestoredError) => void)[] = []
+  readonly #restoreListeners: ((reason: RestoredError) => void)[] = []
   /**
    * Addresses that belong to other clusters, and when each was last seen. Cleared when a node of the right cluster
    * responds.
    */
-  readonly #strangers = new Map<string, number>()
+  readonly #foreign = new Map<string, number>()
   /** Since when only other clusters have responded. */
-  #misledSince = 0
+  #onlyForeignSince = 0
 
   /** @param configured the addresses that the client was configured with */
-  constructor(given: readonly string[], clock: Clock) {
-    this.#given = given
+  constructor(configured: readonly string[], clock: Clock) {
+    this.#configured = configured
     this.#clock = clock
   }
 
@@ -52,8 +52,8 @@ export class FollowedCluster {
   }
 
   /** Calls `listener` whenever the client switches to a restored cluster. */
-  onRestored(listener: (why: RestoredError) => void): void {
-    this.#restored.push(listener)
+  onRestored(listener: (reason: RestoredError) => void): void {
+    this.#restoreListeners.push(listener)
   }
 
   /**
@@ -80,36 +80,36 @@ export class FollowedCluster {
     if (this.id.length === 0) return undefined
     switch (kinshipOf(cluster, this.#ids)) {
       case 'same':
-        this.#strangers.clear()
+        this.#foreign.clear()
         this.#learn(cluster)
         return undefined
       case 'unconfirmed':
         return new UnavailableError(`${endpoint} has not received this cluster's data yet`)
       case 'successor':
-        this.#moveOn(cluster)
+        this.#switchTo(cluster)
         return new UnavailableError('the cluster was just restored')
       case 'ancestor':
         return new UnavailableError(`${endpoint} has data from before the cluster was restored`)
       case 'unrelated':
-        return this.#metStranger(endpoint)
+        return this.#recordForeign(endpoint)
     }
   }
 
-  #moveOn(cluster: ClusterIds): void {
+  #switchTo(cluster: ClusterIds): void {
     this.#ids = cluster
-    this.#strangers.clear()
-    const why = new RestoredError('the cluster was restored: read the current state again, and watch from there')
-    for (const listener of this.#restored) listener(why)
+    this.#foreign.clear()
+    const reason = new RestoredError('the cluster was restored: read the current state again, and watch from there')
+    for (const listener of this.#restoreListeners) listener(reason)
   }
 
   /** A single wrong address must not stop the client from waiting for the right nodes. */
-  #metStranger(endpoint: string): UnavailableError | WrongClusterError {
+  #recordForeign(endpoint: string): UnavailableError | WrongClusterError {
     const now = this.#clock.now()
-    for (const [other, at] of this.#strangers) if (now - at > MEMORY_MS) this.#strangers.delete(other)
-    if (this.#strangers.size === 0) this.#misledSince = now
-    this.#strangers.set(endpoint, now)
-    const wrong = this.#given.filter((address) => this.#strangers.has(address))
-    if (2 * wrong.length <= this.#given.length || now - this.#misledSince < MISLED_MS)
+    for (const [other, at] of this.#foreign) if (now - at > FOREIGN_TTL_MS) this.#foreign.delete(other)
+    if (this.#foreign.size === 0) this.#onlyForeignSince = now
+    this.#foreign.set(endpoint, now)
+    const wrong = this.#configured.filter((address) => this.#foreign.has(address))
+    if (2 * wrong.length <= this.#configured.length || now - this.#onlyForeignSince < WRONG_CLUSTER_GRACE_MS)
       return new UnavailableError(`${endpoint} belongs to another cluster`)
     return new WrongClusterError(
       `the cluster at ${wrong.join(', ')} is not the one that this client was using: ` + 'fix the endpoints, or create a new client',
@@ -118,7 +118,7 @@ export class FollowedCluster {
 }
 
 /** Timeout for a node to report its cluster, in milliseconds. */
-const GREETING_MS = 1000
+const HELLO_TIMEOUT_MS = 1000
 
 /**
  * Checks that the configured addresses belong to a single cluster before a new client relies on any node. Otherwise,
@@ -127,34 +127,34 @@ const GREETING_MS = 1000
  *
  * The check is skipped if the first node to respond knows all the other addresses.
  */
-export class FirstContact {
+export class EndpointCheck {
   readonly #cluster: FollowedCluster
-  readonly #given: readonly string[]
+  readonly #configured: readonly string[]
   readonly #connector: Connector
   readonly #clock: Clock
   #isSettled = false
   #settling: Promise<WrongClusterError | undefined> | undefined
 
-  constructor(cluster: FollowedCluster, given: readonly string[], connector: Connector, clock: Clock) {
+  constructor(cluster: FollowedCluster, configured: readonly string[], connector: Connector, clock: Clock) {
     this.#cluster = cluster
-    this.#given = given
+    this.#configured = configured
     this.#connector = connector
     this.#clock = clock
   }
 
   /** True while the addresses are being queried. */
-  get isUnderWay(): boolean {
+  get isRunning(): boolean {
     return this.#settling !== undefined
   }
 
-  get #isOpen(): boolean {
-    return !this.#isSettled && this.#cluster.id.length === 0 && this.#given.length > 1
+  get #isUndecided(): boolean {
+    return !this.#isSettled && this.#cluster.id.length === 0 && this.#configured.length > 1
   }
 
   /** True if a node's hello does not establish which cluster the other addresses belong to. */
-  isDue(endpoint: string, { members }: ServerHello): boolean {
-    if (!this.#isOpen || members.length === 0) return false
-    return this.#given.some((address) => address !== endpoint && !members.includes(address))
+  isNeeded(endpoint: string, { members }: ServerHello): boolean {
+    if (!this.#isUndecided || members.length === 0) return false
+    return this.#configured.some((address) => address !== endpoint && !members.includes(address))
   }
 
   /**
@@ -164,60 +164,60 @@ export class FirstContact {
    * @param first a node that has already responded
    */
   settle(first?: NodeStream): Promise<WrongClusterError | undefined> {
-    if (!this.#isOpen) return Promise.resolve(undefined)
-    this.#settling ??= this.#askAll(first).finally(() => (this.#settling = undefined))
+    if (!this.#isUndecided) return Promise.resolve(undefined)
+    this.#settling ??= this.#probeAll(first).finally(() => (this.#settling = undefined))
     return this.#settling
   }
 
-  async #askAll(first: NodeStream | undefined): Promise<WrongClusterError | undefined> {
-    const found = new Map<string, ServerHello>()
-    if (first !== undefined) found.set(first.target.endpoint, first.hello!)
-    const asked = this.#given.filter((endpoint) => !found.has(endpoint))
+  async #probeAll(first: NodeStream | undefined): Promise<WrongClusterError | undefined> {
+    const helloByEndpoint = new Map<string, ServerHello>()
+    if (first !== undefined) helloByEndpoint.set(first.target.endpoint, first.hello!)
+    const toProbe = this.#configured.filter((endpoint) => !helloByEndpoint.has(endpoint))
     const streams: NodeStream[] = []
     // A majority is enough, so the client does not have to wait for an unresponsive address.
     await new Promise<void>((resolve) => {
-      let missing = asked.length
-      const answered = (): void => {
-        if (--missing === 0 || this.#isMost(clustersIn(found, this.#given)[0])) resolve()
+      let outstanding = toProbe.length
+      const onDone = (): void => {
+        if (--outstanding === 0 || this.#isMajority(groupByCluster(helloByEndpoint, this.#configured)[0])) resolve()
       }
-      for (const endpoint of asked) streams.push(this.#ask(endpoint, found, answered))
+      for (const endpoint of toProbe) streams.push(this.#probe(endpoint, helloByEndpoint, onDone))
     })
     for (const stream of streams) stream.close()
-    const clusters = clustersIn(found, this.#given)
+    const clusters = groupByCluster(helloByEndpoint, this.#configured)
     const [largest] = clusters
     if (largest === undefined) return undefined
-    if (clusters.length > 1 && !this.#isMost(largest)) return mixed(clusters)
-    const isSole = [...found.values()].every((hello) => mayBeSame(hello, largest.ids))
-    if (!isSole) this.#cluster.follow(largest.ids)
+    if (clusters.length > 1 && !this.#isMajority(largest)) return mixedClustersError(clusters)
+    const isOnlyCluster = [...helloByEndpoint.values()].every((hello) => mayBeSame(hello, largest.ids))
+    if (!isOnlyCluster) this.#cluster.follow(largest.ids)
     this.#isSettled = true
     return undefined
   }
 
-  #isMost(cluster: Met | undefined): boolean {
-    return cluster !== undefined && 2 * cluster.addresses.length > this.#given.length
+  #isMajority(cluster: ClusterGroup | undefined): boolean {
+    return cluster !== undefined && 2 * cluster.addresses.length > this.#configured.length
   }
 
-  #ask(endpoint: string, found: Map<string, ServerHello>, answered: () => void): NodeStream {
-    const ignored = (): void => {}
-    return new NodeStream({ endpoint, forward: false }, this.#connector, this.#clock, GREETING_MS, {
+  #probe(endpoint: string, helloByEndpoint: Map<string, ServerHello>, onDone: () => void): NodeStream {
+    const noop = (): void => {}
+    return new NodeStream({ endpoint, forward: false }, this.#connector, this.#clock, HELLO_TIMEOUT_MS, {
       greeted({ hello }) {
-        found.set(endpoint, hello!)
-        answered()
+        helloByEndpoint.set(endpoint, hello!)
+        onDone()
       },
-      lost: answered,
+      lost: onDone,
 
-      told: ignored,
-      responded: ignored,
-      held: ignored,
-      drained: ignored,
-      quiet: ignored,
-      revived: ignored,
+      helloChanged: noop,
+      responded: noop,
+      held: noop,
+      drained: noop,
+      quiet: noop,
+      revived: noop,
     })
   }
 }
 
 /** A cluster and the addresses that belong to it. */
-interface Met {
+interface ClusterGroup {
   readonly ids: ClusterIds
   readonly addresses: readonly string[]
 }
@@ -225,29 +225,29 @@ interface Met {
 /**
  * Groups the responding nodes by cluster, largest first. Clusters that have been superseded by a restore are omitted.
  */
-function clustersIn(found: ReadonlyMap<string, ServerHello>, given: readonly string[]): readonly Met[] {
+function groupByCluster(helloByEndpoint: ReadonlyMap<string, ServerHello>, configured: readonly string[]): readonly ClusterGroup[] {
   // Sort nodes with an identity first, so that they represent their clusters.
-  const hellos = [...found.values()].sort((one, other) => Number(!one.identity) - Number(!other.identity))
+  const hellos = [...helloByEndpoint.values()].sort((a, b) => Number(!a.identity) - Number(!b.identity))
   const current = hellos.filter(
     (hello, index) =>
       hellos.findIndex((other) => mayBeSame(other, hello)) === index &&
       !hellos.some((other) => !mayBeSame(other, hello) && kinshipOf(other, hello) === 'successor'),
   )
-  const clusters = current.map((ids): Met => {
-    const own = hellos.filter((hello) => mayBeSame(hello, ids))
+  const clusters = current.map((ids): ClusterGroup => {
+    const clusterHellos = hellos.filter((hello) => mayBeSame(hello, ids))
     // An unresponsive node belongs to the cluster whose nodes know its address.
-    const leadsTo = (address: string): boolean => {
-      const hello = found.get(address)
-      return hello === undefined ? own.some(({ members }) => members.includes(address)) : own.includes(hello)
+    const belongs = (address: string): boolean => {
+      const hello = helloByEndpoint.get(address)
+      return hello === undefined ? clusterHellos.some(({ members }) => members.includes(address)) : clusterHellos.includes(hello)
     }
-    return { ids, addresses: given.filter(leadsTo) }
+    return { ids, addresses: configured.filter(belongs) }
   })
-  return clusters.sort((one, other) => other.addresses.length - one.addresses.length)
+  return clusters.sort((a, b) => b.addresses.length - a.addresses.length)
 }
 
-function mixed(clusters: readonly Met[]): WrongClusterError {
-  const parts = clusters.map(({ addresses }) => addresses.join(', '))
+function mixedClustersError(clusters: readonly ClusterGroup[]): WrongClusterError {
+  const groups = clusters.map(({ addresses }) => addresses.join(', '))
   return new WrongClusterError(
-    `the endpoints belong to different clusters (${parts.join(' / ')}): specify only one cluster's endpoints`,
+    `the endpoints belong to different clusters (${groups.join(' / ')}): specify only one cluster's endpoints`,
   )
 }

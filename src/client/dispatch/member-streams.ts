@@ -8,19 +8,19 @@ import type { FollowedCluster } from './followed-cluster.ts'
 import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
 
 /** Timeout for a node's hello, in milliseconds. */
-const PATIENCE_MS = 4000
+const HELLO_TIMEOUT_MS = 4000
 
 /** The initial and maximum delay before redialing a node, in milliseconds. It doubles each time. */
-const FIRST_PAUSE_MS = 100
-const LONGEST_PAUSE_MS = 30_000
+const INITIAL_REDIAL_MS = 100
+const MAX_REDIAL_MS = 30_000
 
 /** How long to skip an address whose node already has a stream or belongs to another cluster, in milliseconds. */
-const USELESS_MS = 60_000
+const SKIP_ADDRESS_MS = 60_000
 
 /** An address that is temporarily not dialed. */
-interface Rest {
+interface Cooldown {
   readonly until: number
-  readonly pauseMs: number
+  readonly delayMs: number
 }
 
 export interface MemberEvents extends Pick<NodeStreamEvents, 'responded' | 'held'> {
@@ -40,7 +40,7 @@ export class MemberStreams implements NodeStreamEvents {
   readonly #events: MemberEvents
   /** Keyed by address. */
   readonly #streams = new Map<string, NodeStream>()
-  readonly #rests = new Map<string, Rest>()
+  readonly #cooldowns = new Map<string, Cooldown>()
   #closed = false
 
   constructor(
@@ -89,22 +89,22 @@ export class MemberStreams implements NodeStreamEvents {
   /** Opens any missing streams. */
   open(): void {
     if (this.#closed) return
-    for (const endpoint of [...this.#addresses.given, ...this.#addresses.told]) {
-      const isAwake = (this.#rests.get(endpoint)?.until ?? 0) <= this.#clock.now()
-      if (isAwake && !this.#streams.has(endpoint)) this.#dial(endpoint)
+    for (const endpoint of [...this.#addresses.configured, ...this.#addresses.discovered]) {
+      const mayDial = (this.#cooldowns.get(endpoint)?.until ?? 0) <= this.#clock.now()
+      if (mayDial && !this.#streams.has(endpoint)) this.#dial(endpoint)
     }
   }
 
   /** Drops all streams, because a restored cluster has replaced theirs. */
-  startAnew(): void {
+  reset(): void {
     for (const stream of this.#streams.values()) stream.close()
     this.#streams.clear()
-    this.#rests.clear()
+    this.#cooldowns.clear()
   }
 
   close(): void {
     this.#closed = true
-    this.startAnew()
+    this.reset()
   }
 
   // ---- stream events ----
@@ -112,17 +112,17 @@ export class MemberStreams implements NodeStreamEvents {
   greeted(stream: NodeStream): void {
     const { endpoint } = stream.target
     const { nodeId } = stream.hello!
-    const isStrange = this.#cluster.verify(endpoint, stream.hello!) !== undefined
+    const isForeign = this.#cluster.verify(endpoint, stream.hello!) !== undefined
     // The client may have just switched to this node's cluster, dropping this stream with the others.
     if (this.#streams.get(endpoint) !== stream) return
-    const isKnown = [...this.#streams.values()].some(
+    const isDuplicate = [...this.#streams.values()].some(
       (other) => other !== stream && other.hello?.nodeId === nodeId,
     )
-    if (!isKnown && !isStrange) this.#rests.delete(endpoint)
+    if (!isDuplicate && !isForeign) this.#cooldowns.delete(endpoint)
     else {
       stream.close()
       this.#streams.delete(endpoint)
-      this.#rests.set(endpoint, { until: this.#clock.now() + USELESS_MS, pauseMs: FIRST_PAUSE_MS })
+      this.#cooldowns.set(endpoint, { until: this.#clock.now() + SKIP_ADDRESS_MS, delayMs: INITIAL_REDIAL_MS })
     }
   }
 
@@ -141,19 +141,19 @@ export class MemberStreams implements NodeStreamEvents {
   lost(stream: NodeStream): void {
     const { endpoint } = stream.target
     if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint)
-    const pauseMs = this.#rests.get(endpoint)?.pauseMs ?? FIRST_PAUSE_MS
-    const next = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)
-    this.#rests.set(endpoint, { until: this.#clock.now() + pauseMs, pauseMs: next })
+    const delayMs = this.#cooldowns.get(endpoint)?.delayMs ?? INITIAL_REDIAL_MS
+    const next = Math.min(2 * delayMs, MAX_REDIAL_MS)
+    this.#cooldowns.set(endpoint, { until: this.#clock.now() + delayMs, delayMs: next })
     this.#events.failed(stream)
   }
 
-  told(): void {}
+  helloChanged(): void {}
   drained(): void {}
   revived(): void {}
 
   #dial(endpoint: string): void {
     const target = { endpoint, forward: false }
-    const stream = new NodeStream(target, this.#connector, this.#clock, PATIENCE_MS, this)
+    const stream = new NodeStream(target, this.#connector, this.#clock, HELLO_TIMEOUT_MS, this)
     this.#streams.set(endpoint, stream)
   }
 }

@@ -10,7 +10,7 @@ import { type NodeStream, PING } from './node-stream.ts'
 const AVOID_MS = 3000
 
 /** The interval between round-trip measurements while the client is reading, in milliseconds. */
-const PROBE_MS = 2000
+const PROBE_INTERVAL_MS = 2000
 
 /** The round-trip time is the minimum of this many samples, because a ping may be queued behind a large response. */
 const SAMPLES = 3
@@ -129,7 +129,7 @@ export class ReadReplicas {
     let trips = this.#roundTrips.get(stream)
     if (trips === undefined)
       this.#roundTrips.set(stream, (trips = { samplesMs: [], sentAt: -Infinity, isPending: false }))
-    if (!trips.isPending && now - trips.sentAt >= PROBE_MS) {
+    if (!trips.isPending && now - trips.sentAt >= PROBE_INTERVAL_MS) {
       trips.sentAt = now
       trips.isPending = true
       stream.add({ id: PING_ID, body: PING }, 0)

@@ -2,10 +2,10 @@ import { UnavailableError } from '../../errors.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { ServerResponse } from '../../wire/frames.ts'
 import type { NodeStream } from './node-stream.ts'
-import type { Verdict } from './calls.ts'
+import type { FrameSummary } from './calls.ts'
 
 /** A request awaiting its response. */
-interface Request {
+interface PendingRequest {
   readonly id: number
   readonly stream: NodeStream
 }
@@ -16,8 +16,8 @@ interface Request {
  */
 export class SessionHolder {
   #current: ClientSession | undefined
-  #opening: Request | undefined
-  #closing: (Request & { readonly done: () => void }) | undefined
+  #opening: PendingRequest | undefined
+  #closing: (PendingRequest & { readonly done: () => void }) | undefined
 
   get current(): ClientSession | undefined {
     return this.#current
@@ -45,7 +45,7 @@ export class SessionHolder {
   }
 
   /** Drops all state, because the client has switched to a restored cluster. */
-  startAnew(): void {
+  reset(): void {
     this.#current = undefined
     this.#opening = undefined
     this.#closing?.done()
@@ -61,15 +61,15 @@ export class SessionHolder {
    * Handles a response if it is to a session request. Returns the error if the cluster refuses to open a session and
    * retrying would not help.
    */
-  handleResponse({ id, body }: ServerResponse, verdict: Verdict): ErrorDetail | undefined {
+  handleResponse({ id, body }: ServerResponse, summary: FrameSummary): ErrorDetail | undefined {
     if (id === this.#closing?.id) this.#closing.done()
     if (id !== this.#opening?.id) return undefined
     this.#opening = undefined
     if (body.type === 'result' && body.result.session > 0) {
       this.#current = new ClientSession(body.result.session)
     } else if (body.type !== 'error') {
-      verdict.useless = new UnavailableError('a node opened a session but did not return its id')
-    } else if (!verdict.recordError(body.error, false)) {
+      summary.unusable = new UnavailableError('a node opened a session but did not return its id')
+    } else if (!summary.recordError(body.error, false)) {
       return body.error
     }
     return undefined

@@ -25,14 +25,14 @@ const EVENTS: readonly string[] = ['connect', 'disconnect', 'leader'] satisfies 
 export class ConnectionState {
   /** Only emitters with listeners, so that a namespace without any can be garbage collected. */
   readonly #emitters = new Set<EventEmitter>()
-  readonly #listened: () => void
+  readonly #onListenerAdded: () => void
   readonly #reporter: Reporter
   #connected = false
   #leader: ConnectedLeader | undefined
 
   /** @param onListenerAdded called when a listener is added for a client event */
-  constructor(reporter: Reporter, listened: () => void) {
-    this.#listened = listened
+  constructor(reporter: Reporter, onListenerAdded: () => void) {
+    this.#onListenerAdded = onListenerAdded
     this.#reporter = reporter
   }
 
@@ -45,7 +45,7 @@ export class ConnectionState {
     emitter.on('newListener', (event: string) => {
       if (!EVENTS.includes(event)) return
       this.#emitters.add(emitter)
-      this.#listened()
+      this.#onListenerAdded()
     })
     emitter.on('removeListener', () => {
       if (EVENTS.every((event) => emitter.listenerCount(event) === 0)) this.#emitters.delete(emitter)

@@ -32,8 +32,8 @@ export interface CallHooks {
 }
 
 /** Validates the `hooks` option and returns it as an array. Throws InvalidArgumentError. */
-export function checkHooks(given: CallHooks | readonly CallHooks[] = []): readonly CallHooks[] {
-  const all = [given].flat()
+export function checkHooks(option: CallHooks | readonly CallHooks[] = []): readonly CallHooks[] {
+  const all = [option].flat()
   for (const hooks of all) {
     const kinds = [typeof hooks?.onStart, typeof hooks?.onEnd].filter((kind) => kind !== 'undefined')
     if (kinds.length === 0 || kinds.some((kind) => kind !== 'function'))
@@ -62,8 +62,8 @@ export class Observation {
     this.#clock = clock
     this.#call = { name }
     this.#startedAt = clock.now()
-    for (const each of hooks) {
-      const trace = reporter.guard('the onStart hook', () => each.onStart?.(this.#call))
+    for (const hook of hooks) {
+      const trace = reporter.guard('the onStart hook', () => hook.onStart?.(this.#call))
       this.trace ??= validTrace(trace)
     }
   }
@@ -75,8 +75,8 @@ export class Observation {
   }
 
   /** Ends the observation when the promise settles. For calls that bypass the dispatcher. */
-  endWith(answer: Promise<unknown>): void {
-    answer.then(
+  endWith(promise: Promise<unknown>): void {
+    promise.then(
       () => this.end(),
       (error: BalsaError) => this.end(error),
     )
@@ -93,8 +93,8 @@ export class Observation {
     // Deferred: a hook may use or close the client, which must not happen while a frame of responses is being
     // processed.
     queueMicrotask(() => {
-      for (const each of this.#hooks)
-        this.#reporter.guard('the onEnd hook', () => each.onEnd?.(Object.assign(this.#call, result)))
+      for (const hook of this.#hooks)
+        this.#reporter.guard('the onEnd hook', () => hook.onEnd?.(Object.assign(this.#call, result)))
     })
   }
 }

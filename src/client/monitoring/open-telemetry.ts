@@ -37,7 +37,7 @@ interface OtelMeterProvider {
 const SCOPE = 'balsa-client'
 const SPAN_KIND_CLIENT = 2
 const STATUS_ERROR = 2
-const BOUNDS_SECONDS = [
+const BUCKETS_SECONDS = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ] as const
 
@@ -86,7 +86,7 @@ function instrumentsOf(provider: OtelMeterProvider) {
   const duration = meter.createHistogram('db.client.operation.duration', {
     description: 'Duration of a call, including all attempts.',
     unit: 's',
-    advice: { explicitBucketBoundaries: [...BOUNDS_SECONDS] },
+    advice: { explicitBucketBoundaries: [...BUCKETS_SECONDS] },
   })
   const retries = meter.createCounter('balsa.client.retries', {
     description: 'Number of retried requests.',

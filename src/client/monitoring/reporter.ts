@@ -26,7 +26,7 @@ export class Reporter {
   }
 
   log(level: keyof Logger, fields: object, message: string): void {
-    attempt(
+    tryCall(
       () => this.#logger?.[level](fields, message),
       (error) => this.#warn('the logger', error),
     )
@@ -39,27 +39,27 @@ export class Reporter {
   }
 
   /** Returns the result of `run`, or undefined if it throws. */
-  guard(culprit: string, run: () => unknown): unknown {
-    return attempt(run, (error) => {
-      if (this.#logger === undefined) this.#warn(culprit, error)
-      else this.log('error', { err: error }, `${culprit} failed`)
+  guard(label: string, run: () => unknown): unknown {
+    return tryCall(run, (error) => {
+      if (this.#logger === undefined) this.#warn(label, error)
+      else this.log('error', { err: error }, `${label} failed`)
     })
   }
 
-  #warn(culprit: string, error: unknown): void {
-    if (this.#warned.has(culprit)) return
-    this.#warned.add(culprit)
-    process.emitWarning(`Balsa: ${culprit} failed`, { code: 'BALSA_CALLBACK_FAILED', detail: inspect(error) })
+  #warn(label: string, error: unknown): void {
+    if (this.#warned.has(label)) return
+    this.#warned.add(label)
+    process.emitWarning(`Balsa: ${label} failed`, { code: 'BALSA_CALLBACK_FAILED', detail: inspect(error) })
   }
 }
 
-function attempt(run: () => unknown, failed: (error: unknown) => void): unknown {
+function tryCall(run: () => unknown, onError: (error: unknown) => void): unknown {
   try {
     const result = run()
-    if (types.isPromise(result)) result.catch(failed)
+    if (types.isPromise(result)) result.catch(onError)
     return result
   } catch (error) {
-    failed(error)
+    onError(error)
     return undefined
   }
 }

@@ -1,4 +1,4 @@
-import { ACTIVITY_KEPT_MS, type NodeActivity, type Problem } from '../../overview.ts'
+import { ACTIVITY_RETENTION_MS, type NodeActivity, type Problem } from '../../overview.ts'
 
 /** The request sent by the Cluster page. */
 export interface ClusterRequest {
@@ -58,5 +58,5 @@ export function withActivity(
   const added = received
     .map((each) => ({ ...each, at: now - each.ageMs }))
     .filter(({ at }) => at > newest + SAME_SAMPLE_MS)
-  return known.concat(added).filter(({ at }) => now - at <= ACTIVITY_KEPT_MS)
+  return known.concat(added).filter(({ at }) => now - at <= ACTIVITY_RETENTION_MS)
 }

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { statusMethod } from '../../wire/services.ts'
-import type { ConsoleParts, Methods } from '../method.ts'
+import type { ConsoleDeps, Methods } from '../method.ts'
 import { ClusterSurvey } from './survey.ts'
 
 /** Returns the API method for the Cluster page. Like `balsa status`, it requires no key permissions. */
@@ -11,13 +11,13 @@ export function clusterMethods({
   channels,
   readStatus,
   clock,
-}: ConsoleParts): Methods<'cluster'> {
+}: ConsoleDeps): Methods<'cluster'> {
   const survey = new ClusterSurvey({
     clock,
     view: () => replica.view(),
     learners: () => description.members.configuration.learners,
-    ask: (id, request, timeoutMs) =>
-      id === config.id ? readStatus(request) : channels.ask(statusMethod, request, id, timeoutMs),
+    fetchStatus: (id, request, timeoutMs) =>
+      id === config.id ? readStatus(request) : channels.invoke(statusMethod, request, id, timeoutMs),
   })
   return {
     cluster({ sinceMs = Infinity }) {

@@ -1,42 +1,42 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../errors.ts'
-import { NOTHING, rangeOf } from '../../kv/rights.ts'
+import { ANY_USER, rangeOf } from '../../kv/rights.ts'
 import { toError } from '../../wire/error-detail.ts'
 import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
-import { bytesIn, keyIn, keyValueOf, leasesIn, revisionIn, stateOf } from './fields.ts'
+import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
+import { parseBytes, parseKey, keyValueOf, parseLeaseIds, parseRevision, stateOf } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS } from './types.ts'
 
 /** The number of keys that a search reads before yielding to the event loop. */
-const KEYS_IN_TURN = 500
+const SEARCH_BATCH_KEYS = 500
 
 /**
  * A search responds after this many batches. The browser requests the rest, so an abandoned search stops on its own.
  */
-const MOST_TURNS = 100
+const MAX_SEARCH_BATCHES = 100
 
 /**
  * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
  * works without a majority, when an operator needs it most.
  */
-export function browsingMethods({
+export function keyReadMethods({
   router,
   replica,
   clock,
-}: ConsoleParts): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
+}: ConsoleDeps): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
   const store = new ConsoleStore(router, 'stale')
 
-  function may({ user }: ConsoleCaller, what: 'read' | 'write', range: KeyRange): boolean {
-    return replica.rights.refusalOf(user, { ...NOTHING, [what]: [range] }) === undefined
+  function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {
+    return replica.rights.refusalOf(user, { ...ANY_USER, [access]: [range] }) === undefined
   }
 
   /** The parts of a range that the caller may read. The store rejects a range that extends beyond them. */
   function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
-    if (may(caller, 'read', range)) return [range]
-    return replica.rights.reachOf(caller.user, 'read')?.within(range) ?? []
+    if (isAllowed(caller, 'read', range)) return [range]
+    return replica.rights.permittedKeys(caller.user, 'read')?.within(range) ?? []
   }
 
   async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
@@ -56,8 +56,8 @@ export function browsingMethods({
     const tree = prefixRange(prefix)
     return {
       total: await count(caller, prefix),
-      isRestricted: !may(caller, 'read', tree),
-      mayWrite: may(caller, 'write', tree),
+      isRestricted: !isAllowed(caller, 'read', tree),
+      mayWrite: isAllowed(caller, 'write', tree),
     }
   }
 
@@ -94,10 +94,10 @@ export function browsingMethods({
     async listKeys(request, caller) {
       const applied = replica.machine.applied.index
       if (request.applied === applied) return { applied }
-      const prefix = bytesIn(request, 'prefix')
+      const prefix = parseBytes(request, 'prefix')
       const query = { limit: PAGE_ROWS + 1, delimiter: Buffer.from('/'), foldAfter: prefix.length }
       const entries: KeyEntry[] = []
-      for await (const batch of batches(caller, prefix, bytesIn(request, 'from'), query))
+      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), query))
         if (entries.push(...batch) > PAGE_ROWS) break
       const rows: (KeyState | Folder)[] = []
       for (const entry of entries.slice(0, PAGE_ROWS))
@@ -114,15 +114,15 @@ export function browsingMethods({
     },
 
     async searchKeys(request, caller) {
-      const prefix = bytesIn(request, 'prefix')
-      const matches = matcher(keyIn(request, 'part'))
+      const prefix = parseBytes(request, 'prefix')
+      const matches = matcher(parseKey(request, 'part'))
       const found = { rows: [] as KeyState[], searched: 0, ...(await summary(caller, prefix)) }
-      let turns = 0
-      for await (const batch of batches(caller, prefix, bytesIn(request, 'from'), { limit: KEYS_IN_TURN })) {
-        const isOver = ++turns > MOST_TURNS || caller.signal.aborted
+      let batchCount = 0
+      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), { limit: SEARCH_BATCH_KEYS })) {
+        const shouldStop = ++batchCount > MAX_SEARCH_BATCHES || caller.signal.aborted
         for (const entry of batch) {
           const isMatch = matches(entry.key)
-          if (isOver || (isMatch && found.rows.length === PAGE_ROWS))
+          if (shouldStop || (isMatch && found.rows.length === PAGE_ROWS))
             return { ...found, next: keyString(entry.key) }
           if (isMatch) found.rows.push(stateOf(entry))
           found.searched++
@@ -132,27 +132,27 @@ export function browsingMethods({
     },
 
     async readKey(request, caller) {
-      const range = rangeOf(keyIn(request, 'key'))
-      const minModRevision = revisionIn(request, 'seen') + 1
+      const range = rangeOf(parseKey(request, 'key'))
+      const minModRevision = parseRevision(request, 'seen') + 1
       const { entries, count } = await store.range(caller, { ...range, minModRevision, total: true })
       const entry = count === 0 ? undefined : (keyValueOf(entries[0]) ?? 'unchanged')
-      return { entry, mayWrite: may(caller, 'write', range) }
+      return { entry, mayWrite: isAllowed(caller, 'write', range) }
     },
 
     async keyHistory(request, caller) {
       const query = { limit: PAGE_ROWS, keysOnly: true }
       const { entries, more } = await changes(
         caller,
-        keyIn(request, 'key'),
-        revisionIn(request, 'until'),
+        parseKey(request, 'key'),
+        parseRevision(request, 'until'),
         query,
       )
       return { changes: entries.map(stateOf), more, compactedRevision: replica.machine.compactedRevision }
     },
 
     async keyChange(request, caller) {
-      const key = keyIn(request, 'key')
-      const revision = revisionIn(request, 'revision', 1)
+      const key = parseKey(request, 'key')
+      const revision = parseRevision(request, 'revision', 1)
       // Read separately, because two large values may not fit in one response.
       const at = async (until: number) => (await changes(caller, key, until, { limit: 1 })).entries[0]
       const after = await at(revision)
@@ -168,7 +168,7 @@ export function browsingMethods({
     },
 
     async leaseTimes(request, caller) {
-      const leases = leasesIn(request)
+      const leases = parseLeaseIds(request)
       const { rest } = await store.read(caller, { leases: { leases, renew: false, keys: false } })
       return Object.fromEntries(leases.map((id, at) => [String(id), rest?.leases?.[at]?.leftMs ?? 0]))
     },

@@ -1,24 +1,24 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { rangeOf } from '../../kv/rights.ts'
-import { MOST_COMPARED_KEYS } from '../../kv/transactions.ts'
+import { MAX_COMPARED_KEYS } from '../../kv/transactions.ts'
 import { keyAfter } from '../../wire/range.ts'
 import { keyString, stepResultsOf } from '../../wire/transaction.ts'
 import type { Condition, Put, Step } from '../../wire/types.ts'
-import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
-import { bytesIn, keyIn, keyValueOf, revisionIn, valueIn } from './fields.ts'
+import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
+import { parseBytes, parseKey, keyValueOf, parseRevision, parseValue } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 
 /** The maximum number of keys that a copy writes per batch. */
-const KEYS_IN_PART = 2500
+const COPY_BATCH_KEYS = 2500
 
 /** The size of a put in a request or response, in bytes, excluding its key and value. */
 const PUT_OVERHEAD = 32
 
 /** Returns the methods that modify keys. Each applies only if the keys have not changed since the user saw them. */
-export function changingMethods({
+export function keyWriteMethods({
   router,
   config,
-}: ConsoleParts): Methods<'saveKey' | 'deleteKey' | 'countTree' | 'deleteTree' | 'copyTree'> {
+}: ConsoleDeps): Methods<'saveKey' | 'deleteKey' | 'countTree' | 'deleteTree' | 'copyTree'> {
   const store = new ConsoleStore(router, 'linearizable')
 
   function transact(caller: ConsoleCaller, conditions: Condition[], then: Step[]) {
@@ -33,7 +33,7 @@ export function changingMethods({
 
   return {
     async saveKey(request, caller) {
-      const [key, newValue, seen] = [keyIn(request, 'key'), valueIn(request), revisionIn(request, 'seen')]
+      const [key, newValue, seen] = [parseKey(request, 'key'), parseValue(request), parseRevision(request, 'seen')]
       // Writing without the lease would make the key permanent. If the lease changes in the meantime, so does the
       // revision.
       const { entries } = await store.range(caller, { ...rangeOf(key), keysOnly: true })
@@ -48,10 +48,10 @@ export function changingMethods({
     },
 
     async deleteKey(request, caller) {
-      const range = rangeOf(keyIn(request, 'key'))
+      const range = rangeOf(parseKey(request, 'key'))
       const { succeeded, revision } = await transact(
         caller,
-        [{ ...range, subject: 'modRevision', comparison: 'equal', with: revisionIn(request, 'seen', 1) }],
+        [{ ...range, subject: 'modRevision', comparison: 'equal', with: parseRevision(request, 'seen', 1) }],
         [{ type: 'delete', ...range, previous: false }],
       )
       if (succeeded) return { succeeded, revision }
@@ -60,15 +60,15 @@ export function changingMethods({
 
     async countTree(request, caller) {
       const { count, revision } = await store.range(caller, {
-        ...prefixRange(keyIn(request, 'prefix')),
+        ...prefixRange(parseKey(request, 'prefix')),
         countOnly: true,
       })
       return { count, revision }
     },
 
     async deleteTree(request, caller) {
-      const tree = prefixRange(keyIn(request, 'prefix'))
-      const later = revisionIn(request, 'revision') + 1
+      const tree = prefixRange(parseKey(request, 'prefix'))
+      const later = parseRevision(request, 'revision') + 1
       const added = await store.range(caller, {
         ...tree,
         minCreateRevision: later,
@@ -79,7 +79,7 @@ export function changingMethods({
       if (added.entries.length > 0) return { succeeded: false, deleted: 0 }
       // A transaction can compare only a limited number of keys. For a larger tree, the check above has to suffice.
       const noneAdded: Condition = { ...tree, subject: 'createRevision', comparison: 'less', with: later }
-      const conditions = added.count < MOST_COMPARED_KEYS ? [noneAdded] : []
+      const conditions = added.count < MAX_COMPARED_KEYS ? [noneAdded] : []
       const { succeeded, results } = await transact(caller, conditions, [
         { type: 'delete', ...tree, previous: false },
       ])
@@ -88,23 +88,23 @@ export function changingMethods({
     },
 
     async copyTree(request, caller) {
-      const [prefix, to, from] = [keyIn(request, 'prefix'), keyIn(request, 'to'), bytesIn(request, 'from')]
-      const revision = revisionIn(request, 'revision', 1)
+      const [prefix, to, from] = [parseKey(request, 'prefix'), parseKey(request, 'to'), parseBytes(request, 'from')]
+      const revision = parseRevision(request, 'revision', 1)
       const isInTree = (key: Buffer): boolean => key.subarray(0, prefix.length).equals(prefix)
       if (isInTree(to))
         throw new InvalidArgumentError('the new prefix must not start with the old prefix')
       if (from.length === 0) {
         const { count } = await store.range(caller, { ...prefixRange(to), countOnly: true })
-        if (count > 0) throw occupied()
+        if (count > 0) throw prefixInUseError()
       } else if (!isInTree(from)) throw new InvalidArgumentError('"from" must start with the prefix')
 
-      const rest = { ...prefixRange(prefix), ...(from.length > 0 && { from }), limit: KEYS_IN_PART }
+      const rest = { ...prefixRange(prefix), ...(from.length > 0 && { from }), limit: COPY_BATCH_KEYS }
       const { entries, more } = await store.range(caller, rest, revision)
       const puts: Put[] = []
-      let room = config.maxRequestBytes / 2
+      let remainingBytes = config.maxRequestBytes / 2
       for (const { key, value } of entries) {
-        room -= to.length + key.length + value.length + PUT_OVERHEAD
-        if (room < 0 && puts.length > 0) break
+        remainingBytes -= to.length + key.length + value.length + PUT_OVERHEAD
+        if (remainingBytes < 0 && puts.length > 0) break
         puts.push({ key: Buffer.concat([to, key.subarray(prefix.length)]), value })
       }
       if (puts.length === 0) return { copied: 0 }
@@ -115,7 +115,7 @@ export function changingMethods({
         [{ ...target, subject: 'version', comparison: 'equal', with: 0 }],
         puts.map((put) => ({ type: 'put', ...put, previous: false })),
       )
-      if (!succeeded) throw occupied()
+      if (!succeeded) throw prefixInUseError()
       const isLast = !more && puts.length === entries.length
       return {
         copied: puts.length,
@@ -125,7 +125,7 @@ export function changingMethods({
   }
 }
 
-function occupied(): InvalidArgumentError {
+function prefixInUseError(): InvalidArgumentError {
   return new InvalidArgumentError(
     'keys with the new prefix already exist: choose another prefix, or merge them with `balsa copy`',
   )

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../errors.ts'
-import { LARGEST_LEASE } from '../../wire/leases.ts'
+import { MAX_LEASE_ID } from '../../wire/leases.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { KeyState, KeyValue } from './types.ts'
@@ -7,34 +7,34 @@ import type { KeyState, KeyValue } from './types.ts'
 // Converts between the console's JSON fields and the store's types. An invalid field throws InvalidArgumentError.
 
 /** Parses a field of type `Bytes`. */
-export function bytesIn<Request>(request: Request, name: keyof Request & string): Buffer {
+export function parseBytes<Request>(request: Request, name: keyof Request & string): Buffer {
   const field = request[name]
   if (typeof field === 'string' && !/[^\0-\xff]/.test(field)) return Buffer.from(field, 'latin1')
   throw new InvalidArgumentError(`"${name}" must be a string with one character per byte`)
 }
 
 /** Parses a non-empty `Bytes` field. An empty prefix would match all keys. */
-export function keyIn<Request>(request: Request, name: keyof Request & string): Buffer {
-  const key = bytesIn(request, name)
+export function parseKey<Request>(request: Request, name: keyof Request & string): Buffer {
+  const key = parseBytes(request, name)
   if (key.length === 0) throw new InvalidArgumentError(`"${name}" must not be empty`)
   return key
 }
 
-export function revisionIn<Request>(request: Request, name: keyof Request & string, least = 0): number {
+export function parseRevision<Request>(request: Request, name: keyof Request & string, min = 0): number {
   const field = request[name]
-  if (typeof field === 'number' && Number.isSafeInteger(field) && field >= least) return field
-  throw new InvalidArgumentError(`"${name}" must be a revision: an integer of at least ${least}`)
+  if (typeof field === 'number' && Number.isSafeInteger(field) && field >= min) return field
+  throw new InvalidArgumentError(`"${name}" must be a revision: an integer of at least ${min}`)
 }
 
-export function valueIn({ base64 }: { readonly base64?: unknown }): Buffer {
+export function parseValue({ base64 }: { readonly base64?: unknown }): Buffer {
   const value = Buffer.from(typeof base64 === 'string' ? base64 : '', 'base64')
   if (value.toString('base64') !== base64) throw new InvalidArgumentError('"base64" must be padded base64')
   return value
 }
 
-export function leasesIn({ leases }: { readonly leases?: unknown }): bigint[] {
+export function parseLeaseIds({ leases }: { readonly leases?: unknown }): bigint[] {
   const isId = (id: unknown): id is string =>
-    typeof id === 'string' && /^[1-9]\d{0,18}$/.test(id) && BigInt(id) <= LARGEST_LEASE
+    typeof id === 'string' && /^[1-9]\d{0,18}$/.test(id) && BigInt(id) <= MAX_LEASE_ID
   if (Array.isArray(leases) && leases.length > 0 && leases.every(isId)) return leases.map(BigInt)
   throw new InvalidArgumentError('"leases" must be a list of IDs, each a string of digits')
 }

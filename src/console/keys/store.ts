@@ -3,8 +3,8 @@ import { methodOfRead, methodOfWrite } from '../../services/kv-methods.ts'
 import type { Method } from '../../services/request.ts'
 import type { Router } from '../../services/router.ts'
 import { toError } from '../../wire/error-detail.ts'
-import { type KeyRange, prefixEnd, type RangeQuery, type RangeRest, WHOLE_RANGE } from '../../wire/range.ts'
-import type { Consistency, ReadAnswer, ReadRequest } from '../../wire/reads.ts'
+import { type KeyRange, prefixEnd, type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../wire/range.ts'
+import type { Consistency, ReadResponse, ReadRequest } from '../../wire/reads.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 
@@ -30,7 +30,7 @@ export class ConsoleStore {
     return this.#submit(methodOfWrite(operation), commandOf(NO_SESSION, operation), caller)
   }
 
-  read(caller: Caller, fields: Partial<ReadRequest>): Promise<ReadAnswer> {
+  read(caller: Caller, fields: Partial<ReadRequest>): Promise<ReadResponse> {
     const request = { keys: [], consistency: this.#consistency, revision: 0, ...fields }
     return this.#submit(methodOfRead(request), request, caller)
   }
@@ -49,7 +49,7 @@ export class ConsoleStore {
     caller: Caller,
     query: KeyRange & Partial<RangeQuery>,
     at = 0,
-  ): Promise<RangeRest & { revision: number; entries: KeyEntry[] }> {
+  ): Promise<ReadExtras & { revision: number; entries: KeyEntry[] }> {
     const { revision, entries, rest } = await this.read(caller, {
       range: { ...WHOLE_RANGE, ...query },
       revision: at,

@@ -42,7 +42,7 @@ export interface KeyPage {
  * The result of a conditional write. If the key has changed since it was seen, nothing is written and `current` holds
  * its current state.
  */
-export interface Attempt {
+export interface WriteResult {
   readonly succeeded: boolean
   readonly revision: number
   readonly current?: KeyValue | undefined
@@ -75,8 +75,8 @@ export interface KeysApi {
   }
   /** Returns the remaining time of each lease, in milliseconds. */
   leaseTimes(request: { leases: string[] }): Record<string, number>
-  saveKey(request: { key: Bytes; base64: string; seen: number }): Attempt
-  deleteKey(request: { key: Bytes; seen: number }): Attempt
+  saveKey(request: { key: Bytes; base64: string; seen: number }): WriteResult
+  deleteKey(request: { key: Bytes; seen: number }): WriteResult
   countTree(request: { prefix: Bytes }): { count: number; revision: number }
   /** Deletes nothing if keys were added since they were counted at `revision`. */
   deleteTree(request: { prefix: Bytes; revision: number }): { succeeded: boolean; deleted: number }

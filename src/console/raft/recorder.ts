@@ -8,13 +8,13 @@ import type { Operation } from '../../wire/types.ts'
 import { type ElectionEvent, type ServerState, SHOWN_ENTRIES, STAGES, type StageTimes } from './types.ts'
 
 /** The maximum number of events that a node keeps. A three-node election produces about ten per node. */
-export const KEPT_EVENTS = 128
+export const MAX_EVENTS = 128
 
 /** How long entries are timed after each report. */
-export const WATCHED_MS = 3000
+export const TIMING_WINDOW_MS = 3000
 
 /** Commands larger than this are not decoded just to get their name. */
-const LARGEST_DECODED = 16 * 1024
+const MAX_DECODED_BYTES = 16 * 1024
 
 type RecordedCore = Pick<RaftNode, 'newestEntries' | 'view'>
 
@@ -42,7 +42,7 @@ export class RaftRecorder {
   /** Oldest first. Duplicates are dropped; otherwise, a node campaigning alone would evict all other events. */
   readonly #events = new Map<string, ElectionEvent>()
   /** The terms of this node's latest requests. A rejection does not carry the term of the request. */
-  readonly #asked = { preVoteReply: 0, voteReply: 0 }
+  readonly #requestedTerms = { preVoteReply: 0, voteReply: 0 }
   readonly #times = new Map<LogIndex, StageTimes>()
   #status: RoleStatus
   #newestTerm = 0
@@ -69,20 +69,20 @@ export class RaftRecorder {
     this.#updateSubscription()
   }
 
-  readonly #stepped = (inputs: readonly Input[], output: Output): void => {
+  readonly #onStep = (inputs: readonly Input[], output: Output): void => {
     const received = inputs.flatMap((input) => (input.type === 'message' ? [input.message] : []))
     const { term, transferring } = this.#status
-    const isLed = [...received, ...output.messages].some(
+    const hasLeader = [...received, ...output.messages].some(
       (sent) => sent.type === 'heartbeat' && sent.term === term,
     )
-    if (isLed && term < this.#newestTerm && !transferring) this.#forgetAfter(term)
+    if (hasLeader && term < this.#newestTerm && !transferring) this.#forgetAfter(term)
     this.#timeEntries(output)
     this.#updateSubscription()
   }
 
   #updateSubscription(): void {
     if (this.#watch !== undefined || this.#newestTerm > this.#status.term)
-      this.#unsubscribe ??= this.#steps.subscribe(this.#stepped)
+      this.#unsubscribe ??= this.#steps.subscribe(this.#onStep)
     else {
       this.#unsubscribe?.()
       this.#unsubscribe = undefined
@@ -94,7 +94,7 @@ export class RaftRecorder {
     const now = this.now()
     const view = this.#core.view()
     const reached = reachedIn(view)
-    this.#watch = { until: now + WATCHED_MS, reached }
+    this.#watch = { until: now + TIMING_WINDOW_MS, reached }
     this.#updateSubscription()
     const entries = this.#core.newestEntries(SHOWN_ENTRIES).map(({ index, term, entry }) => ({
       index,
@@ -113,7 +113,7 @@ export class RaftRecorder {
       case 'preVote':
       case 'vote': {
         const { type, term, from: node, to: other } = message
-        if (node === this.#id) this.#asked[`${type}Reply`] = term
+        if (node === this.#id) this.#requestedTerms[`${type}Reply`] = term
         // Only the sender of a pre-vote learns that it was unnecessary, so only the sender can discard it.
         else if (type === 'preVote') return
         return this.#record({ type, term, node, other })
@@ -121,7 +121,7 @@ export class RaftRecorder {
       case 'preVoteReply':
       case 'voteReply': {
         const { type, granted, from: node, to: other } = message
-        const term = granted ? message.term : (cause?.term ?? this.#asked[type])
+        const term = granted ? message.term : (cause?.term ?? this.#requestedTerms[type])
         return this.#record({ type, term, node, other, granted })
       }
       case 'timeoutNow':
@@ -157,13 +157,13 @@ export class RaftRecorder {
   }
 
   #record(event: Omit<ElectionEvent, 'at'>): void {
-    const key = identityOf(event)
+    const key = eventKey(event)
     const known = this.#events.get(key)
     // Record a duplicate only if a rejection has turned into a grant.
     if (known !== undefined && (known.granted || !event.granted)) return
     this.#newestTerm = Math.max(this.#newestTerm, event.term)
     this.#events.set(key, { ...event, at: this.now() })
-    if (this.#events.size > KEPT_EVENTS) this.#events.delete(this.#events.keys().next().value!)
+    if (this.#events.size > MAX_EVENTS) this.#events.delete(this.#events.keys().next().value!)
   }
 
   #timeEntries({ write }: Output): void {
@@ -193,7 +193,7 @@ export class RaftRecorder {
 }
 
 /** Returns a key that is the same for an event and its duplicates, regardless of which node recorded them. */
-export function identityOf({ term, type, node, other }: Omit<ElectionEvent, 'at'>): string {
+export function eventKey({ term, type, node, other }: Omit<ElectionEvent, 'at'>): string {
   return JSON.stringify([term, type, node, other])
 }
 
@@ -226,7 +226,7 @@ const SHORT_NAMES: Readonly<Partial<Record<Operation['type'], string>>> = Object
 })
 
 function kindOf({ kind, data }: LogEntry): string {
-  if (kind !== EntryKind.Command || data.length > LARGEST_DECODED) return KINDS[kind]
+  if (kind !== EntryKind.Command || data.length > MAX_DECODED_BYTES) return KINDS[kind]
   try {
     const { type } = decodeCommand(data).operation
     return SHORT_NAMES[type] ?? type

@@ -71,7 +71,7 @@ export interface ShownNode {
   readonly state?: ServerState | undefined
 }
 
-export interface RaftPicture {
+export interface RaftOverview {
   /** The node that collected the reports. */
   readonly self: string
   readonly now: number
@@ -80,7 +80,7 @@ export interface RaftPicture {
   readonly elections: readonly Election[]
 }
 
-export interface RaftAnswer extends RaftPicture {
+export interface RaftResponse extends RaftOverview {
   /** True if the caller may stop and start nodes. */
   readonly mayControl: boolean
 }

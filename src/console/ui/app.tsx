@@ -1,30 +1,30 @@
 import './app.css'
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { setToken, useCall } from './calls.ts'
-import { Problem } from './components.tsx'
+import { ErrorNotice } from './components.tsx'
 import { Login } from './login.tsx'
 import { type Page, PAGES } from './pages.ts'
 import { href, type PageProps, useRoute } from './route.ts'
 import { Shortcuts } from './shortcuts.tsx'
 
 /** How often the console checks that its node is reachable and its login is still valid. */
-const SESSION_MS = 3000
+const SESSION_POLL_MS = 3000
 
-const THEME = 'balsa-theme'
+const THEME_STORAGE_KEY = 'balsa-theme'
 
 /** The application shell: navigation, login and connection status. */
 export function App() {
-  const { data: session, error, reload } = useCall('session', {}, SESSION_MS)
+  const { data: session, error, reload } = useCall('session', {}, SESSION_POLL_MS)
   const { name, params } = useRoute()
   const page = name === '' ? PAGES[0] : PAGES.find((each) => each.name === name)
-  const isAdmitted = session?.access === 'open' || session?.access === 'logged-in'
+  const hasAccess = session?.access === 'open' || session?.access === 'logged-in'
   const main = useRef<HTMLElement>(null)
   useLayoutEffect(() => {
     document.title = [page?.title, session?.clusterName, 'Balsa'].filter(Boolean).join(' · ')
   }, [page, session?.clusterName])
   // Move keyboard and screen reader focus to the new page.
   useLayoutEffect(() => {
-    if (isAdmitted) main.current?.focus({ preventScroll: true })
+    if (hasAccess) main.current?.focus({ preventScroll: true })
   }, [page])
   const logOut = (): void => {
     setToken(undefined)
@@ -39,7 +39,7 @@ export function App() {
           Balsa
         </a>
         <nav aria-label="Pages">
-          {isAdmitted &&
+          {hasAccess &&
             PAGES.filter(({ key }) => key !== undefined).map((each) => (
               <a href={href(each.name)} aria-current={each === page ? 'page' : undefined}>
                 {each.title}
@@ -52,7 +52,7 @@ export function App() {
           </span>
         )}
         <Shortcuts />
-        <ThemeChoice />
+        <ThemeSelect />
         {session?.access === 'logged-in' && <button onClick={logOut}>Log out {session.user}</button>}
       </header>
       <main ref={main} tabIndex={-1}>
@@ -62,10 +62,10 @@ export function App() {
             Reconnecting… You can also open the console on any other node.
           </p>
         ) : (
-          <Problem error={error} />
+          <ErrorNotice error={error} />
         )}
         {session &&
-          (isAdmitted ? (
+          (hasAccess ? (
             <Content key={page?.name} {...{ page, params, session }} />
           ) : (
             <Login session={session} onLogin={reload} />
@@ -81,7 +81,7 @@ function Content({ page, ...props }: PageProps & { readonly page: Page | undefin
     return (
       <>
         <h1>Something went wrong</h1>
-        <Problem error={error} />
+        <ErrorNotice error={error} />
         <button onClick={retry}>Try again</button>
       </>
     )
@@ -95,11 +95,11 @@ function Content({ page, ...props }: PageProps & { readonly page: Page | undefin
   return <page.View {...props} />
 }
 
-function ThemeChoice() {
-  const [theme, setTheme] = useState(localStorage.getItem(THEME) ?? 'system')
+function ThemeSelect() {
+  const [theme, setTheme] = useState(localStorage.getItem(THEME_STORAGE_KEY) ?? 'system')
   useLayoutEffect(() => {
     document.documentElement.dataset.theme = theme
-    localStorage.setItem(THEME, theme)
+    localStorage.setItem(THEME_STORAGE_KEY, theme)
   }, [theme])
   return (
     <select aria-label="Theme" value={theme} onChange={(event) => setTheme(event.currentTarget.value)}>

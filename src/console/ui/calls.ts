@@ -1,10 +1,10 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { AnswerOf, Api, Failure, RequestOf } from '../api.ts'
+import type { ResponseOf, Api, Failure, RequestOf } from '../api.ts'
 
 /** How long to wait for the node to respond. */
 const TIMEOUT_MS = 15_000
 
-const TOKEN = 'balsa-token'
+const TOKEN_STORAGE_KEY = 'balsa-token'
 
 /** A failed call. The code is DISCONNECTED if there was no response, in which case a write may have been applied. */
 export class CallError extends Error {
@@ -30,8 +30,8 @@ export class CallError extends Error {
  * the tab closes.
  */
 export function setToken(token: string | undefined): void {
-  if (token === undefined) sessionStorage.removeItem(TOKEN)
-  else sessionStorage.setItem(TOKEN, token)
+  if (token === undefined) sessionStorage.removeItem(TOKEN_STORAGE_KEY)
+  else sessionStorage.setItem(TOKEN_STORAGE_KEY, token)
 }
 
 /** Calls a method on the node that served the page. Rejects with a CallError. */
@@ -39,8 +39,8 @@ export async function call<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
   signal?: AbortSignal,
-): Promise<AnswerOf<Name>> {
-  const token = sessionStorage.getItem(TOKEN)
+): Promise<ResponseOf<Name>> {
+  const token = sessionStorage.getItem(TOKEN_STORAGE_KEY)
   const timeout = AbortSignal.timeout(TIMEOUT_MS)
   let failure: Failure | undefined
   try {
@@ -53,7 +53,7 @@ export async function call<Name extends keyof Api>(
       body: JSON.stringify(request),
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     })
-    if (response.ok) return (await response.json()) as AnswerOf<Name>
+    if (response.ok) return (await response.json()) as ResponseOf<Name>
     if (response.headers.get('Content-Type') === 'application/json')
       failure = (await response.json()) as Failure
     else if (response.status === 403) failure = { code: 'PERMISSION_DENIED', message: await response.text() }
@@ -65,9 +65,9 @@ export async function call<Name extends keyof Api>(
   )
 }
 
-export interface Called<Answer> {
+export interface CallState<Data> {
   /** The latest response to this request. Retained while later calls fail. */
-  readonly data?: Answer | undefined
+  readonly data?: Data | undefined
   /** The error from the latest call. */
   readonly error?: CallError | undefined
   /** Repeats the call immediately. */
@@ -78,14 +78,14 @@ export interface Called<Answer> {
 export function useCall<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
-  everyMs?: number,
-): Called<AnswerOf<Name>> {
+  intervalMs?: number,
+): CallState<ResponseOf<Name>> {
   const requestKey = JSON.stringify([name, request])
-  const [last, setLast] = useState<{ requestKey: string; data?: AnswerOf<Name>; error?: CallError }>({ requestKey })
+  const [last, setLast] = useState<{ requestKey: string; data?: ResponseOf<Name>; error?: CallError }>({ requestKey })
   const [reloads, setReloads] = useState(0)
   useEffect(() => {
-    const ended = new AbortController()
-    const { signal } = ended
+    const controller = new AbortController()
+    const { signal } = controller
     const poll = async (): Promise<void> => {
       while (!signal.aborted) {
         const outcome = await call(name, request, signal).then(
@@ -93,14 +93,14 @@ export function useCall<Name extends keyof Api>(
           (error: CallError) => ({ error }),
         )
         if (signal.aborted) return
-        setLast((before) => ({ ...(before.requestKey === requestKey && before), requestKey, ...outcome }))
-        if (everyMs === undefined) return
-        await nextPoll(everyMs)
+        setLast((previous) => ({ ...(previous.requestKey === requestKey && previous), requestKey, ...outcome }))
+        if (intervalMs === undefined) return
+        await nextPoll(intervalMs)
       }
     }
     void poll()
-    return () => ended.abort()
-  }, [requestKey, everyMs, reloads])
+    return () => controller.abort()
+  }, [requestKey, intervalMs, reloads])
   return { ...(last.requestKey === requestKey && last), reload: () => setReloads((count) => count + 1) }
 }
 
@@ -108,8 +108,8 @@ export function useCall<Name extends keyof Api>(
  * Waits for the next multiple of the interval, and then until the tab is visible. All tabs poll at the same times, so
  * the node wakes up only once for all of them.
  */
-export async function nextPoll(everyMs: number): Promise<void> {
-  await pause(everyMs - (Date.now() % everyMs))
+export async function nextPoll(intervalMs: number): Promise<void> {
+  await pause(intervalMs - (Date.now() % intervalMs))
 }
 
 /** Waits for `ms` milliseconds, and then until the tab is visible. */

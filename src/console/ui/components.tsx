@@ -2,7 +2,7 @@ import type { ComponentChildren } from 'preact'
 import { useId, useLayoutEffect, useRef } from 'preact/hooks'
 
 /** Shows an error, if any, and announces it to screen readers. */
-export function Problem({ error }: { readonly error: Error | undefined }) {
+export function ErrorNotice({ error }: { readonly error: Error | undefined }) {
   return error === undefined ? null : (
     <p class="notice bad" role="alert">
       {error.message}

@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks'
 import type { Session } from '../api.ts'
 import { call, setToken } from './calls.ts'
-import { Problem } from './components.tsx'
+import { ErrorNotice } from './components.tsx'
 
 /** Prompts for a user name and password, but only over a secure connection. */
 export function Login({ session, onLogin }: { readonly session: Session; readonly onLogin: () => void }) {
@@ -45,7 +45,7 @@ export function Login({ session, onLogin }: { readonly session: Session; readonl
         Password
         <input name="password" type="password" autocomplete="current-password" required />
       </label>
-      <Problem error={error} />
+      <ErrorNotice error={error} />
       <button class="primary">Log in</button>
     </form>
   )

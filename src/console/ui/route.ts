@@ -16,9 +16,9 @@ export function href(page: string, params: Readonly<Record<string, string>> = {}
 export function useRoute(): { readonly name: string; readonly params: URLSearchParams } {
   const [hash, setHash] = useState(location.hash)
   useLayoutEffect(() => {
-    const changed = (): void => setHash(location.hash)
-    addEventListener('hashchange', changed)
-    return () => removeEventListener('hashchange', changed)
+    const onHashChange = (): void => setHash(location.hash)
+    addEventListener('hashchange', onHashChange)
+    return () => removeEventListener('hashchange', onHashChange)
   }, [])
   return useMemo(() => {
     const [, name = '', query] = /^#\/([^?]*)(.*)$/.exec(hash) ?? []

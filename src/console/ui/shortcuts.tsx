@@ -8,7 +8,7 @@ export function Shortcuts() {
   const [isOpen, setOpen] = useState(false)
   useLayoutEffect(() => {
     let previous = ''
-    const pressed = (event: KeyboardEvent): void => {
+    const onKeyDown = (event: KeyboardEvent): void => {
       if (event.ctrlKey || event.metaKey || event.altKey) return
       if ((event.target as Element).closest('input, textarea, select, dialog')) return
       const page = previous === 'g' && PAGES.find(({ key }) => key === event.key)
@@ -20,8 +20,8 @@ export function Shortcuts() {
       else return
       event.preventDefault()
     }
-    addEventListener('keydown', pressed)
-    return () => removeEventListener('keydown', pressed)
+    addEventListener('keydown', onKeyDown)
+    return () => removeEventListener('keydown', onKeyDown)
   }, [])
   const shortcuts = [
     ...PAGES.flatMap(({ key, title }) =>

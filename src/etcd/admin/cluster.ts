@@ -1,15 +1,15 @@
-import { ADMINISTRATION } from '../../kv/rights.ts'
+import { ADMIN_ONLY } from '../../kv/rights.ts'
 import type { MemberAction, MemberChangeRequest, MemberStatus } from '../../wire/members.ts'
 import { errors } from '../errors.ts'
 import { memberIdOf, type EtcdNode } from '../node.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import type { Answer } from '../calls.ts'
+import type { MethodHandler } from '../calls.ts'
 
-interface OfMember {
+interface MemberRequest {
   readonly ID: string
 }
 
-interface OfUrls {
+interface PeerUrlsRequest {
   readonly peerURLs: readonly string[]
 }
 
@@ -27,64 +27,64 @@ const NO_CHANGE: MemberChangeRequest = Object.freeze({
  *
  * @param toEtcdMember converts a member to etcd's representation
  */
-export function clusterAnswers(
+export function clusterMethods(
   node: EtcdNode,
-  memberOf: (member: MemberStatus) => object,
-): Readonly<Record<string, Answer>> {
-  const { members: atLeader } = node.parts.atLeader
+  toEtcdMember: (member: MemberStatus) => object,
+): Readonly<Record<string, MethodHandler>> {
+  const { members: atLeader } = node.deps.atLeader
   const members = async (caller: Caller): Promise<readonly MemberStatus[]> =>
-    (await node.store.ask({ ...atLeader, kind: 'read' }, { changes: [], force: false }, caller)).members
+    (await node.store.call({ ...atLeader, kind: 'read' }, { changes: [], force: false }, caller)).members
 
   async function change(
     change: Partial<MemberChangeRequest>,
     caller: Caller,
   ): Promise<readonly MemberStatus[]> {
     const changes = [{ ...NO_CHANGE, ...change }]
-    return (await node.store.ask(atLeader, { changes, force: false }, caller)).members
+    return (await node.store.call(atLeader, { changes, force: false }, caller)).members
   }
 
-  async function changeKnown(
-    { ID }: OfMember,
+  async function changeExisting(
+    { ID }: MemberRequest,
     action: MemberAction,
     caller: Caller,
-    more: Partial<MemberChangeRequest> = {},
+    fields: Partial<MemberChangeRequest> = {},
   ): Promise<object> {
-    await node.check(caller, ADMINISTRATION)
-    const known = await members(caller)
-    const member = known.find(({ id }) => memberIdOf(id) === ID)
+    await node.check(caller, ADMIN_ONLY)
+    const existing = await members(caller)
+    const member = existing.find(({ id }) => memberIdOf(id) === ID)
     if (member === undefined) throw errors.memberNotFound
     if (action === 'voter' && member.voter) throw errors.notLearner
-    if (action === 'remove' && known.length === 1) throw errors.notEnoughStarted
-    const after = await change({ action, id: member.id, ...more }, caller)
-    return { header: node.header(0), members: after.map(memberOf) }
+    if (action === 'remove' && existing.length === 1) throw errors.notEnoughStarted
+    const after = await change({ action, id: member.id, ...fields }, caller)
+    return { header: node.header(0), members: after.map(toEtcdMember) }
   }
 
   return {
     async MemberList({ linearizable }: { readonly linearizable: boolean }, caller) {
       await node.check(caller)
       const list = linearizable ? await members(caller) : node.replica.memberChanges.list()
-      return { header: node.header(0), members: list.map(memberOf) }
+      return { header: node.header(0), members: list.map(toEtcdMember) }
     },
     // Only reserves a place. The node that joins with this address takes it, and is promoted once it has caught up.
-    async MemberAdd({ peerURLs, isLearner }: OfUrls & { readonly isLearner: boolean }, caller) {
-      const peerAddress = addressIn(peerURLs)
+    async MemberAdd({ peerURLs, isLearner }: PeerUrlsRequest & { readonly isLearner: boolean }, caller) {
+      const peerAddress = parsePeerAddress(peerURLs)
       if ((await members(caller)).some((member) => member.peerAddress === peerAddress))
         throw errors.peerUrlExists
       const id = peerAddress.replaceAll(/[^A-Za-z0-9.]+/g, '-').replace(/^-/, '')
       const after = await change({ action: 'learner', id, peerAddress }, caller)
       const member = { ID: memberIdOf(id), peerURLs, isLearner }
-      return { header: node.header(0), member, members: after.map(memberOf) }
+      return { header: node.header(0), member, members: after.map(toEtcdMember) }
     },
-    MemberRemove: (request: OfMember, caller) => changeKnown(request, 'remove', caller),
-    MemberPromote: (request: OfMember, caller) => changeKnown(request, 'voter', caller),
-    async MemberUpdate({ ID, peerURLs }: OfMember & OfUrls, caller) {
-      return changeKnown({ ID }, 'update', caller, { peerAddress: addressIn(peerURLs) })
+    MemberRemove: (request: MemberRequest, caller) => changeExisting(request, 'remove', caller),
+    MemberPromote: (request: MemberRequest, caller) => changeExisting(request, 'voter', caller),
+    async MemberUpdate({ ID, peerURLs }: MemberRequest & PeerUrlsRequest, caller) {
+      return changeExisting({ ID }, 'update', caller, { peerAddress: parsePeerAddress(peerURLs) })
     },
   }
 }
 
 /** Returns the `host:port` of the first URL, since a node has only one. Throws EtcdError if it is invalid. */
-function addressIn([url = '']: readonly string[]): string {
+function parsePeerAddress([url = '']: readonly string[]): string {
   const address = /^https?:\/\/([^/]+:\d+)\/?$/.exec(url)?.[1]
   if (address === undefined) throw errors.badUrls
   return address

@@ -1,7 +1,7 @@
 import { DamagedDataError, DiskFullError, UnavailableError } from '../../errors.ts'
-import { ADMINISTRATION } from '../../kv/rights.ts'
+import { ADMIN_ONLY } from '../../kv/rights.ts'
 import { status } from '../../rpc/status.ts'
-import { ANYTHING, MOST_BACKUPS, STALL_MS } from '../../services/backup-service.ts'
+import { REVISION_PROBE, MAX_CONCURRENT_BACKUPS, STALL_TIMEOUT_MS } from '../../services/backup-service.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Send } from '../calls.ts'
 import { EtcdError, errors } from '../errors.ts'
@@ -10,13 +10,13 @@ import type { EtcdNode } from '../node.ts'
 import { ETCD_CLUSTER_VERSION } from './maintenance.ts'
 
 /** Writes this node's state, at `minRevision` or later, to a temporary file in etcd's format. */
-export type WriteSnapshot = (leastRevision: number, signal: AbortSignal) => Promise<SnapshotFile>
+export type WriteSnapshot = (minRevision: number, signal: AbortSignal) => Promise<SnapshotFile>
 
 interface SnapshotFile extends AsyncDisposable {
   readonly revision: number
   /** The size excluding the hash, which is the last chunk. */
   readonly databaseBytes: number
-  pieces(): AsyncIterable<Uint8Array>
+  chunks(): AsyncIterable<Uint8Array>
 }
 
 /** `Maintenance.Snapshot`: streams this node's state as a file for `etcdutl snapshot restore`. */
@@ -27,21 +27,21 @@ export function snapshotResponder(
 ): (request: object, caller: Caller, send: Send) => Promise<void> {
   let running = 0
   return async (_request, caller, send) => {
-    const gone = new AbortController()
-    caller.whenCancelled?.(() => gone.abort(errors.canceled))
-    await node.check(caller, ADMINISTRATION)
-    if (running >= MOST_BACKUPS) throw errors.tooManyRequests
+    const cancellation = new AbortController()
+    caller.onCancel?.(() => cancellation.abort(errors.canceled))
+    await node.check(caller, ADMIN_ONLY)
+    if (running >= MAX_CONCURRENT_BACKUPS) throw errors.tooManyRequests
     running++
     try {
       // A caller holds only one cancellation listener, and the read must not replace ours.
-      const whenCancelled = (run: () => void): void => gone.signal.addEventListener('abort', run)
-      await using file = await write(await currentRevision(node, { ...caller, whenCancelled }), gone.signal)
+      const onCancel = (listener: () => void): void => cancellation.signal.addEventListener('abort', listener)
+      await using file = await write(await currentRevision(node, { ...caller, onCancel }), cancellation.signal)
       const header = node.header(file.revision)
       let remaining = file.databaseBytes
-      for await (const blob of file.pieces()) {
+      for await (const blob of file.chunks()) {
         remaining = Math.max(0, remaining - blob.length)
         const response = { header, remaining_bytes: remaining, blob, version: ETCD_CLUSTER_VERSION }
-        await unlessStalled(node, send(method.responseSerialize(response)))
+        await withStallTimeout(node, send(method.responseSerialize(response)))
       }
     } catch (error) {
       // Corruption is permanent, so the node must stop.
@@ -59,14 +59,14 @@ export function snapshotResponder(
 /** As in etcd, a node without a leader serves its local state, since it may be the only survivor. */
 async function currentRevision({ replica, store }: EtcdNode, caller: Caller): Promise<number> {
   if (replica.view().leader === undefined) return replica.machine.revision
-  return (await store.read(ANYTHING, caller)).revision
+  return (await store.read(REVISION_PROBE, caller)).revision
 }
 
 /** Times out if the client stops reading, which would otherwise keep the temporary files around forever. */
-function unlessStalled({ clock }: EtcdNode, sending: Promise<void>): Promise<void> {
+function withStallTimeout({ clock }: EtcdNode, sending: Promise<void>): Promise<void> {
   return new Promise((resolve, reject) => {
-    const message = `the client has not read any snapshot data for ${STALL_MS / 60_000} minutes`
-    const timer = clock.after(STALL_MS, () => reject(new UnavailableError(message)))
+    const message = `the client has not read any snapshot data for ${STALL_TIMEOUT_MS / 60_000} minutes`
+    const timer = clock.after(STALL_TIMEOUT_MS, () => reject(new UnavailableError(message)))
     sending.finally(() => timer.cancel()).then(resolve, reject)
   })
 }

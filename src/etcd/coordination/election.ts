@@ -5,10 +5,10 @@ import type { KeyEntry } from '../../wire/types.ts'
 import { keyValueOf, type Method } from '../messages.ts'
 import { EtcdError } from '../errors.ts'
 import { uint } from '../kv/ranges.ts'
-import { leaseOfPut } from '../lease.ts'
+import { leaseIdForPut } from '../lease.ts'
 import type { EtcdNode } from '../node.ts'
-import { isPlace, KeyQueue, Patient, type Place } from './key-queue.ts'
-import { encoded, type Answer, responsesHandler, type EtcdStream } from '../calls.ts'
+import { isWaiter, KeyQueue, BlockingCaller, type Waiter } from './key-queue.ts'
+import { encodeResponse, type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
 
 const NOT_LEADER = new EtcdError(status.UNKNOWN, 'election: not leader')
 const NO_LEADER = new EtcdError(status.UNKNOWN, 'election: no leader')
@@ -21,52 +21,52 @@ interface LeaderKey {
   readonly lease: string
 }
 
-interface OfLeader {
+interface LeaderKeyRequest {
   readonly leader: LeaderKey | null
 }
 
-interface OfElection {
+interface ElectionRequest {
   readonly name: Uint8Array
 }
 
 /** The unary methods of `v3electionpb.Election`. */
-export function electionAnswers(
+export function electionMethods(
   node: EtcdNode,
   callers: Pick<Callers, 'userOf'>,
-): Readonly<Record<string, Answer>> {
+): Readonly<Record<string, MethodHandler>> {
   return {
-    async Campaign(request: OfElection & { readonly lease: string; readonly value: Uint8Array }, caller) {
+    async Campaign(request: ElectionRequest & { readonly lease: string; readonly value: Uint8Array }, caller) {
       const { name, value } = request
-      const patient = await Patient.of(caller, callers)
+      const blockingCaller = await BlockingCaller.of(caller, callers)
       const queue = new KeyQueue(node, name)
-      const place = await queue.join(leaseOfPut(request.lease), value, patient)
+      const waiter = await queue.join(leaseIdForPut(request.lease), value, blockingCaller)
       // The caller may have campaigned earlier with a different value.
-      if (place.value !== undefined && Buffer.compare(place.value, value) !== 0)
-        await queue.change(place, proposal(place, value), patient)
-      if ((await queue.wait(place, patient)) === undefined) throw NOT_LEADER
-      const { key, lease } = place
+      if (waiter.value !== undefined && Buffer.compare(waiter.value, value) !== 0)
+        await queue.change(waiter, putStep(waiter, value), blockingCaller)
+      if ((await queue.wait(waiter, blockingCaller)) === undefined) throw NOT_LEADER
+      const { key, lease } = waiter
       return {
         header: node.header(),
-        leader: { name, key, rev: place.revision, lease: String(lease) },
+        leader: { name, key, rev: waiter.revision, lease: String(lease) },
       }
     },
-    async Proclaim({ leader, value }: OfLeader & { readonly value: Uint8Array }, caller) {
-      const place = placeOf(leader)
+    async Proclaim({ leader, value }: LeaderKeyRequest & { readonly value: Uint8Array }, caller) {
+      const waiter = waiterOf(leader)
       const queue = new KeyQueue(node, leader!.name)
-      const { succeeded, revision } = await queue.change(place, proposal(place, value), caller)
+      const { succeeded, revision } = await queue.change(waiter, putStep(waiter, value), caller)
       if (!succeeded) throw NOT_LEADER
       return { header: node.header(revision) }
     },
-    async Leader({ name }: OfElection, caller) {
+    async Leader({ name }: ElectionRequest, caller) {
       const { entry, revision } = await new KeyQueue(node, name).head(caller)
       if (entry === undefined) throw NO_LEADER
       return { header: node.header(revision), kv: keyValueOf(entry) }
     },
-    async Resign({ leader }: OfLeader, caller) {
-      const place = placeOf(leader)
-      const { key } = place
+    async Resign({ leader }: LeaderKeyRequest, caller) {
+      const waiter = waiterOf(leader)
+      const { key } = waiter
       const deletion = { type: 'delete', from: key, to: keyAfter(key), previous: false } as const
-      const { revision } = await new KeyQueue(node, leader!.name).change(place, deletion, caller)
+      const { revision } = await new KeyQueue(node, leader!.name).change(waiter, deletion, caller)
       return { header: node.header(revision) }
     },
   }
@@ -80,31 +80,31 @@ export function observeHandler(
   callers: Pick<Callers, 'userOf'>,
   method: Method,
 ): (stream: EtcdStream) => void {
-  return responsesHandler(method, async ({ name }: OfElection, caller, send) => {
-    const tell = (entry: KeyEntry, revision: number): Promise<void> =>
-      send(encoded(method, { header: node.header(revision), kv: keyValueOf(entry) }))
-    const patient = await Patient.of(caller, callers)
+  return serverStreamHandler(method, async ({ name }: ElectionRequest, caller, send) => {
+    const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
+      send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
+    const blockingCaller = await BlockingCaller.of(caller, callers)
     const queue = new KeyQueue(node, name)
     for (let previous: number | undefined; ;) {
-      const { entry: leader, revision } = await queue.head(patient, previous)
+      const { entry: leader, revision } = await queue.head(blockingCaller, previous)
       previous = leader?.createRevision
-      if (leader !== undefined) await tell(leader, revision)
-      for await (const { entry } of queue.changes(revision + 1, patient)) {
+      if (leader !== undefined) await sendLeader(leader, revision)
+      for await (const { entry } of queue.changes(revision + 1, blockingCaller)) {
         const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0
-        if (leader === undefined || (isLeader && !isPlace(entry))) break
-        if (isLeader) await tell(entry, entry.modRevision)
+        if (leader === undefined || (isLeader && !isWaiter(entry))) break
+        if (isLeader) await sendLeader(entry, entry.modRevision)
       }
     }
   })
 }
 
-function placeOf(leader: LeaderKey | null): Place {
+function waiterOf(leader: LeaderKey | null): Waiter {
   if (leader === null) throw NO_LEADER_KEY
   // A negative revision must match no key, so map it to the maximum revision, which matches none either.
   const revision = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
-  return { key: leader.key, revision, lease: leaseOfPut(leader.lease) }
+  return { key: leader.key, revision, lease: leaseIdForPut(leader.lease) }
 }
 
-function proposal({ key, lease }: Place, value: Uint8Array) {
+function putStep({ key, lease }: Waiter, value: Uint8Array) {
   return { type: 'put', key, value, lease, previous: false } as const
 }

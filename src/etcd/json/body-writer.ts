@@ -11,7 +11,7 @@ const CHUNKS_PER_STEP = 8
  * Once all bodies together have queued more than this many bytes, any body above `SMALL_BACKLOG_BYTES` is congested.
  */
 const NODE_CONGESTED_BYTES = 32 * 1024 * 1024
-const MODEST_BYTES = 16 * 1024
+const SMALL_BACKLOG_BYTES = 16 * 1024
 
 /** State shared by all response bodies on a node. */
 export interface BodyPool {
@@ -32,31 +32,31 @@ export class BodyWriter {
   readonly #response: PlainResponse
   readonly #pool: BodyPool
   readonly #connection: unknown
-  readonly #progressed: () => void
+  readonly #onProgress: () => void
   readonly #queue = new Set<Message>()
   #isWriting = false
   #isEnding = false
   #isClosed: boolean
-  #isFramedHere = false
-  #drained: (() => void) | undefined
+  #isManuallyFramed = false
+  #onDrain: (() => void) | undefined
 
   /** @param onProgress called after the client has consumed data, never synchronously from a method */
-  constructor(response: PlainResponse, pool: BodyPool, connection: unknown, progressed: () => void) {
+  constructor(response: PlainResponse, pool: BodyPool, connection: unknown, onProgress: () => void) {
     this.#response = response
     this.#pool = pool
     this.#connection = connection
-    this.#progressed = progressed
+    this.#onProgress = onProgress
     this.#isClosed = response.destroyed
-    response.on('drain', () => this.#drained?.())
+    response.on('drain', () => this.#onDrain?.())
     response.on('close', () => {
       this.#isClosed = true
       for (const message of this.#queue) this.#remove(message)
-      this.#drained?.()
+      this.#onDrain?.()
     })
   }
 
   get congested(): boolean {
-    return this.waitingBytes > MODEST_BYTES && this.#pool.waitingBytes > NODE_CONGESTED_BYTES
+    return this.waitingBytes > SMALL_BACKLOG_BYTES && this.#pool.waitingBytes > NODE_CONGESTED_BYTES
   }
 
   /** @param bytes the memory that the message occupies until it is written */
@@ -72,11 +72,11 @@ export class BodyWriter {
    * Like `add`, but sends the message as exactly one HTTP/1.1 chunk, because clients such as etcd3gw parse each chunk
    * as JSON. Node would emit one chunk per write, or one for all corked writes. Do not mix with `add`.
    */
-  addWhole(chunks: Iterator<Chunk, void>, bytes: number): void {
-    this.#isFramedHere ||= this.#response.chunkedEncoding === true
-    if (!this.#isFramedHere) return this.add(chunks, bytes)
+  addAsSingleChunk(chunks: Iterator<Chunk, void>, bytes: number): void {
+    this.#isManuallyFramed ||= this.#response.chunkedEncoding === true
+    if (!this.#isManuallyFramed) return this.add(chunks, bytes)
     if (!this.#isEnding) this.#response.chunkedEncoding = false
-    this.add(framed(chunks), bytes)
+    this.add(asHttpChunk(chunks), bytes)
   }
 
   /** Ends the response after all queued messages. */
@@ -95,12 +95,12 @@ export class BodyWriter {
     while (this.#queue.size > 0) {
       const { drained } = await this.#pool.turns.result(this.#connection, () => this.#writeSome())
       await drained
-      if (!this.#isClosed) this.#progressed()
+      if (!this.#isClosed) this.#onProgress()
     }
     this.#isWriting = false
     if (!this.#isEnding || this.#isClosed) return
     // Let Node write the terminating chunk.
-    if (this.#isFramedHere) this.#response.chunkedEncoding = true
+    if (this.#isManuallyFramed) this.#response.chunkedEncoding = true
     this.#response.end()
   }
 
@@ -123,7 +123,7 @@ export class BodyWriter {
       }
       if (this.#queue.has(message)) break
     }
-    const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#drained = resolve))
+    const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#onDrain = resolve))
     response.uncork()
     return drained === undefined || this.#isClosed ? {} : { drained }
   }
@@ -136,15 +136,15 @@ export class BodyWriter {
 }
 
 /** Frames one HTTP/1.1 chunk (RFC 9112, section 7.1). The parts are not copied, because watches share them. */
-function* framed(chunks: Iterator<Chunk, void>): Generator<Chunk, void, void> {
-  const pieces: Chunk[] = []
+function* asHttpChunk(chunks: Iterator<Chunk, void>): Generator<Chunk, void, void> {
+  const parts: Chunk[] = []
   let length = 0
   for (let next = chunks.next(); next.done !== true; next = chunks.next()) {
     // Give the writer a chance to end its step.
-    if (pieces.push(next.value) > 1) yield ''
+    if (parts.push(next.value) > 1) yield ''
     length += Buffer.byteLength(next.value)
   }
-  const [head, [first]] = [`${length.toString(16)}\r\n`, pieces]
-  if (pieces.length === 1 && typeof first === 'string') yield `${head}${first}\r\n`
-  else yield* [head, ...pieces, '\r\n']
+  const [head, [first]] = [`${length.toString(16)}\r\n`, parts]
+  if (parts.length === 1 && typeof first === 'string') yield `${head}${first}\r\n`
+  else yield* [head, ...parts, '\r\n']
 }

@@ -43,45 +43,45 @@ export class JsonCodec {
    * @param type the fully qualified message name, such as `etcdserverpb.RangeRequest`
    */
   read(type: string, text: string): object {
-    const [first = '{}'] = valuesIn(text)
+    const [first = '{}'] = splitValues(text)
     return this.#readOne(type, first)
   }
 
   /** Lazily parses a sequence of requests. Throws JsonError at the first invalid one. */
   *readAll(type: string, text: string): Generator<object, void, void> {
-    for (const value of valuesIn(text)) yield this.#readOne(type, value)
+    for (const value of splitValues(text)) yield this.#readOne(type, value)
   }
 
   #readOne(type: string, text: string): object {
-    const given = parsed(text)
-    if (!isObject(given))
-      throw new JsonError(`proto: syntax error (line 1:1): unexpected token ${shown(given)}`)
-    return this.#readMessage(type, given, text)
+    const json = parseJson(text)
+    if (!isObject(json))
+      throw new JsonError(`proto: syntax error (line 1:1): unexpected token ${formatToken(json)}`)
+    return this.#readMessage(type, json, text)
   }
 
-  #readMessage(type: string, given: Fields, text: string): object {
-    const read: Fields = {}
+  #readMessage(type: string, json: Fields, text: string): object {
+    const message: Fields = {}
     for (const field of this.fieldsOf(type)) {
-      const value = given[field.name] ?? given[inCamelCase(field.name)]
+      const value = json[field.name] ?? json[toCamelCase(field.name)]
       if (value === null || value === undefined) continue
       const readOne = (item: unknown): unknown => this.#readValue(type, field, item, text)
-      if (field.label !== 'LABEL_REPEATED') read[field.name] = readOne(value)
+      if (field.label !== 'LABEL_REPEATED') message[field.name] = readOne(value)
       else if (Array.isArray(value))
-        read[field.name] = value.map(readOne).filter((item) => item !== undefined)
-      else throw unexpected(text, field, value)
+        message[field.name] = value.map(readOne).filter((item) => item !== undefined)
+      else throw unexpectedToken(text, field, value)
     }
-    return read
+    return message
   }
 
   #readValue(type: string, field: Field, value: unknown, text: string): unknown {
     const invalid = (): JsonError => {
       const kind = field.type.slice('TYPE_'.length).toLowerCase()
-      const words = `invalid value for ${kind} field ${inCamelCase(field.name)}: ${shown(value)}`
-      return wrong(text, '', field, value, words)
+      const detail = `invalid value for ${kind} field ${toCamelCase(field.name)}: ${formatToken(value)}`
+      return errorAt(text, '', field, value, detail)
     }
     switch (field.type) {
       case 'TYPE_MESSAGE':
-        if (!isObject(value)) throw unexpected(text, field, value)
+        if (!isObject(value)) throw unexpectedToken(text, field, value)
         return this.#readMessage(this.nameOf(type, field.typeName), value, text)
       case 'TYPE_BYTES':
         if (typeof value !== 'string' || !BASE64.test(value)) throw invalid()
@@ -95,12 +95,12 @@ export class JsonCodec {
       case 'TYPE_ENUM': {
         if (typeof value === 'string')
           return this.enumOf(type, field).find(({ name }) => name === value)?.number
-        const number = wholeNumber(value)
+        const number = parseInteger(value)
         if (number === undefined || BigInt.asIntN(32, number) !== number) throw invalid()
         return Number(number)
       }
       default: {
-        const number = wholeNumber(value)
+        const number = parseInteger(value)
         if (number === undefined || !fits(number, field.type)) throw invalid()
         return String(number)
       }
@@ -134,11 +134,11 @@ const BASE64 = /^[A-Za-z0-9+/_-]*={0,2}$/
 /** A JSON number. */
 const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
 /** Long enough for any reasonable spelling of a 64-bit number. */
-const MOST_CHARACTERS = 100
-const MOST_DIGITS = 20
+const MAX_NUMBER_LENGTH = 100
+const MAX_DIGITS = 20
 
 /** A number literal that JavaScript might not represent exactly, or as it was written. */
-class Numeral {
+class NumberLiteral {
   readonly text: string
 
   constructor(text: string) {
@@ -150,16 +150,16 @@ class Numeral {
  * Parses a number or string as an integer: 100 for `1e2` and `"100.0"`. Returns undefined if it is not an integer or
  * is far too large.
  */
-function wholeNumber(value: unknown): bigint | undefined {
-  if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof Numeral)) return undefined
-  const text = value instanceof Numeral ? value.text : String(value)
-  if (text.length > MOST_CHARACTERS) return undefined
+function parseInteger(value: unknown): bigint | undefined {
+  if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof NumberLiteral)) return undefined
+  const text = value instanceof NumberLiteral ? value.text : String(value)
+  if (text.length > MAX_NUMBER_LENGTH) return undefined
   const [, sign, whole, fraction = '', exponent = '0'] = NUMBER.exec(text) ?? []
   if (whole === undefined) return undefined
   const digits = (whole + fraction).replace(/0+$/, '')
   if (digits === '') return 0n
   const zeros = whole.length + Number(exponent) - digits.length
-  if (zeros < 0 || zeros > MOST_DIGITS) return undefined
+  if (zeros < 0 || zeros > MAX_DIGITS) return undefined
   return BigInt(`${sign}${digits}${'0'.repeat(zeros)}`)
 }
 
@@ -170,38 +170,38 @@ function fits(number: bigint, type: string): boolean {
 }
 
 /** Formats a value as it appeared in the request. For an object or array, returns only the opening token. */
-function shown(value: unknown): string {
-  if (value instanceof Numeral) return value.text
+function formatToken(value: unknown): string {
+  if (value instanceof NumberLiteral) return value.text
   return Array.isArray(value) ? '[' : isObject(value) ? '{' : JSON.stringify(value)
 }
 
 function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Numeral)
+  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof NumberLiteral)
 }
 
-function inCamelCase(name: string): string {
+function toCamelCase(name: string): string {
   return name.replaceAll(/_([a-z])/g, (_match, letter: string) => letter.toUpperCase())
 }
 
-function unexpected(text: string, field: Field, value: unknown): JsonError {
-  return wrong(text, 'syntax error', field, value, `unexpected token ${shown(value)}`)
+function unexpectedToken(text: string, field: Field, value: unknown): JsonError {
+  return errorAt(text, 'syntax error', field, value, `unexpected token ${formatToken(value)}`)
 }
 
 /**
  * Creates an error with the position of an invalid value. The position is only computed here, since errors are rare.
  */
-function wrong(text: string, what: string, { name }: Field, value: unknown, words: string): JsonError {
-  const before = `"(?:${name}|${inCamelCase(name)})"\\s*:\\s*${Array.isArray(value) ? '' : '\\[?\\s*'}`
-  const places = [...text.matchAll(new RegExp(before, 'g'))]
-  const place =
-    places.find((match) => text.startsWith(shown(value), match.index + match[0].length)) ?? places[0]
-  const lines = text.slice(0, place === undefined ? 0 : place.index + place[0].length).split('\n')
+function errorAt(text: string, prefix: string, { name }: Field, value: unknown, detail: string): JsonError {
+  const fieldPattern = `"(?:${name}|${toCamelCase(name)})"\\s*:\\s*${Array.isArray(value) ? '' : '\\[?\\s*'}`
+  const matches = [...text.matchAll(new RegExp(fieldPattern, 'g'))]
+  const location =
+    matches.find((match) => text.startsWith(formatToken(value), match.index + match[0].length)) ?? matches[0]
+  const lines = text.slice(0, location === undefined ? 0 : location.index + location[0].length).split('\n')
   const position = `(line ${lines.length}:${lines.at(-1)!.length + 1})`
-  return new JsonError(`proto: ${what === '' ? '' : `${what} `}${position}: ${words}`)
+  return new JsonError(`proto: ${prefix === '' ? '' : `${prefix} `}${position}: ${detail}`)
 }
 
 /** Maps Node's JSON parser errors to their Go equivalents. */
-const EXPECTATIONS: readonly (readonly [node: RegExp, go: string])[] = [
+const GO_PARSE_ERRORS: readonly (readonly [node: RegExp, go: string])[] = [
   [/property name or '}'/, 'looking for beginning of object key string'],
   [/double-quoted property name/, 'looking for beginning of object key string'],
   [/':' after property name/, 'after object key'],
@@ -214,7 +214,7 @@ const EXPECTATIONS: readonly (readonly [node: RegExp, go: string])[] = [
 const MAX_DEPTH = 100
 
 /** Splits text into consecutive JSON values. Malformed input is passed on for the parser to reject. */
-function* valuesIn(text: string): Generator<string> {
+function* splitValues(text: string): Generator<string> {
   let from = 0
   let depth = 0
   let isQuoted = false
@@ -241,28 +241,28 @@ const INEXACT_NUMBER = /([:,[\s])(-?(?:\d{16}|\d+(?=[.eE]))[\d.eE+-]*)/
 /**
  * Parses JSON, preserving such numbers as written. `JSON.parse` would round them, turning one lease ID into another.
  */
-function withExactNumbers(text: string): unknown {
+function parseWithExactNumbers(text: string): unknown {
   // No message has a field with an empty name, so this marker can only stand for a number.
   const marked = text
     .split(/("[^"\\]*(?:\\.[^"\\]*)*")/)
     .map((part, i) => (i % 2 === 1 ? part : part.replaceAll(new RegExp(INEXACT_NUMBER, 'g'), '$1{"":"$2"}')))
     .join('')
   return JSON.parse(marked, (_name, value: unknown) =>
-    isObject(value) && typeof value[''] === 'string' ? new Numeral(value['']) : value,
+    isObject(value) && typeof value[''] === 'string' ? new NumberLiteral(value['']) : value,
   )
 }
 
-function parsed(text: string): unknown {
+function parseJson(text: string): unknown {
   try {
-    const found: unknown = JSON.parse(text)
-    return INEXACT_NUMBER.test(text) ? withExactNumbers(text) : found
+    const result: unknown = JSON.parse(text)
+    return INEXACT_NUMBER.test(text) ? parseWithExactNumbers(text) : result
   } catch (error) {
     const { message } = error as Error
     const at = /position (\d+)/.exec(message)?.[1]
     const character = at === undefined ? /^Unexpected token '(.)'/.exec(message)?.[1] : text[Number(at)]
     if (character === undefined) throw new JsonError('unexpected end of JSON input', { cause: error })
     const expected =
-      EXPECTATIONS.find(([words]) => words.test(message))?.[1] ?? 'looking for beginning of value'
+      GO_PARSE_ERRORS.find(([pattern]) => pattern.test(message))?.[1] ?? 'looking for beginning of value'
     throw new JsonError(`invalid character '${character}' ${expected}`, { cause: error })
   }
 }

@@ -1,9 +1,9 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../rpc/status.ts'
-import { bodyOf, connectionOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
+import { readBody, connectionOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
-import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
+import { isMultipart, type OutgoingMessage } from '../../rpc/message-framing.ts'
 import { Turns } from '../../rpc/turns.ts'
 import type { ResponseBody, UnaryCall } from '../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
@@ -25,7 +25,7 @@ const SMALL_BYTES = 64 * 1024
 const MESSAGE_OVERHEAD = 1024
 
 /** A large response is aborted if the client reads none of it for this long, in milliseconds. */
-const STALLED_MS = 30_000
+const STALL_TIMEOUT_MS = 30_000
 
 const JSON_TYPE = 'application/json'
 const TEXT_TYPE = 'text/plain; charset=utf-8'
@@ -69,7 +69,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
   const { protos, node } = services
   const codec = new JsonCodec(protos)
   // Leave room for base64 and field names.
-  const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.parts.maxRequestBytes + 1024 * node.parts.maxTxnOps)
+  const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.deps.maxRequestBytes + 1024 * node.deps.maxTxnOps)
   const routes = routesOf(protos)
   const responses = new JsonResponses(codec)
   const pool: BodyPool = { turns: new Turns(node.clock), waitingBytes: 0 }
@@ -77,7 +77,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
   /**
    * Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError.
    */
-  async function requestsIn(text: string, route: Route, { connection }: Caller): Promise<Uint8Array[]> {
+  async function parseRequests(text: string, route: Route, { connection }: Caller): Promise<Uint8Array[]> {
     const { method, requestType } = route
     if (!method.requestStream) return [method.requestSerialize(codec.read(requestType, text))]
     const messages = codec.readAll(requestType, text)
@@ -91,15 +91,15 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     return requests
   }
 
-  function respond(response: PlainResponse, type: string, message: Outgoing, { connection }: Caller): void {
+  function respond(response: PlainResponse, type: string, message: OutgoingMessage, { connection }: Caller): void {
     const chunks = responses.chunks(type, message)
     const bytes = sizeOf(message)
-    if (bytes <= SMALL_BYTES) return end(response, 200, JSON_TYPE, [...chunks].join(''))
+    if (bytes <= SMALL_BYTES) return sendText(response, 200, JSON_TYPE, [...chunks].join(''))
     if (response.destroyed) return
-    const stalled = setTimeout(() => response.destroy(), STALLED_MS).unref()
-    response.once('close', () => clearTimeout(stalled))
+    const stallTimer = setTimeout(() => response.destroy(), STALL_TIMEOUT_MS).unref()
+    response.once('close', () => clearTimeout(stallTimer))
     response.writeHead(200, { 'Content-Type': JSON_TYPE })
-    const body = new BodyWriter(response, pool, connection, () => void stalled.refresh())
+    const body = new BodyWriter(response, pool, connection, () => void stallTimer.refresh())
     body.add(chunks, bytes)
     body.end()
   }
@@ -108,29 +108,29 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     const caller = callerOf(request, response)
     const { method, responseType } = route
     try {
-      const text = await bodyOf(request, maxBytes)
+      const text = await readBody(request, maxBytes)
       if (text === undefined) throw new JsonError(`the request body exceeds ${maxBytes} bytes`)
-      const requests = await requestsIn(text, route, caller)
+      const requests = await parseRequests(text, route, caller)
       const stream = services.streams.get(method.path)
       if (stream !== undefined) {
         // The client has already disconnected, and the stream would never be notified.
         if (response.destroyed) return
-        const lineOf = (message: Outgoing): Iterator<Chunk, void> =>
+        const toLine = (message: OutgoingMessage): Iterator<Chunk, void> =>
           responses.chunks(responseType, message, '{"result":', '}\n')
-        const json = new JsonStream(request, response, caller, pool, lineOf)
+        const json = new JsonStream(request, response, caller, pool, toLine)
         stream(json)
-        json.hearRequests(requests)
+        json.deliverRequests(requests)
         return
       }
       const local = new LocalCall(method.path, requests[0]!, caller, {
         respond: (message) => respond(response, responseType, message, caller),
         respondInSlices: (length) => respondInSlices(response, responseType, length, caller),
-        fail: (why) => refuse(response, why),
+        fail: (failure) => sendError(response, failure),
       })
       services.unary.get(method.path)!(local)
     } catch (error) {
       if (!(error instanceof JsonError)) throw error
-      refuse(response, { code: status.INVALID_ARGUMENT, details: error.message })
+      sendError(response, { code: status.INVALID_ARGUMENT, details: error.message })
     }
   }
 
@@ -142,16 +142,16 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     { connection }: Caller,
   ): ResponseBody {
     const chunksOf = responses.inSlices(type, length)
-    let written = (): void => {}
+    let onWritten = (): void => {}
     response.writeHead(200, { 'Content-Type': JSON_TYPE })
     const body = new BodyWriter(response, pool, connection, () => {
-      if (body.waitingBytes === 0) written()
+      if (body.waitingBytes === 0) onWritten()
     })
     return {
       write(slice) {
         if (slice.length === 0) return undefined
         body.add(chunksOf(slice), slice.length)
-        return new Promise((resolve) => (written = resolve))
+        return new Promise((resolve) => (onWritten = resolve))
       },
       end: () => body.end(),
     }
@@ -160,24 +160,24 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
   return (path, request, response) => {
     const { method } = request
     if (path === '/version' || path === '/health') {
-      if (method !== 'GET') end(response, 405, TEXT_TYPE, 'Method Not Allowed\n')
-      else if (path === '/version') end(response, 200, JSON_TYPE, JSON.stringify(VERSIONS))
+      if (method !== 'GET') sendText(response, 405, TEXT_TYPE, 'Method Not Allowed\n')
+      else if (path === '/version') sendText(response, 200, JSON_TYPE, JSON.stringify(VERSIONS))
       else {
         const reason = node.replica.status.leader === undefined ? 'RAFT NO LEADER' : ''
         const text = JSON.stringify({ health: String(reason === ''), reason })
-        end(response, reason === '' ? 200 : 503, TEXT_TYPE, text)
+        sendText(response, reason === '' ? 200 : 503, TEXT_TYPE, text)
       }
       return true
     }
     const [, rest] = /^\/v3(?:alpha|beta)?(\/.*)$/.exec(path) ?? []
     if (rest === undefined) return false
     const route = routes.get(`/v3${rest}`)
-    if (route === undefined) refuse(response, { code: status.NOT_FOUND, details: 'Not Found' })
+    if (route === undefined) sendError(response, { code: status.NOT_FOUND, details: 'Not Found' })
     else if (method !== 'POST')
-      refuse(response, { code: status.UNIMPLEMENTED, details: 'Method Not Allowed' })
+      sendError(response, { code: status.UNIMPLEMENTED, details: 'Method Not Allowed' })
     else
       call(route, request, response).catch((error: unknown) =>
-        refuse(response, { code: status.INTERNAL, details: (error as Error).message }),
+        sendError(response, { code: status.INTERNAL, details: (error as Error).message }),
       )
     return true
   }
@@ -200,11 +200,11 @@ function routesOf(protos: PackageDefinition): ReadonlyMap<string, Route> {
         readonly responseType: { readonly type: { readonly name: string } }
       }
       const rule = options['(google.api.http)']
-      const [scope] = service.split('.')
+      const [packageName] = service.split('.')
       const route = {
         method,
-        requestType: `${scope}.${requestType.type.name}`,
-        responseType: `${scope}.${responseType.type.name}`,
+        requestType: `${packageName}.${requestType.type.name}`,
+        responseType: `${packageName}.${responseType.type.name}`,
       }
       for (const path of [rule?.post, rule?.additional_bindings?.post])
         if (path !== undefined) routes.set(path, route)
@@ -220,9 +220,9 @@ interface HttpRule {
 
 /** Creates the caller for a request. It is canceled if the client disconnects before the response is complete. */
 function callerOf(request: PlainRequest, response: PlainResponse): Caller {
-  let cancelled: (() => void) | undefined
+  let cancelListener: (() => void) | undefined
   response.once('close', () => {
-    if (!response.writableFinished) cancelled?.()
+    if (!response.writableFinished) cancelListener?.()
   })
   return {
     connection: connectionOf(request),
@@ -232,20 +232,20 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     get cancelled() {
       return response.destroyed
     },
-    whenCancelled: (run) => void (cancelled = run),
+    onCancel: (listener) => void (cancelListener = listener),
   }
 }
 
-function sizeOf(message: Outgoing): number {
-  return isInParts(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
+function sizeOf(message: OutgoingMessage): number {
+  return isMultipart(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
 }
 
-function refuse(response: PlainResponse, { code, details }: CallStatus): void {
+function sendError(response: PlainResponse, { code, details }: CallStatus): void {
   const text = JSON.stringify({ code, message: details })
-  end(response, HTTP_STATUS[code] ?? 500, JSON_TYPE, text)
+  sendText(response, HTTP_STATUS[code] ?? 500, JSON_TYPE, text)
 }
 
-function end(response: PlainResponse, code: number, type: string, text: string): void {
+function sendText(response: PlainResponse, code: number, type: string, text: string): void {
   // Drop the connection, because ending the body normally would make it look complete.
   if (response.headersSent) return void response.destroy()
   response.writeHead(code, { 'Content-Type': type, 'Content-Length': Buffer.byteLength(text) })
@@ -264,11 +264,11 @@ class JsonStream implements EtcdStream {
   readonly connection: Caller['connection']
   readonly #response: PlainResponse
   readonly #body: BodyWriter
-  readonly #lineOf: (message: Outgoing) => Iterator<Chunk, void>
+  readonly #toLine: (message: OutgoingMessage) => Iterator<Chunk, void>
   #listener: IncomingListener | undefined
   #requests: readonly Uint8Array[] = []
   /** The number of requests delivered to the service so far. */
-  #passed = 0
+  #delivered = 0
   #isPaused = false
   #hasEnded = false
 
@@ -278,33 +278,33 @@ class JsonStream implements EtcdStream {
     response: PlainResponse,
     { authorization, connection }: Caller,
     pool: BodyPool,
-    lineOf: (message: Outgoing) => Iterator<Chunk, void>,
+    toLine: (message: OutgoingMessage) => Iterator<Chunk, void>,
   ) {
     this.context = { headers: headersOf(request) }
     this.authorization = authorization
     this.#response = response
     this.connection = connection
-    this.#lineOf = lineOf
+    this.#toLine = toLine
     this.#body = new BodyWriter(response, pool, connection, () => this.#listener?.left?.(0))
     response.on('close', () => this.#listener?.closed(undefined))
   }
 
   /** Delivers the requests to the service, which may pause delivery. */
-  hearRequests(requests: readonly Uint8Array[]): void {
+  deliverRequests(requests: readonly Uint8Array[]): void {
     this.#requests = requests
-    this.#passOn()
+    this.#deliver()
   }
 
-  #passOn(): void {
-    while (!this.#isPaused && this.#passed < this.#requests.length)
-      this.#listener?.message(this.#requests[this.#passed++]!)
+  #deliver(): void {
+    while (!this.#isPaused && this.#delivered < this.#requests.length)
+      this.#listener?.message(this.#requests[this.#delivered++]!)
     if (this.#isPaused || this.#hasEnded) return
     this.#hasEnded = true
     this.#requests = []
     this.#listener?.ended()
   }
 
-  hear(listener: IncomingListener): void {
+  listen(listener: IncomingListener): void {
     this.#listener = listener
   }
 
@@ -321,30 +321,30 @@ class JsonStream implements EtcdStream {
   }
 
   /** Headers are deferred until the first response, so that an earlier failure still gets its own HTTP status. */
-  begin(): void {}
+  sendHeaders(): void {}
 
-  #begin(code: number): void {
+  #writeHead(code: number): void {
     if (!this.#response.headersSent) this.#response.writeHead(code, { 'Content-Type': 'application/json' })
   }
 
-  send(message: Outgoing): void {
-    this.#begin(200)
-    this.#body.addWhole(this.#lineOf(message), sizeOf(message) + MESSAGE_OVERHEAD)
+  send(message: OutgoingMessage): void {
+    this.#writeHead(200)
+    this.#body.addAsSingleChunk(this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
-    this.#begin(200)
+    this.#writeHead(200)
     this.#body.end()
   }
 
-  fail(why: CallStatus): void {
-    this.finish(why)
+  fail(failure: CallStatus): void {
+    this.finish(failure)
   }
 
   finish({ code, details }: CallStatus): void {
-    this.#begin(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
+    this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
-      this.#body.addWhole([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
+      this.#body.addAsSingleChunk([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
     this.#body.end()
   }
 
@@ -360,7 +360,7 @@ class JsonStream implements EtcdStream {
   resume(): void {
     if (!this.#isPaused) return
     this.#isPaused = false
-    this.#passOn()
+    this.#deliver()
   }
 }
 
@@ -377,9 +377,9 @@ class LocalCall implements UnaryCall {
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly trace: Caller['trace']
-  readonly answer: (response: Outgoing) => void
-  readonly answerInSlices: (length: number) => ResponseBody
-  readonly fail: (why: CallStatus) => void
+  readonly respond: (response: OutgoingMessage) => void
+  readonly respondInSlices: (length: number) => ResponseBody
+  readonly fail: (failure: CallStatus) => void
   readonly #caller: Caller
 
   /** @param callbacks the functions that complete the call */
@@ -387,7 +387,7 @@ class LocalCall implements UnaryCall {
     path: string,
     request: Uint8Array,
     caller: Caller,
-    ended: Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>,
+    callbacks: Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>,
   ) {
     this.path = path
     this.request = request
@@ -397,9 +397,9 @@ class LocalCall implements UnaryCall {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
-    this.answer = ended.respond
-    this.answerInSlices = ended.respondInSlices
-    this.fail = ended.fail
+    this.respond = callbacks.respond
+    this.respondInSlices = callbacks.respondInSlices
+    this.fail = callbacks.fail
     this.#caller = caller
   }
 
@@ -407,7 +407,7 @@ class LocalCall implements UnaryCall {
     return this.#caller.cancelled === true
   }
 
-  whenCancelled(run: () => void): void {
-    this.#caller.whenCancelled?.(run)
+  onCancel(listener: () => void): void {
+    this.#caller.onCancel?.(listener)
   }
 }

@@ -1,4 +1,4 @@
-import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
+import { isMultipart, type OutgoingMessage } from '../../rpc/message-framing.ts'
 import type { Field, JsonCodec } from './codec.ts'
 
 /** A fragment of JSON text. */
@@ -56,8 +56,8 @@ export class JsonResponses {
    *
    * @param type the fully qualified message name, such as `etcdserverpb.RangeResponse`
    */
-  chunks(type: string, message: Outgoing, before = '', after = ''): Generator<Chunk, void, void> {
-    const parts = isInParts(message) ? message : [message]
+  chunks(type: string, message: OutgoingMessage, before = '', after = ''): Generator<Chunk, void, void> {
+    const parts = isMultipart(message) ? message : [message]
     if (type === WATCH_RESPONSE && parts.some(({ length }) => length >= SHARED_BYTES))
       return this.#watchResponse(parts, before, after)
     const reader = new PartsReader(parts)
@@ -89,13 +89,13 @@ export class JsonResponses {
    * JSON.
    */
   *#watchResponse(parts: readonly Uint8Array[], before: string, after: string): Generator<Chunk, void, void> {
-    const known = parts.map((part) => this.#watchPart(part))
-    const others = new PartsReader(known.flatMap((part) => part.others))
+    const watchParts = parts.map((part) => this.#watchPart(part))
+    const otherFields = new PartsReader(watchParts.flatMap((part) => part.others))
     const out = { text: '' }
-    const head = [...chunksOf(this.#message(WATCH_RESPONSE, others, others.length, out), out)].join('')
+    const head = [...chunksOf(this.#message(WATCH_RESPONSE, otherFields, otherFields.length, out), out)].join('')
     let pending = before + head.slice(0, -1)
     let hasEvents = false
-    for (const { events } of known) {
+    for (const { events } of watchParts) {
       if (events === undefined) continue
       pending += hasEvents ? ',' : `${head === '{}' ? '' : ','}"events":[`
       hasEvents = true
@@ -122,16 +122,16 @@ export class JsonResponses {
     let part = this.#watchParts.get(bytes)
     if (part !== undefined) return part
     const reader = new PartsReader([bytes])
-    const others: Uint8Array[] = []
+    const otherFields: Uint8Array[] = []
     let hasEvents = false
     while (reader.at < bytes.length) {
       const from = reader.at
       if (reader.skipField() === EVENTS_FIELD) hasEvents = true
-      else others.push(bytes.subarray(from, reader.at))
+      else otherFields.push(bytes.subarray(from, reader.at))
     }
     const out = { text: '' }
     const events = hasEvents ? { chunks: [], rest: chunksOf(this.#events(reader, out), out) } : undefined
-    part = { others, events }
+    part = { others: otherFields, events }
     if (bytes.length >= SHARED_BYTES) this.#watchParts.set(bytes, part)
     return part
   }
@@ -153,8 +153,8 @@ export class JsonResponses {
     // The JSON lists fields in .proto order, which may differ from their encoded order.
     const first: number[] = []
     const last: number[] = []
-    const isWhole = end <= reader.length
-    for (let count = 1; isWhole && reader.at < end; count++) {
+    const isComplete = end <= reader.length
+    for (let count = 1; isComplete && reader.at < end; count++) {
       const { at } = reader
       const number = reader.skipField()
       first[number] ??= at
@@ -164,25 +164,25 @@ export class JsonResponses {
     let separator = ''
     out.text += '{'
     for (const field of this.#codec.fieldsOf(type)) {
-      const lastAt = isWhole ? last[field.number] : end - 1
+      const lastAt = isComplete ? last[field.number] : end - 1
       if (lastAt === undefined) continue
       const isList = field.label === 'LABEL_REPEATED'
       const name = `${separator}"${field.name}":${isList ? '[' : ''}`
       let count = 0
-      if (isWhole) reader.at = isList ? first[field.number]! : lastAt
+      if (isComplete) reader.at = isList ? first[field.number]! : lastAt
       while (reader.at <= lastAt) {
         const { at } = reader
-        if (!isWhole) yield* arrival(reader, Math.min(end, at + MAX_HEAD_BYTES), out)
+        if (!isComplete) yield* waitForInput(reader, Math.min(end, at + MAX_HEAD_BYTES), out)
         if (reader.skipField() !== field.number) {
-          if (isWhole) continue
+          if (isComplete) continue
           reader.at = at
           break
         }
         const to = reader.at
         reader.at = reader.valueAt
         // Entries keep the field order of Balsa's own responses, so each one must have arrived in full.
-        if (!isWhole && (field.type !== 'TYPE_MESSAGE' || field.typeName.endsWith('KeyValue')))
-          yield* arrival(reader, to, out)
+        if (!isComplete && (field.type !== 'TYPE_MESSAGE' || field.typeName.endsWith('KeyValue')))
+          yield* waitForInput(reader, to, out)
         if (field.type === 'TYPE_MESSAGE') {
           out.text += count++ === 0 ? name : ','
           yield* this.#message(this.#codec.nameOf(type, field.typeName), reader, to, out)
@@ -205,7 +205,7 @@ export class JsonResponses {
       if (isList) out.text += ']'
       separator = ','
     }
-    if (!isWhole && reader.at < end) throw new Error(`the fields of a ${type} are out of order`)
+    if (!isComplete && reader.at < end) throw new Error(`the fields of a ${type} are out of order`)
     out.text += '}'
     reader.at = end
   }
@@ -222,12 +222,12 @@ export class JsonResponses {
     if (field.type === 'TYPE_BOOL') return String(Number(number) !== 0)
     if (field.type.endsWith('64')) return `"${number}"`
     if (field.type !== 'TYPE_ENUM') return String(number)
-    const name = this.#codec.enumOf(type, field).find((each) => each.number === Number(number))?.name
+    const name = this.#codec.enumOf(type, field).find((candidate) => candidate.number === Number(number))?.name
     return name === undefined ? String(number) : `"${name}"`
   }
 }
 
-function* arrival(reader: PartsReader, end: number, out: Output): Steps {
+function* waitForInput(reader: PartsReader, end: number, out: Output): Steps {
   while (reader.length < end) {
     out.isWaiting = true
     yield
@@ -301,15 +301,15 @@ class PartsReader {
 
   text(length: number, encoding: 'base64' | 'utf8'): string {
     const end = this.at + length
-    const pieces: Buffer[] = []
+    const slices: Buffer[] = []
     while (this.at < end) {
       const from = this.#offset()
       const to = Math.min(end - this.#start, this.#part.length)
       this.at += to - from
       if (to - from === length) return this.#part.toString(encoding, from, to)
-      pieces.push(this.#part.subarray(from, to))
+      slices.push(this.#part.subarray(from, to))
     }
-    return Buffer.concat(pieces).toString(encoding)
+    return Buffer.concat(slices).toString(encoding)
   }
 
   #byte(): number {

@@ -1,6 +1,6 @@
 import { SMALL_BYTES } from '../../rpc/response-budget.ts'
 import { keyAfter, type RangeQuery } from '../../wire/range.ts'
-import type { EncodedEntries, ReadAnswer } from '../../wire/reads.ts'
+import type { EncodedEntries, ReadResponse } from '../../wire/reads.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { ReadJob } from '../read-job.ts'
 import type { RangeRead } from './ranges.ts'
@@ -36,7 +36,7 @@ export function cursorAt({ node }: ReadJob, query: RangeQuery, revision: number)
 export async function* readPages<Entries>(
   job: ReadJob,
   start: Cursor,
-  translate: (answer: ReadAnswer) => RangeRead<Entries>,
+  translate: (response: ReadResponse) => RangeRead<Entries>,
   pageBytes = PAGE_BYTES,
 ): AsyncGenerator<Page<Entries>> {
   for (let cursor: Cursor | undefined = start; cursor !== undefined;) {
@@ -58,22 +58,22 @@ export async function* readPages<Entries>(
 async function readPage<Entries>(
   job: ReadJob,
   { query, revision, isStale }: Cursor,
-  translate: (answer: ReadAnswer) => RangeRead<Entries>,
+  translate: (response: ReadResponse) => RangeRead<Entries>,
   pageBytes: number,
 ): Promise<Page<Entries> | undefined> {
-  const answer = await job.read(
+  const response = await job.read(
     query,
     revision,
     isStale,
     job.isLarge ? pageBytes : Math.min(pageBytes, SMALL_BYTES),
   )
-  job.readBytes += (answer.entries as EncodedEntries).size
-  const { entries, length, lastKey, more, count } = translate(answer)
+  job.readBytes += (response.entries as EncodedEntries).size
+  const { entries, length, lastKey, more, count } = translate(response)
   const isFull = query.limit > 0 && length === query.limit
   const isLast = !more || isFull || lastKey === undefined
   if (!isLast && !job.tryAdmit()) return undefined
-  const cursor = cursorAt(job, query, answer.revision)
-  return { revision: answer.revision, entries, length, lastKey, more: more && isFull, count, isLast, cursor }
+  const cursor = cursorAt(job, query, response.revision)
+  return { revision: response.revision, entries, length, lastKey, more: more && isFull, count, isLast, cursor }
 }
 
 /** The query for the rest of a range. */
@@ -84,7 +84,7 @@ export function queryAfter(query: RangeQuery, { length, lastKey }: RangeRead<unk
 }
 
 /** Decodes a page's entries into objects. */
-export function decoded({ revision, entries: found, rest }: ReadAnswer): RangeRead<readonly KeyEntry[]> {
+export function decodePage({ revision, entries: found, rest }: ReadResponse): RangeRead<readonly KeyEntry[]> {
   const entries = [...found] as readonly KeyEntry[]
   const { more = false, count = 0 } = rest ?? {}
   return { revision, entries, length: entries.length, lastKey: entries.at(-1)?.key, more, count }

@@ -11,7 +11,7 @@ const DESCEND = 2
 const KEY = 0
 
 /** Comparators, indexed by `SortTarget`. */
-const TARGETS: readonly ((a: KeyEntry, b: KeyEntry) => number)[] = [
+const COMPARATORS: readonly ((a: KeyEntry, b: KeyEntry) => number)[] = [
   (a, b) => Buffer.compare(a.key, b.key),
   (a, b) => a.version - b.version,
   (a, b) => a.createRevision - b.createRevision,
@@ -67,14 +67,14 @@ export interface RangeRead<Entries> {
 export function planOf(request: RangeRequest): RangePlan {
   const { sort_order: order, sort_target: target, keys_only: keysOnly } = request
   if (request.key.length === 0) throw errors.emptyKey
-  if (order < NONE || order > DESCEND || TARGETS[target] === undefined) throw errors.invalidSortOption
+  if (order < NONE || order > DESCEND || COMPARATORS[target] === undefined) throw errors.invalidSortOption
   const limit = uint(request.limit)
   const isReverse = target === KEY && order === DESCEND
-  const compare = target === KEY ? undefined : TARGETS[target]
+  const compare = target === KEY ? undefined : COMPARATORS[target]
   const { from, to } = keyRangeOf(request)
   // A negative maximum matches nothing.
-  const isVoid = isBelowZero(request.max_mod_revision) || isBelowZero(request.max_create_revision)
-  const minModRevision = isVoid ? Number.MAX_SAFE_INTEGER : uint(request.min_mod_revision)
+  const matchesNothing = isNegative(request.max_mod_revision) || isNegative(request.max_create_revision)
+  const minModRevision = matchesNothing ? Number.MAX_SAFE_INTEGER : uint(request.min_mod_revision)
   const maxModRevision = uint(request.max_mod_revision)
   const minCreateRevision = uint(request.min_create_revision)
   const maxCreateRevision = uint(request.max_create_revision)
@@ -87,7 +87,7 @@ export function planOf(request: RangeRequest): RangePlan {
       limit: compare === undefined ? limit : 0,
       reverse: isReverse,
       // Sorting by value requires reading the values.
-      keysOnly: keysOnly && compare !== TARGETS[4],
+      keysOnly: keysOnly && compare !== COMPARATORS[4],
       countOnly: request.count_only,
       // Otherwise, the count is the number of entries returned.
       total: limit > 0 || isFiltered,
@@ -107,23 +107,23 @@ export function planOf(request: RangeRequest): RangePlan {
 }
 
 /** Sorts the entries and applies the limit. */
-export function arranged(
+export function sortAndLimit(
   { sort, limit, keysOnly }: RangePlan,
   entries: readonly KeyEntry[],
 ): { readonly entries: readonly KeyEntry[]; readonly more: boolean } {
   const sorted = sort === undefined ? entries : [...entries].sort(sort)
   const more = limit > 0 && sorted.length > limit
-  const chosen = more ? sorted.slice(0, limit) : sorted
-  return { entries: keysOnly ? chosen.map((entry) => ({ ...entry, value: NO_BYTES })) : chosen, more }
+  const selected = more ? sorted.slice(0, limit) : sorted
+  return { entries: keysOnly ? selected.map((entry) => ({ ...entry, value: NO_BYTES })) : selected, more }
 }
 
-function isBelowZero(given: string): boolean {
-  return given.startsWith('-')
+function isNegative(text: string): boolean {
+  return text.startsWith('-')
 }
 
 /**
  * Parses a 64-bit number for which only positive values matter, clamping it between 0 and the largest safe integer.
  */
-export function uint(given: string): number {
-  return Math.min(Math.max(0, Number(given)), Number.MAX_SAFE_INTEGER)
+export function uint(text: string): number {
+  return Math.min(Math.max(0, Number(text)), Number.MAX_SAFE_INTEGER)
 }

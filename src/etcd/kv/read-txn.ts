@@ -1,20 +1,20 @@
 import { SMALL_BYTES } from '../../rpc/response-budget.ts'
-import { holdsForEntry, oneDecides } from '../../kv/transactions.ts'
+import { holdsForEntry, isExistenceCheck } from '../../kv/transactions.ts'
 import { Writer } from '../../wire/protobuf.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/range.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/reads.ts'
-import { MOST_LEVELS } from '../../wire/operations.ts'
+import { MAX_NESTING_DEPTH } from '../../wire/operations.ts'
 import type { Condition } from '../../wire/types.ts'
 import { errors } from '../errors.ts'
 import type { RequestOp, TxnRequest } from '../messages.ts'
 import { lengthOf, type Part, type ReadJob } from '../read-job.ts'
-import { cursorAt, decoded, DECODED_PAGE_BYTES, readPages } from './pages.ts'
+import { cursorAt, decodePage, DECODED_PAGE_BYTES, readPages } from './pages.ts'
 import { checkRevision, rangeParts } from './range.ts'
 import { keyRangeOf, planOf, uint } from './ranges.ts'
 import { conditionOf } from './txn.ts'
 
 /** The number of ranges confirmed together, sharing one round of heartbeats. */
-const BATCH = 32
+const BATCH_SIZE = 32
 
 /** The range that an empty transaction reads to get the revision. */
 const ANY_KEY: KeyRange = Object.freeze({ from: Buffer.of(0), to: Buffer.of(0, 0) })
@@ -23,14 +23,14 @@ const ANY_KEY: KeyRange = Object.freeze({ from: Buffer.of(0), to: Buffer.of(0, 0
  * True if neither branch can write. False if the transaction exceeds the store's limits, so that the store rejects
  * it.
  */
-export function onlyReads(request: TxnRequest): boolean {
+export function isReadOnlyTxn(request: TxnRequest): boolean {
   let items = 0
   const reads = ({ compare, success, failure }: TxnRequest, level: number): boolean => {
     const isRead = ({ request_range: range, request_txn: nested }: RequestOp): boolean =>
       nested ? reads(nested, level + 1) : Boolean(range)
     items += compare.length + success.length + failure.length
     return (
-      level <= MOST_LEVELS && items <= MAX_REQUEST_ITEMS && success.every(isRead) && failure.every(isRead)
+      level <= MAX_NESTING_DEPTH && items <= MAX_REQUEST_ITEMS && success.every(isRead) && failure.every(isRead)
     )
   }
   return reads(request, 1)
@@ -39,7 +39,7 @@ export function onlyReads(request: TxnRequest): boolean {
 /** All key ranges that a transaction may read, in its conditions and in both branches. */
 export function rangesOf(request: TxnRequest): KeyRange[] {
   return withNested(request)
-    .flatMap((each) => [...each.compare, ...readsOf(each)])
+    .flatMap((txn) => [...txn.compare, ...readsOf(txn)])
     .map(keyRangeOf)
 }
 
@@ -71,11 +71,11 @@ async function confirmedRevision(job: ReadJob, request: TxnRequest): Promise<num
   const ranges = rangesOf(request)
   if (ranges.length === 0) ranges.push(ANY_KEY)
   let revision = 0
-  for (let at = 0; at < ranges.length; at += BATCH) {
+  for (let at = 0; at < ranges.length; at += BATCH_SIZE) {
     const counts = ranges
-      .slice(at, at + BATCH)
+      .slice(at, at + BATCH_SIZE)
       .map(({ from, to }) => job.read({ ...WHOLE_RANGE, from, to, countOnly: true }, 0, isStale, SMALL_BYTES))
-    for (const answer of await Promise.all(counts)) revision = Math.max(revision, answer.revision)
+    for (const response of await Promise.all(counts)) revision = Math.max(revision, response.revision)
   }
   return revision
 }
@@ -103,14 +103,14 @@ async function stepParts(job: ReadJob, op: RequestOp, revision: number): Promise
     return asField(4, [fields.finish(), ...(await branchParts(job, op.request_txn, revision))])
   const range = op.request_range!
   const plan = planOf(range)
-  const past = uint(range.revision)
-  if (past > revision) throw errors.futureRevision
+  const requestedRevision = uint(range.revision)
+  if (requestedRevision > revision) throw errors.futureRevision
   await checkRevision(job.node, range, job.caller)
   const { parts, more, count } = await rangeParts(
     job,
     range,
     plan,
-    cursorAt(job, plan.query, past || revision),
+    cursorAt(job, plan.query, requestedRevision || revision),
   )
   const rest = new Writer(16)
   rest.optionalBool(3, more)
@@ -127,13 +127,13 @@ async function holds(job: ReadJob, condition: Condition, revision: number): Prom
     from,
     to,
     keysOnly: subject !== 'value',
-    limit: oneDecides(condition) ? 1 : 0,
+    limit: isExistenceCheck(condition) ? 1 : 0,
   }
   let isEmpty = true
   for await (const { entries } of readPages(
     job,
     cursorAt(job, query, revision),
-    decoded,
+    decodePage,
     DECODED_PAGE_BYTES,
   )) {
     if (!entries.every((entry) => holdsForEntry(condition, entry))) return false

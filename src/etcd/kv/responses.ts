@@ -1,13 +1,13 @@
 import { Writer } from '../../wire/protobuf.ts'
-import type { ReadAnswer } from '../../wire/reads.ts'
-import type { StepAnswer } from '../../wire/transaction.ts'
+import type { ReadResponse } from '../../wire/reads.ts'
+import type { StepResponse } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
-import { arranged, isCounted, planOf } from './ranges.ts'
+import { sortAndLimit, isCounted, planOf } from './ranges.ts'
 
 /** The entries read by a transaction step. */
-export interface FoundRange {
+export interface RangeResult {
   readonly entries: readonly KeyEntry[]
   readonly more: boolean
   readonly count: number
@@ -16,14 +16,14 @@ export interface FoundRange {
 /** The branch of a transaction that was taken. */
 interface Branch {
   readonly succeeded: boolean
-  readonly results: readonly StepAnswer[]
+  readonly results: readonly StepResponse[]
 }
 
 /** The result of a transaction. */
 export interface TxnOutcome extends Branch {
   readonly revision: number
   /** Historical ranges that were read ahead of the transaction. Default: none. */
-  readonly past?: ReadonlyMap<RangeRequest, FoundRange>
+  readonly past?: ReadonlyMap<RangeRequest, RangeResult>
 }
 
 /** Field numbers in a ResponseOp. */
@@ -31,30 +31,30 @@ const RESPONSE_FIELDS = Object.freeze({ range: 1, put: 2, delete: 3, transaction
 
 /** Encodes a TxnResponse by hand, because every Kubernetes write is a transaction and the generic encoder is slow. */
 export function txnResponse(node: EtcdNode, request: TxnRequest, outcome: TxnOutcome): Uint8Array {
-  const responses = new Responses(node, outcome)
-  responses.writeBranch(request, outcome)
-  return responses.writer.finish()
+  const encoder = new ResponseEncoder(node, outcome)
+  encoder.writeBranch(request, outcome)
+  return encoder.writer.finish()
 }
 
 /** Encodes the response to a request that was run as the only step of a transaction. */
 export function stepResponse(node: EtcdNode, op: RequestOp, outcome: TxnOutcome): Uint8Array {
-  const responses = new Responses(node, outcome)
-  responses.writeStep(op, outcome.results[0]!)
-  return responses.writer.finish()
+  const encoder = new ResponseEncoder(node, outcome)
+  encoder.writeStep(op, outcome.results[0]!)
+  return encoder.writer.finish()
 }
 
-class Responses {
+class ResponseEncoder {
   readonly writer = new Writer()
   readonly #outcome: TxnOutcome
   /**
    * The revision that the next step reports. Steps before the first write report the revision preceding the
    * transaction.
    */
-  #current: number
+  #stepRevision: number
 
   constructor(node: EtcdNode, outcome: TxnOutcome) {
     this.#outcome = outcome
-    this.#current = hasWritten(outcome.results) ? outcome.revision - 1 : outcome.revision
+    this.#stepRevision = hasWritten(outcome.results) ? outcome.revision - 1 : outcome.revision
     node.writeHeader(this.writer, outcome.revision)
   }
 
@@ -64,12 +64,12 @@ class Responses {
     const ops = succeeded ? success : failure
     writer.optionalBool(2, succeeded)
     results.forEach((result, i) => {
-      if (writes(result)) this.#current = this.#outcome.revision
+      if (isWrite(result)) this.#stepRevision = this.#outcome.revision
       const op = writer.begin(3)
       const response = writer.begin(RESPONSE_FIELDS[result.type])
       const header = writer.begin(1)
       // As in etcd, the header of a nested transaction is empty.
-      if (result.type !== 'transaction') writer.optionalUint(3, this.#current)
+      if (result.type !== 'transaction') writer.optionalUint(3, this.#stepRevision)
       writer.end(header)
       this.writeStep(ops[i]!, result)
       writer.end(response)
@@ -78,7 +78,7 @@ class Responses {
   }
 
   /** Writes the fields of a step's response after its header. */
-  writeStep(op: RequestOp, result: StepAnswer): void {
+  writeStep(op: RequestOp, result: StepResponse): void {
     const { writer } = this
     switch (result.type) {
       case 'put':
@@ -90,7 +90,7 @@ class Responses {
         return
       case 'range': {
         const range = op.request_range!
-        const { entries, more, count } = this.#outcome.past?.get(range) ?? presentRange(range, result)
+        const { entries, more, count } = this.#outcome.past?.get(range) ?? currentRange(range, result)
         for (const entry of entries) writeKeyValue(writer, 2, entry)
         writer.optionalBool(3, more)
         writer.optionalUint(4, count)
@@ -102,20 +102,20 @@ class Responses {
   }
 }
 
-function presentRange(request: RangeRequest, { entries: given, rest }: ReadAnswer): FoundRange {
+function currentRange(request: RangeRequest, { entries: stored, rest }: ReadResponse): RangeResult {
   const plan = planOf(request)
-  const found = [...given] as readonly KeyEntry[]
-  const { entries, more } = arranged(plan, found)
+  const found = [...stored] as readonly KeyEntry[]
+  const { entries, more } = sortAndLimit(plan, found)
   const count = isCounted(plan) ? (rest?.count ?? 0) : found.length
   return { entries, more: more || rest?.more === true, count }
 }
 
-function writes(result: StepAnswer): boolean {
+function isWrite(result: StepResponse): boolean {
   return result.type === 'put' || (result.type === 'delete' && result.deleted > 0)
 }
 
-function hasWritten(results: readonly StepAnswer[]): boolean {
+function hasWritten(results: readonly StepResponse[]): boolean {
   return results.some((result) =>
-    result.type === 'transaction' ? hasWritten(result.results) : writes(result),
+    result.type === 'transaction' ? hasWritten(result.results) : isWrite(result),
   )
 }

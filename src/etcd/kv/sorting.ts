@@ -50,8 +50,8 @@ export async function sortedRange(
   const limit = plan.limit || Infinity
   const ascending: Compare = tag === VALUE_TAG ? byValue : (a, b) => a.rank - b.rank
   const compare: Compare = plan.isDescending ? (a, b) => ascending(b, a) : ascending
-  const looksUp = !start.query.keysOnly && tag !== VALUE_TAG && limit <= MAX_LOOKUPS
-  const cursor = looksUp ? { ...start, query: { ...start.query, keysOnly: true } } : start
+  const defersValues = !start.query.keysOnly && tag !== VALUE_TAG && limit <= MAX_LOOKUPS
+  const cursor = defersValues ? { ...start, query: { ...start.query, keysOnly: true } } : start
   /** Sorted runs of adjacent pages. Each is less than half as long as the one before it. */
   const runs: { rows: Row[]; bytes: number }[] = []
   const overhead = limit === Infinity ? VIEW_BYTES : COPY_BYTES
@@ -71,29 +71,29 @@ export async function sortedRange(
     if (limit !== Infinity && !page.isLast) rows.forEach(detach)
     push(rows)
     const needed = runs.reduce((sum, { bytes }) => sum + bytes, 0)
-    await job.keepSorted(needed - kept)
+    await job.reserveForSort(needed - kept)
     kept = Math.max(kept, needed)
     while (runs.length > 1 && (page.isLast || runs.at(-2)!.rows.length <= 2 * runs.at(-1)!.rows.length)) {
       const [earlier, later] = runs.splice(-2)
-      const all = await merged(job, earlier!.rows, later!.rows, compare, limit)
+      const all = await mergeRuns(job, earlier!.rows, later!.rows, compare, limit)
       if (all.length === limit) push(all)
       else runs.push({ rows: all, bytes: earlier!.bytes + later!.bytes })
     }
   }
   const { revision, count } = first!
   const { rows } = runs[0]!
-  const parts = looksUp
+  const parts = defersValues
     ? await withValues(job, rows, revision)
-    : await packed(job, rows, plan.keysOnly && tag === VALUE_TAG)
+    : await packRows(job, rows, plan.keysOnly && tag === VALUE_TAG)
   return { revision, parts, more: matches > limit, count: isCounted(plan) ? count : matches }
 }
 
-function rowsOf(pieces: readonly Uint8Array[], rankTag: number): Row[] {
+function rowsOf(chunks: readonly Uint8Array[], rankTag: number): Row[] {
   const rows: Row[] = []
-  for (const piece of pieces) {
-    const reader = new Reader(piece)
+  for (const chunk of chunks) {
+    const reader = new Reader(chunk)
     const { buffer } = reader
-    while (reader.position < piece.length) {
+    while (reader.position < chunk.length) {
       const start = reader.position++
       const end = reader.uint() + reader.position
       let [rank, valueAt, valueLength] = [0, 0, 0]
@@ -119,13 +119,13 @@ function byValue(a: Row, b: Row): number {
 
 /** Copies a row into its own buffer, so that it does not keep its page in memory. */
 function detach(row: Row): void {
-  const own = Buffer.allocUnsafeSlow(row.length)
-  row.buffer.copy(own, 0, row.start, row.start + row.length)
-  row.buffer = own
+  const copy = Buffer.allocUnsafeSlow(row.length)
+  row.buffer.copy(copy, 0, row.start, row.start + row.length)
+  row.buffer = copy
   row.start = 0
 }
 
-async function merged(job: ReadJob, a: Row[], b: Row[], compare: Compare, limit: number): Promise<Row[]> {
+async function mergeRuns(job: ReadJob, a: Row[], b: Row[], compare: Compare, limit: number): Promise<Row[]> {
   if (b.length === 0) return a
   const rows = new Array<Row>(Math.min(limit, a.length + b.length))
   for (let at = 0, i = 0, j = 0; at < rows.length; at++) {
@@ -151,7 +151,7 @@ async function withValues(job: ReadJob, rows: readonly Row[], revision: number):
     const cursor = cursorAt(job, { ...WHOLE_RANGE, from, to: keyAfter(from) }, revision)
     for await (const { entries } of readPages(job, cursor, transcodeRange)) {
       const entry = Buffer.concat(entries)
-      await job.keepSorted(entry.length)
+      await job.reserveForSort(entry.length)
       parts.push(entry)
     }
   }
@@ -159,7 +159,7 @@ async function withValues(job: ReadJob, rows: readonly Row[], revision: number):
 }
 
 /** Groups the rows into parts, which are concatenated only when they are sent. */
-async function packed(job: ReadJob, rows: readonly Row[], dropsValues: boolean): Promise<Part[]> {
+async function packRows(job: ReadJob, rows: readonly Row[], dropsValues: boolean): Promise<Part[]> {
   const parts: Part[] = []
   for (let at = 0; at < rows.length;) {
     const group: Row[] = []
@@ -169,13 +169,13 @@ async function packed(job: ReadJob, rows: readonly Row[], dropsValues: boolean):
       length += row.length
       group.push(row)
     }
-    parts.push({ length, produce: () => [joined(group, length)] })
+    parts.push({ length, produce: () => [concatRows(group, length)] })
     await job.pause()
   }
   return parts
 }
 
-function joined(rows: readonly Row[], bytes: number): Buffer {
+function concatRows(rows: readonly Row[], bytes: number): Buffer {
   const all = Buffer.allocUnsafe(bytes)
   let at = 0
   for (const { buffer, start, length } of rows) at += buffer.copy(all, at, start, start + length)

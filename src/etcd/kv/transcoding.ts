@@ -1,7 +1,7 @@
 import type { UnaryHandler } from '../../rpc/unary-call.ts'
 import { KV_METHODS } from '../../services/kv-methods.ts'
 import { Reader, Writer } from '../../wire/protobuf.ts'
-import { EncodedEntries, type ReadAnswer } from '../../wire/reads.ts'
+import { EncodedEntries, type ReadResponse } from '../../wire/reads.ts'
 import type { CommandResult } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { statusOf } from '../calls.ts'
@@ -15,18 +15,18 @@ import type { RangeRead } from './ranges.ts'
  */
 
 /** Fast path for `KV.Range` on a single key. */
-export function plainGets(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
+export function simpleGetHandler(node: EtcdNode, fallback: UnaryHandler): UnaryHandler {
   return (call) => {
-    const keys = plainFields(call.request, 1)
-    if (keys === undefined || call.request.length > node.parts.maxRequestBytes) return slow(call)
-    const respond = ({ revision, entries: [entry] }: ReadAnswer): void => {
+    const keys = simpleFields(call.request, 1)
+    if (keys === undefined || call.request.length > node.deps.maxRequestBytes) return fallback(call)
+    const respond = ({ revision, entries: [entry] }: ReadResponse): void => {
       const writer = new Writer((entry?.value.length ?? 0) + 256)
       node.writeHeader(writer, revision)
       if (entry !== undefined) {
         writeKeyValue(writer, 2, entry)
         writer.uint(4, 1)
       }
-      call.answer(writer.finish())
+      call.respond(writer.finish())
     }
     const read = { keys, consistency: 'linearizable', revision: 0 } as const
     node.store.submit(KV_METHODS.Get, read, call, respond, (error) => call.fail(statusOf(error)))
@@ -34,15 +34,15 @@ export function plainGets(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
 }
 
 /** Fast path for `KV.Put` with only a key and a value. */
-export function plainPuts(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
+export function simplePutHandler(node: EtcdNode, fallback: UnaryHandler): UnaryHandler {
   return (call) => {
-    const fields = plainFields(call.request, 2)
-    if (fields === undefined || call.request.length > node.parts.maxRequestBytes) return slow(call)
+    const fields = simpleFields(call.request, 2)
+    if (fields === undefined || call.request.length > node.deps.maxRequestBytes) return fallback(call)
     const [key, value] = fields as [Uint8Array, Uint8Array]
     const respond = ({ revision }: CommandResult): void => {
       const writer = new Writer(48)
       node.writeHeader(writer, revision)
-      call.answer(writer.finish())
+      call.respond(writer.finish())
     }
     const command = commandOf(NO_SESSION, { type: 'put', key, value })
     node.store.submit(KV_METHODS.Put, command, call, respond, (error) => call.fail(statusOf(error)))
@@ -53,7 +53,7 @@ export function plainPuts(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
  * Parses a message that consists of exactly fields 1 to `last`, in order, each with non-empty bytes. Returns
  * undefined for any other message.
  */
-function plainFields(message: Uint8Array, last: number): Uint8Array[] | undefined {
+function simpleFields(message: Uint8Array, last: number): Uint8Array[] | undefined {
   const fields: Uint8Array[] = []
   let at = 0
   for (let field = 1; field <= last; field++) {
@@ -106,13 +106,13 @@ function retag(bytes: Buffer, start: number, end: number): void {
  *
  * @param response its entries are overwritten
  */
-export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRead<readonly Uint8Array[]> {
+export function transcodeRange({ revision, entries, rest }: ReadResponse): RangeRead<readonly Uint8Array[]> {
   if (!(entries instanceof EncodedEntries)) throw new TypeError('expected encoded entries in a range response')
   const { more = false, count = 0 } = rest ?? {}
   const { length } = entries
   let lastKey: Uint8Array | undefined
-  const pieces = entries.pieces.map((piece) => {
-    const reader = new Reader(piece)
+  const chunks = entries.chunks.map((chunk) => {
+    const reader = new Reader(chunk)
     const { buffer } = reader
     let end = 0
     while (reader.tag() !== 0) {
@@ -123,9 +123,9 @@ export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRe
       const from = reader.position
       reader.position = from + size
       buffer[end++] = 0x12
-      let left = size
-      for (; left >= 0x80; left >>>= 7) buffer[end++] = (left & 0x7f) | 0x80
-      buffer[end++] = left
+      let remaining = size
+      for (; remaining >= 0x80; remaining >>>= 7) buffer[end++] = (remaining & 0x7f) | 0x80
+      buffer[end++] = remaining
       buffer.copyWithin(end, from, from + size)
       retag(buffer, end, end + size)
       lastKey = buffer.subarray(end, end + size)
@@ -133,7 +133,7 @@ export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRe
     }
     return buffer.subarray(0, end)
   })
-  return { revision, entries: pieces, length, lastKey: lastKey && keyOf(lastKey), more, count }
+  return { revision, entries: chunks, length, lastKey: lastKey && keyOf(lastKey), more, count }
 }
 
 /** Returns the key of an encoded KeyValue. It is the first field in both formats. */

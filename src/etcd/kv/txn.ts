@@ -2,7 +2,7 @@ import type { Comparison, Condition, ConditionSubject, Step, Transaction } from 
 import { transactionProblem } from '../../wire/transaction.ts'
 import type { Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest } from '../messages.ts'
 import { errors } from '../errors.ts'
-import { leaseOfPut } from '../lease.ts'
+import { leaseIdForPut } from '../lease.ts'
 import { keyRangeOf, planOf, uint } from './ranges.ts'
 
 /** Indexed by the `CompareResult` and `CompareTarget` enums. */
@@ -18,19 +18,19 @@ function checkPut({ key, value, lease, ignore_value, ignore_lease }: PutRequest)
 
 /** Translates a transaction. Throws EtcdError if it is invalid. */
 export function transactionOf(request: TxnRequest): Transaction {
-  const transaction = translated(request)
+  const transaction = translate(request)
   if (transactionProblem(transaction) !== undefined) throw errors.duplicateKey
   return transaction
 }
 
 /** Throws EtcdError if a transaction has too many operations. Call this before reading anything for it. */
-export function checkSizes({ compare, success, failure }: TxnRequest, most: number): void {
+export function checkSizes({ compare, success, failure }: TxnRequest, maxOps: number): void {
   const count = Math.max(compare.length, success.length, failure.length)
-  if (count > most) throw errors.tooManyOps
-  for (const { request_txn: nested } of [...success, ...failure]) if (nested) checkSizes(nested, most - count)
+  if (count > maxOps) throw errors.tooManyOps
+  for (const { request_txn: nested } of [...success, ...failure]) if (nested) checkSizes(nested, maxOps - count)
 }
 
-function translated({ compare, success, failure }: TxnRequest): Transaction {
+function translate({ compare, success, failure }: TxnRequest): Transaction {
   return {
     conditions: compare.map(conditionOf),
     then: success.map(stepOf),
@@ -43,7 +43,7 @@ function stepOf(op: RequestOp): Step {
     return { type: 'range', revision: uint(op.request_range.revision), ...planOf(op.request_range).query }
   if (op.request_put) return putOf(op.request_put)
   if (op.request_delete_range) return deletionOf(op.request_delete_range)
-  if (op.request_txn) return { type: 'transaction', ...translated(op.request_txn) }
+  if (op.request_txn) return { type: 'transaction', ...translate(op.request_txn) }
   throw errors.keyNotFound
 }
 
@@ -51,7 +51,7 @@ function stepOf(op: RequestOp): Step {
 export function putOf(request: PutRequest): Extract<Step, { type: 'put' }> {
   checkPut(request)
   const { key, value, prev_kv: previous, ignore_value: keepsValue, ignore_lease: keepsLease } = request
-  return { type: 'put', key, value, lease: leaseOfPut(request.lease), previous, keepsValue, keepsLease }
+  return { type: 'put', key, value, lease: leaseIdForPut(request.lease), previous, keepsValue, keepsLease }
 }
 
 function deletionOf(request: DeleteRangeRequest): Step {
@@ -75,7 +75,7 @@ export function conditionOf(compare: Compare): Condition {
   }
   const operand = BigInt(operands[subject] ?? '0')
   const isLease = subject === 'lease'
-  if (operand >= 0n && (isLease || operand < UNREACHED))
+  if (operand >= 0n && (isLease || operand < UNREACHABLE))
     return { from, to, subject, comparison, with: isLease ? operand : Number(operand) }
   // The result is constant: every stored number is greater than a negative operand and less than an unreachably large
   // one.
@@ -85,8 +85,8 @@ export function conditionOf(compare: Compare): Condition {
     to,
     subject: 'version',
     comparison: holds ? 'notEqual' : 'equal',
-    with: Number(UNREACHED),
+    with: Number(UNREACHABLE),
   }
 }
 
-const UNREACHED = BigInt(Number.MAX_SAFE_INTEGER)
+const UNREACHABLE = BigInt(Number.MAX_SAFE_INTEGER)

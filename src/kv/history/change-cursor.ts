@@ -1,18 +1,18 @@
 import type { KeyIndex } from '../index/key-index.ts'
-import { LookBack, type Replaced } from '../index/replaced.ts'
+import { HistorySearch, type UndoLog } from '../index/replaced.ts'
 import { damaged, numberedKey, Prefix } from '../layout.ts'
 import type { NewRows } from '../rows/new-rows.ts'
 import type { RowDirectory } from '../rows/row-directory.ts'
 import type { Rows } from '../rows/rows.ts'
-import type { ChangeRead, TakeChange } from '../types.ts'
+import type { ChangeRead, ChangeCallback } from '../types.ts'
 
 /** The cost of reading a row and of delivering a change, in bytes of the read budget. */
 const ROW_BYTES = 8 * 1024
 const CHANGE_BYTES = 64
 
-export interface CursorParts {
+export interface CursorDeps {
   readonly index: KeyIndex
-  readonly replaced: Replaced
+  readonly undoLog: UndoLog
   readonly directory: RowDirectory
   readonly rows: Rows
   readonly newRows: NewRows
@@ -30,63 +30,63 @@ export interface CursorParts {
  * nothing from after the compaction, so their contents are always older than the next change.
  */
 export class ChangeCursor implements ChangeRead {
-  readonly #parts: CursorParts
+  readonly #deps: CursorDeps
   /** The next change is in this row or a later one, and not before this position. */
   #row = 0
   #position = 0
   /** The number of the next change's record in `undoLog`. Every change has one, in the same order. */
-  #line = 0
+  #undoNumber = 0
   /** A lower bound on the revision of the next change. */
   #next = 0
-  #shown = 0
+  #delivered = 0
   #lastCopy: object
 
   /**
    * @param revision the first revision to deliver: after the compaction, and at most one past the latest
    * @param delivered how many of its changes to skip
    */
-  constructor(parts: CursorParts, revision: number, shown: number) {
-    this.#parts = parts
-    this.#lastCopy = parts.lastCopy()
-    this.#seek(revision, shown)
+  constructor(deps: CursorDeps, revision: number, delivered: number) {
+    this.#deps = deps
+    this.#lastCopy = deps.lastCopy()
+    this.#seek(revision, delivered)
   }
 
-  #seek(revision: number, shown: number): void {
-    const { index, replaced, directory } = this.#parts
-    this.#shown = shown
-    this.#line = replaced.first(revision)
-    if (shown > 0) this.#line = replaced.after(this.#line, shown)
-    if (this.#line >= replaced.end) {
-      this.#goToEnd()
+  #seek(revision: number, delivered: number): void {
+    const { index, undoLog, directory } = this.#deps
+    this.#delivered = delivered
+    this.#undoNumber = undoLog.first(revision)
+    if (delivered > 0) this.#undoNumber = undoLog.after(this.#undoNumber, delivered)
+    if (this.#undoNumber >= undoLog.end) {
+      this.#seekToEnd()
       return
     }
     // Not always `revision`: an empty store has a revision without changes, and so does a gap between two clusters.
-    const first = replaced.record(this.#line)
-    this.#next = Math.min(first.revision, this.#parts.newest() + 1)
-    const search = new LookBack({ index, replaced }, first.cell, first.revision)
-    let place = search.step()
-    while (place === undefined) place = search.step()
-    this.#row = directory.number(place >>> 4)
-    this.#position = place & 15
+    const first = undoLog.record(this.#undoNumber)
+    this.#next = Math.min(first.revision, this.#deps.newest() + 1)
+    const search = new HistorySearch({ index, undoLog }, first.cell, first.revision)
+    let location = search.step()
+    while (location === undefined) location = search.step()
+    this.#row = directory.number(location >>> 4)
+    this.#position = location & 15
   }
 
   get next(): number {
     return this.#next
   }
 
-  get shown(): number {
-    return this.#shown
+  get delivered(): number {
+    return this.#delivered
   }
 
-  advance(maxBytes: number, take: TakeChange, before = Infinity): boolean {
-    const { newRows, replaced, rows } = this.#parts
-    const newest = this.#parts.newest()
-    this.#passCopy()
+  advance(maxBytes: number, onChange: ChangeCallback, before = Infinity): boolean {
+    const { newRows, undoLog, rows } = this.#deps
+    const newest = this.#deps.newest()
+    this.#skipCopy()
     let budget = maxBytes
     let isFirst = true
     for (; this.#row <= newRows.last; this.#row++, this.#position = 0) {
       budget -= ROW_BYTES
-      const row = rows.numbered(this.#row)
+      const row = rows.byNumber(this.#row)
       while (row?.next()) {
         const { revision, position } = row
         if (position < this.#position || revision < this.#next) continue
@@ -95,13 +95,13 @@ export class ChangeCursor implements ChangeRead {
         if (revision > newest) return false
         if (revision !== this.#next)
           throw damaged(numberedKey(Prefix.Row, this.#row), `changes are missing before revision ${revision}`)
-        if (!isFirst && (budget < 0 || (this.#shown === 0 && revision >= before))) return true
+        if (!isFirst && (budget < 0 || (this.#delivered === 0 && revision >= before))) return true
         isFirst = false
         this.#position = position + 1
-        this.#shown++
+        this.#delivered++
         budget -= CHANGE_BYTES + (row.value?.length ?? 0)
-        take(row, replaced.record(this.#line).place)
-        this.#line = replaced.after(this.#line)
+        onChange(row, undoLog.record(this.#undoNumber).location)
+        this.#undoNumber = undoLog.after(this.#undoNumber)
       }
       // This row is still open, so the next changes will be appended to it.
       if (this.#row === newRows.open) break
@@ -111,32 +111,32 @@ export class ChangeCursor implements ChangeRead {
   }
 
   skip(): number {
-    this.#passCopy()
-    const count = this.#parts.replaced.countFrom(this.#line)
-    if (count > 0) this.#goToEnd()
+    this.#skipCopy()
+    const count = this.#deps.undoLog.countFrom(this.#undoNumber)
+    if (count > 0) this.#seekToEnd()
     return count
   }
 
-  #passCopy(): void {
-    const copy = this.#parts.lastCopy()
+  #skipCopy(): void {
+    const copy = this.#deps.lastCopy()
     if (copy === this.#lastCopy) return
     this.#lastCopy = copy
     this.#seek(copy.revision + 1, 0)
   }
 
-  #goToEnd(): void {
-    const { newRows, replaced } = this.#parts
-    this.#line = replaced.end
-    this.#next = this.#parts.newest() + 1
-    this.#shown = this.#position = 0
+  #seekToEnd(): void {
+    const { newRows, undoLog } = this.#deps
+    this.#undoNumber = undoLog.end
+    this.#next = this.#deps.newest() + 1
+    this.#delivered = this.#position = 0
     this.#row = newRows.open ?? newRows.last + 1
   }
 
   /** Called once all changes of a revision have been delivered. Skips revisions without changes. */
   #endRevision(): void {
-    const { replaced } = this.#parts
-    const next = this.#line < replaced.end ? replaced.record(this.#line).revision : Infinity
-    this.#next = Math.min(next, this.#parts.newest() + 1)
-    this.#shown = 0
+    const { undoLog } = this.#deps
+    const next = this.#undoNumber < undoLog.end ? undoLog.record(this.#undoNumber).revision : Infinity
+    this.#next = Math.min(next, this.#deps.newest() + 1)
+    this.#delivered = 0
   }
 }

@@ -1,11 +1,11 @@
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { optionalUintSize } from '../../wire/protobuf.ts'
-import { EncodedEntries, ANSWER_OVERHEAD_BYTES } from '../../wire/reads.ts'
+import { EncodedEntries, RESPONSE_OVERHEAD_BYTES } from '../../wire/reads.ts'
 import type { RangeQuery } from '../../wire/range.ts'
-import type { LookBack } from '../index/replaced.ts'
+import type { HistorySearch } from '../index/replaced.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
-import type { RangeFound, RangeRead } from '../types.ts'
+import type { RangeReadResult, RangeRead } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
 
 /** The cost of a search step and of reading a row, in bytes of the read budget. */
@@ -17,7 +17,7 @@ const ROW_BYTES = 8 * 1024
  * deletion has version 0. The read may span several event loop turns, and ends early if history is compacted in the
  * meantime.
  */
-export class ChangesReading implements RangeRead {
+export class KeyHistoryReader implements RangeRead {
   readonly #store: StoreRevisions
   readonly #space: KeySpace
   readonly #query: RangeQuery
@@ -25,7 +25,7 @@ export class ChangesReading implements RangeRead {
   readonly #entries: EncodedEntries
   /** The next change to return is the one that was current at this revision. */
   #next: number
-  #search: LookBack | undefined
+  #search: HistorySearch | undefined
   /** The compacted revision when the search started. Another compaction may remove the key. */
   #compacted = 0
 
@@ -40,10 +40,10 @@ export class ChangesReading implements RangeRead {
     this.#query = query
     this.#revision = revision
     this.#next = query.maxModRevision === 0 ? revision : Math.min(revision, query.maxModRevision)
-    this.#entries = new EncodedEntries(maxBytes - ANSWER_OVERHEAD_BYTES - optionalUintSize(revision))
+    this.#entries = new EncodedEntries(maxBytes - RESPONSE_OVERHEAD_BYTES - optionalUintSize(revision))
   }
 
-  advance(maxBytes: number): RangeFound | ErrorDetail | undefined {
+  advance(maxBytes: number): RangeReadResult | ErrorDetail | undefined {
     const refusal = pastRefusal(this.#store, this.#revision)
     if (refusal !== undefined) return refusal
     const { compactedRevision } = this.#store
@@ -53,25 +53,25 @@ export class ChangesReading implements RangeRead {
     for (let budget = maxBytes; this.#next >= oldest;) {
       if (budget < 0) return undefined
       budget -= STEP_BYTES
-      this.#search ??= this.#space.lookBack(this.#space.findAny(this.#query.from), this.#next)
-      const place = this.#search.step()
-      if (place === undefined) continue
-      if (place === 0) break
-      const change = this.#space.changeAt(place)
+      this.#search ??= this.#space.searchHistory(this.#space.findAny(this.#query.from), this.#next)
+      const location = this.#search.step()
+      if (location === undefined) continue
+      if (location === 0) break
+      const change = this.#space.changeAt(location)
       const { revision, value } = change
       const isKept =
         revision >= this.#query.minModRevision && (value !== undefined || revision > compactedRevision)
       if (!isKept) break
       budget -= ROW_BYTES + (value?.length ?? 0)
       const isFull = this.#query.limit > 0 && this.#entries.length === this.#query.limit
-      if (isFull || !this.#entries.addEntry(entryOf(change), this.#query.keysOnly)) return this.#found(true)
+      if (isFull || !this.#entries.addEntry(entryOf(change), this.#query.keysOnly)) return this.#result(true)
       this.#next = revision - 1
-      this.#search.aim(this.#next)
+      this.#search.retarget(this.#next)
     }
-    return this.#found(false)
+    return this.#result(false)
   }
 
-  #found(more: boolean): RangeFound {
+  #result(more: boolean): RangeReadResult {
     return { revision: this.#revision, entries: this.#entries, rest: { more, count: 0 } }
   }
 }

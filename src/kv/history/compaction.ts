@@ -28,7 +28,7 @@ export class Compaction {
     if (revision > current) return false
     if (revision > this.#revision) {
       this.#revision = revision
-      this.#marks.forget(revision)
+      this.#marks.trim(revision)
     }
     return true
   }

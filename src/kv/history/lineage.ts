@@ -3,7 +3,7 @@ import { Reader, Writer } from '../../wire/protobuf.ts'
 import type { ClusterRef } from '../../wire/types.ts'
 
 /** The maximum number of ancestors that a cluster reports to others. A cluster might be restored every night. */
-const MAX_NAMED_ANCESTORS = 64
+const MAX_REPORTED_ANCESTORS = 64
 
 /**
  * A cluster whose state another one inherited, through a restore, a promotion or `recover --force-new-cluster`. Both
@@ -63,8 +63,8 @@ export class Lineage {
   }
 
   /** The ancestors that the cluster reports to clients and standbys, newest first. */
-  get namedAncestors(): readonly ClusterRef[] {
-    return this.ancestors.slice(-MAX_NAMED_ANCESTORS).reverse()
+  get reportedAncestors(): readonly ClusterRef[] {
+    return this.ancestors.slice(-MAX_REPORTED_ANCESTORS).reverse()
   }
 
   /** The first revision at or after this one that is not in a gap. */
@@ -111,12 +111,12 @@ export class Lineage {
 function encode(ancestors: readonly Ancestor[], identity: Uint8Array | undefined): Uint8Array {
   const writer = new Writer(ancestors.length * 48)
   for (const ancestor of ancestors) {
-    const begun = writer.begin(1)
+    const start = writer.begin(1)
     writer.bytes(1, ancestor.clusterId)
     writer.uint(2, ancestor.lastRevision)
     writer.uint(3, ancestor.firstRevision)
     if (ancestor.identity !== undefined) writer.bytes(4, ancestor.identity)
-    writer.end(begun)
+    writer.end(start)
   }
   if (identity !== undefined) writer.bytes(2, identity)
   return writer.finish()

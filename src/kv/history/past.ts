@@ -1,6 +1,6 @@
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/error-detail.ts'
-import { answerTooLarge, futureRevision, AnswerSize } from '../../wire/reads.ts'
-import type { LookBack } from '../index/replaced.ts'
+import { responseTooLarge, futureRevision, ResponseSize } from '../../wire/reads.ts'
+import type { HistorySearch } from '../index/replaced.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
 import type { KeyEntry, PastRead, StateMachine } from '../types.ts'
@@ -13,16 +13,16 @@ const ROW_BYTES = 16 * 1024
 export type StoreRevisions = Pick<StateMachine, 'revision' | 'compactedRevision' | 'lineage'>
 
 /** Reads keys as of a revision. The past cannot change, so the read may span several event loop turns. */
-export class PastReading implements PastRead {
+export class PastReader implements PastRead {
   readonly #store: StoreRevisions
   readonly #space: KeySpace
   readonly #keys: readonly Uint8Array[]
   readonly #revision: number
   readonly #maxBytes: number
   readonly #found: (KeyEntry | undefined)[] = []
-  readonly #size: AnswerSize
+  readonly #size: ResponseSize
   /** The search for the next key, if one is in progress. */
-  #search: LookBack | undefined
+  #search: HistorySearch | undefined
 
   /** @param maxBytes the maximum response size, in bytes */
   constructor(
@@ -37,7 +37,7 @@ export class PastReading implements PastRead {
     this.#keys = keys
     this.#revision = revision
     this.#maxBytes = maxBytes
-    this.#size = new AnswerSize(revision, maxBytes)
+    this.#size = new ResponseSize(revision, maxBytes)
   }
 
   advance(maxBytes: number): readonly (KeyEntry | undefined)[] | ErrorDetail | undefined {
@@ -47,21 +47,21 @@ export class PastReading implements PastRead {
       // The first step is free: most reads are for a single key that has changed only a few times since.
       if (bytes > 0 && bytes >= maxBytes) return undefined
       const key = this.#keys[this.#found.length]!
-      this.#search ??= this.#space.lookBack(this.#space.findAny(key), this.#revision)
-      const place = this.#search.step()
+      this.#search ??= this.#space.searchHistory(this.#space.findAny(key), this.#revision)
+      const location = this.#search.step()
       bytes += STEP_BYTES
-      if (place === undefined) continue
-      const found = place === 0 ? undefined : this.#entry(key, place)
+      if (location === undefined) continue
+      const found = location === 0 ? undefined : this.#entry(key, location)
       this.#search = undefined
-      if (!this.#size.fits(found)) return invalid(answerTooLarge(this.#maxBytes))
+      if (!this.#size.fits(found)) return invalid(responseTooLarge(this.#maxBytes))
       bytes += ROW_BYTES + (found?.value.length ?? 0)
       this.#found.push(found)
     }
     return this.#found
   }
 
-  #entry(key: Uint8Array, place: number): KeyEntry | undefined {
-    const change = this.#space.changeAt(place)
+  #entry(key: Uint8Array, location: number): KeyEntry | undefined {
+    const change = this.#space.changeAt(location)
     return change.value && { ...entryOf(change), key, value: Buffer.from(change.value) }
   }
 }
@@ -69,17 +69,17 @@ export class PastReading implements PastRead {
 /** Returns a refusal if a revision cannot be read, or undefined if it can. */
 export function pastRefusal(
   { revision, compactedRevision, lineage }: StoreRevisions,
-  asked: number,
+  requested: number,
 ): ErrorDetail | undefined {
   const oldestRevision = lineage.beyondGap(compactedRevision)
-  if (asked < compactedRevision) {
-    const message = `revision ${asked} has been compacted: the oldest available revision is ${oldestRevision}`
+  if (requested < compactedRevision) {
+    const message = `revision ${requested} has been compacted: the oldest available revision is ${oldestRevision}`
     return { ...refusal('COMPACTED', message), oldestRevision }
   }
-  const readable = lineage.beyondGap(asked)
-  if (readable !== asked)
-    return { ...refusal('COMPACTED', notInherited(asked, readable)), oldestRevision: readable }
-  return asked <= revision ? undefined : refusalFor('FUTURE_REVISION', futureRevision(asked, revision))
+  const readable = lineage.beyondGap(requested)
+  if (readable !== requested)
+    return { ...refusal('COMPACTED', notInheritedMessage(requested, readable)), oldestRevision: readable }
+  return requested <= revision ? undefined : refusalFor('FUTURE_REVISION', futureRevision(requested, revision))
 }
 
 /**
@@ -87,7 +87,7 @@ export function pastRefusal(
  *
  * @param next the first revision after the gap
  */
-export function notInherited(revision: number, next: number): string {
+export function notInheritedMessage(revision: number, next: number): string {
   return (
     `revision ${revision} is not available: this cluster inherited another cluster's state without that revision, ` + `and continues from revision ${next}. Read the keys again`
   )

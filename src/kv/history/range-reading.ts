@@ -1,11 +1,11 @@
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { optionalUintSize } from '../../wire/protobuf.ts'
-import { EncodedEntries, ANSWER_OVERHEAD_BYTES } from '../../wire/reads.ts'
+import { EncodedEntries, RESPONSE_OVERHEAD_BYTES } from '../../wire/reads.ts'
 import { type KeyRange, type RangeQuery, keyAfter, prefixEnd } from '../../wire/range.ts'
-import type { LookBack } from '../index/replaced.ts'
+import type { HistorySearch } from '../index/replaced.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
-import type { RangeFound, RangeRead } from '../types.ts'
+import type { RangeReadResult, RangeRead } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
 
 /**
@@ -24,7 +24,7 @@ const NEWEST = -1
  * Reads a range of keys as of one revision. The read may span several event loop turns, because later writes cannot
  * change the state at that revision.
  */
-export class RangeReading implements RangeRead {
+export class RangeReader implements RangeRead {
   readonly #store: StoreRevisions
   readonly #space: KeySpace
   readonly #query: RangeQuery
@@ -35,12 +35,12 @@ export class RangeReading implements RangeRead {
   /**
    * The part of the range that remains to be collected, and the part that remains to be counted. Undefined once done.
    */
-  #left: KeyRange | undefined
+  #remaining: KeyRange | undefined
   #toCount: Uint8Array | undefined
   /** The bytes that may still be read in this turn. The turn ends when this drops below 0. */
   #budget = 0
   /** The search for the next key's past state, if it spans several turns. */
-  #search: LookBack | undefined
+  #search: HistorySearch | undefined
 
   /**
    * @param revision the revision to read at
@@ -51,52 +51,52 @@ export class RangeReading implements RangeRead {
     this.#space = space
     this.#query = query
     this.#revision = revision
-    this.#entries = new EncodedEntries(maxBytes - ANSWER_OVERHEAD_BYTES - optionalUintSize(revision))
+    this.#entries = new EncodedEntries(maxBytes - RESPONSE_OVERHEAD_BYTES - optionalUintSize(revision))
     const { from, to, countOnly, total } = query
-    if (!countOnly) this.#left = { from, to }
+    if (!countOnly) this.#remaining = { from, to }
     if (countOnly || total) this.#toCount = from
   }
 
-  advance(maxBytes: number): RangeFound | ErrorDetail | undefined {
+  advance(maxBytes: number): RangeReadResult | ErrorDetail | undefined {
     const refusal = pastRefusal(this.#store, this.#revision)
     if (refusal !== undefined) return refusal
     this.#budget = maxBytes
-    while (this.#left !== undefined) {
+    while (this.#remaining !== undefined) {
       if (this.#budget < 0) return undefined
-      this.#gather(this.#left)
+      this.#collect(this.#remaining)
     }
     while (this.#toCount !== undefined) {
       if (this.#budget < 0) return undefined
-      this.#countOn({ from: this.#toCount, to: this.#query.to })
+      this.#countKeys({ from: this.#toCount, to: this.#query.to })
     }
     const rest = { more: this.#more, count: this.#count }
     return { revision: this.#revision, entries: this.#entries, rest }
   }
 
   /** Collects entries until the budget is spent, or until the next keys are folded into a common prefix. */
-  #gather(range: KeyRange): void {
+  #collect(range: KeyRange): void {
     const { reverse } = this.#query
     let isFirst = true
     for (const cells of this.#candidates(range)) {
       for (const cell of cells) {
-        const place = this.#placeOf(cell)
-        if (place === undefined || (!isFirst && this.#budget < 0)) {
+        const location = this.#locationOf(cell)
+        if (location === undefined || (!isFirst && this.#budget < 0)) {
           // Resume at this key.
           const key = this.#space.key(cell)
-          this.#left = reverse ? { ...range, to: keyAfter(key) } : { ...range, from: key }
+          this.#remaining = reverse ? { ...range, to: keyAfter(key) } : { ...range, from: key }
           return
         }
         isFirst = false
-        if (!this.#existed(cell, place)) continue
-        const folder = this.#folderOf(cell)
-        const fits = folder === undefined ? this.#add(cell, place) : this.#addFolder(folder)
-        if (fits && folder === undefined) continue
+        if (!this.#existed(cell, location)) continue
+        const commonPrefix = this.#commonPrefixOf(cell)
+        const fits = commonPrefix === undefined ? this.#add(cell, location) : this.#addCommonPrefix(commonPrefix)
+        if (fits && commonPrefix === undefined) continue
         this.#more = !fits
-        this.#left = fits ? rangeBeyond(range, folder!, reverse) : undefined
+        this.#remaining = fits ? rangeAfter(range, commonPrefix!, reverse) : undefined
         return
       }
     }
-    this.#left = undefined
+    this.#remaining = undefined
   }
 
   /** The cells that may match the query, in the requested order. */
@@ -109,23 +109,23 @@ export class RangeReading implements RangeRead {
     return this.#space.within(range, reverse, !this.#isLatest)
   }
 
-  #addFolder(name: Buffer): boolean {
+  #addCommonPrefix(name: Buffer): boolean {
     return !this.#isFull && this.#entries.add(NO_VALUE, 0, 0, 0, 0n, name)
   }
 
   /** Adds the entry of a key that existed, if it matches the query. Returns false if there is no room for it. */
-  #add(cell: number, place: number): boolean {
+  #add(cell: number, location: number): boolean {
     const { keysOnly } = this.#query
-    if (place === NEWEST) {
-      const { createRevision, modRevision } = this.#space.numbers(cell)
-      if (!this.#wants(createRevision, modRevision)) return true
+    if (location === NEWEST) {
+      const { createRevision, modRevision } = this.#space.metadata(cell)
+      if (!this.#matches(createRevision, modRevision)) return true
       if (this.#isFull) return false
       if (!keysOnly) this.#budget -= this.#space.size(cell) + (this.#space.isCached(cell) ? 0 : ROW_BYTES)
       return this.#space.encode(cell, keysOnly, this.#entries)
     }
-    const entry = entryOf(this.#space.changeAt(place))
+    const entry = entryOf(this.#space.changeAt(location))
     this.#budget -= ROW_BYTES + entry.value.length
-    if (!this.#wants(entry.createRevision, entry.modRevision)) return true
+    if (!this.#matches(entry.createRevision, entry.modRevision)) return true
     return !this.#isFull && this.#entries.addEntry(entry, keysOnly)
   }
 
@@ -134,12 +134,12 @@ export class RangeReading implements RangeRead {
     return this.#query.limit > 0 && this.#entries.length === this.#query.limit
   }
 
-  #existed(cell: number, place: number): boolean {
-    return place === NEWEST ? !this.#space.isDeleted(cell) : this.#space.exists(place)
+  #existed(cell: number, location: number): boolean {
+    return location === NEWEST ? !this.#space.isDeleted(cell) : this.#space.exists(location)
   }
 
   /** The common prefix that this key is folded into, or undefined if it is not folded. */
-  #folderOf(cell: number): Buffer | undefined {
+  #commonPrefixOf(cell: number): Buffer | undefined {
     const { delimiter, foldAfter } = this.#query
     if (delimiter.length === 0) return undefined
     const key = this.#space.key(cell)
@@ -147,7 +147,7 @@ export class RangeReading implements RangeRead {
     return at < 0 ? undefined : key.subarray(0, at + delimiter.length)
   }
 
-  #wants(createRevision: number, modRevision: number): boolean {
+  #matches(createRevision: number, modRevision: number): boolean {
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = this.#query
     return (
       modRevision >= minModRevision &&
@@ -158,7 +158,7 @@ export class RangeReading implements RangeRead {
   }
 
   /** Counts keys until the budget is spent. */
-  #countOn(range: KeyRange): void {
+  #countKeys(range: KeyRange): void {
     this.#toCount = undefined
     if (this.#isLatest) {
       this.#count += this.#space.count(range.from, range.to)
@@ -167,13 +167,13 @@ export class RangeReading implements RangeRead {
     let isFirst = true
     for (const cells of this.#space.within(range, false, true)) {
       for (const cell of cells) {
-        const place = this.#placeOf(cell)
-        if (place === undefined || (!isFirst && this.#budget < 0)) {
+        const location = this.#locationOf(cell)
+        if (location === undefined || (!isFirst && this.#budget < 0)) {
           this.#toCount = this.#space.key(cell)
           return
         }
         isFirst = false
-        if (this.#existed(cell, place)) this.#count++
+        if (this.#existed(cell, location)) this.#count++
       }
     }
   }
@@ -187,11 +187,11 @@ export class RangeReading implements RangeRead {
    * The location of the change that was current for a key at the revision: 0 if there was none, or undefined if the
    * search needs more steps.
    */
-  #placeOf(cell: number): number | undefined {
+  #locationOf(cell: number): number | undefined {
     this.#budget -= KEY_BYTES
     if (this.#space.revision(cell) <= this.#revision) return NEWEST
     this.#budget -= STEP_BYTES
-    this.#search ??= this.#space.lookBack(cell, this.#revision)
+    this.#search ??= this.#space.searchHistory(cell, this.#revision)
     const found = this.#search.step()
     if (found !== undefined) this.#search = undefined
     return found
@@ -199,8 +199,8 @@ export class RangeReading implements RangeRead {
 }
 
 /** The rest of a range after a common prefix. */
-function rangeBeyond({ from, to }: KeyRange, folder: Buffer, reverse: boolean): KeyRange | undefined {
-  if (reverse) return { from, to: folder }
-  const end = prefixEnd(folder)
+function rangeAfter({ from, to }: KeyRange, commonPrefix: Buffer, reverse: boolean): KeyRange | undefined {
+  if (reverse) return { from, to: commonPrefix }
+  const end = prefixEnd(commonPrefix)
   return end === undefined ? undefined : { from: end, to }
 }

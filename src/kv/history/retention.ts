@@ -14,7 +14,7 @@ export interface RetentionPolicy {
 }
 
 /** The space used by readable history. */
-export interface HistoryUse {
+export interface HistoryUsage {
   /** The size of all changes since the compaction, in bytes. */
   readonly bytes: number
   /** The approximate memory used by their index, in bytes. */
@@ -39,7 +39,7 @@ export interface RetentionState {
 export function compactionTarget(policy: RetentionPolicy, state: RetentionState): number {
   const { revision, clusterTimeMs, historyBytes, marks, lineage, revisionWithinIndex } = state
   const { maxHistoryBytes, maxIndexBytes = Infinity } = policy
-  const beyondBoth = Math.min(
+  const byCountAndAge = Math.min(
     // Gaps are not counted, or a restored cluster would lose its older history on its first write.
     lineage.revisionOf(lineage.ordinal(revision) - policy.historyRevisions),
     marks.revisionAt(clusterTimeMs - policy.historyMs),
@@ -49,5 +49,5 @@ export function compactionTarget(policy: RetentionPolicy, state: RetentionState)
   // The latest revision is always kept, however large: its writer may read it, and it is still being sent to
   // watchers.
   const beforeNewest = lineage.revisionOf(lineage.ordinal(revision) - 1)
-  return Math.max(0, Math.min(Math.max(beyondBoth, withinBytes, withinIndex), beforeNewest))
+  return Math.max(0, Math.min(Math.max(byCountAndAge, withinBytes, withinIndex), beforeNewest))
 }

@@ -7,16 +7,16 @@ export interface RevisionMark {
 }
 
 /** The maximum number of marks. */
-const MOST = 256
+const MAX_MARKS = 256
 
 /** The first mark of every store. */
-const BEGINNING: RevisionMark = Object.freeze({ clusterTimeMs: 0, revision: 0, historyBytes: 0 })
+const INITIAL_MARK: RevisionMark = Object.freeze({ clusterTimeMs: 0, revision: 0, historyBytes: 0 })
 
 /**
  * The minimum number of marks once there have been enough timestamps. They are spread evenly over the time they
  * cover.
  */
-const LEAST = MOST / 2
+const MIN_MARKS = MAX_MARKS / 2
 
 /**
  * Tracks the age of revisions, as far back as history goes. Marks are added at log timestamps. Their number is
@@ -30,7 +30,7 @@ export class RevisionMarks {
 
   /** @param marks from `list`; empty for an empty store */
   constructor(marks: readonly RevisionMark[] = []) {
-    this.#marks = marks.length === 0 ? [BEGINNING] : marks
+    this.#marks = marks.length === 0 ? [INITIAL_MARK] : marks
   }
 
   /** All marks, oldest first. */
@@ -42,15 +42,15 @@ export class RevisionMarks {
   add(mark: RevisionMark): void {
     const last = this.#marks.at(-1)!
     const first = this.#marks[0]!
-    const isNear = (what: 'clusterTimeMs' | 'historyBytes'): boolean =>
-      (mark[what] - last[what]) * LEAST < mark[what] - first[what]
+    const isNear = (field: 'clusterTimeMs' | 'historyBytes'): boolean =>
+      (mark[field] - last[field]) * MIN_MARKS < mark[field] - first[field]
     if (mark.revision === last.revision || (isNear('clusterTimeMs') && isNear('historyBytes'))) return
     const marks = [...this.#marks, mark]
-    this.#marks = marks.length > MOST ? marks.filter((_, i) => i % 2 === 0) : marks
+    this.#marks = marks.length > MAX_MARKS ? marks.filter((_, i) => i % 2 === 0) : marks
   }
 
   /** Drops the marks that a compaction has made obsolete. */
-  forget(revision: number): void {
+  trim(revision: number): void {
     const last = this.#marks.findLastIndex((mark) => mark.revision <= revision)
     this.#marks = this.#marks.slice(last)
   }

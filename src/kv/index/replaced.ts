@@ -1,12 +1,12 @@
 import type { KeyIndex } from './key-index.ts'
 
 /** Records are stored in chunks of this size, so that their memory can be freed a chunk at a time. */
-const PIECE = 2 ** 14
+const CHUNK_SIZE = 2 ** 14
 
 /** A reference to a record is its number truncated to 32 bits. 0 means no record. */
 const WRAP = 2 ** 32
 
-interface Piece {
+interface Chunk {
   readonly cells: Uint32Array
   readonly locations: Uint32Array
   readonly older: Uint32Array
@@ -19,11 +19,11 @@ interface Piece {
 }
 
 /** Describes a change that a newer one replaced. */
-export interface ReplacedChange {
+export interface UndoRecord {
   /** The key's cell. */
   readonly cell: number
   /** The location of the replaced change, or 0 if the key did not exist. */
-  readonly place: number
+  readonly location: number
   /** The revision of the change that replaced it. */
   readonly revision: number
 }
@@ -35,8 +35,8 @@ export interface ReplacedChange {
  *
  * A record is identified by its `number`, which only grows, or by its `ref`, the low 32 bits of that number.
  */
-export class Replaced {
-  #pieces: Piece[] = []
+export class UndoLog {
+  #chunks: Chunk[] = []
   /** The number of the first record in `#chunks`, a multiple of CHUNK_SIZE. */
   #start: number
   #head: number
@@ -44,7 +44,7 @@ export class Replaced {
 
   /** @param first the number of the first record */
   constructor(first = 1) {
-    this.#start = first - (first % PIECE)
+    this.#start = first - (first % CHUNK_SIZE)
     this.#head = this.#end = first
   }
 
@@ -65,32 +65,32 @@ export class Replaced {
    * @param older the key's newest record, as returned by `push`, or 0 if it has none
    * @returns a reference to the new record, to pass as `older` next time
    */
-  push(cell: number, place: number, revision: number, older: number): number {
+  push(cell: number, location: number, revision: number, older: number): number {
     // Skip the number whose reference would be 0, which means no record.
     if (this.#end % WRAP === 0) this.#write(0, 0, revision, 0)
-    this.#write(cell, place, revision, older)
+    this.#write(cell, location, revision, older)
     return (this.#end - 1) % WRAP
   }
 
-  #write(cell: number, place: number, revision: number, older: number): void {
-    const at = this.#end % PIECE
-    if (at === 0 || this.#pieces.length === 0) {
-      this.#pieces.push({
-        cells: new Uint32Array(PIECE),
-        locations: new Uint32Array(PIECE),
-        older: new Uint32Array(PIECE),
-        revisions: new Uint16Array(PIECE),
+  #write(cell: number, location: number, revision: number, older: number): void {
+    const at = this.#end % CHUNK_SIZE
+    if (at === 0 || this.#chunks.length === 0) {
+      this.#chunks.push({
+        cells: new Uint32Array(CHUNK_SIZE),
+        locations: new Uint32Array(CHUNK_SIZE),
+        older: new Uint32Array(CHUNK_SIZE),
+        revisions: new Uint16Array(CHUNK_SIZE),
         firstRevision: revision,
       })
     }
-    const piece = this.#pieces.at(-1)!
-    piece.cells[at] = cell
-    piece.locations[at] = place
-    piece.older[at] = older
-    const distance = revision - piece.firstRevision
-    if (distance > 0xffff && piece.revisions instanceof Uint16Array)
-      piece.revisions = new Float64Array(piece.revisions)
-    piece.revisions[at] = distance
+    const chunk = this.#chunks.at(-1)!
+    chunk.cells[at] = cell
+    chunk.locations[at] = location
+    chunk.older[at] = older
+    const distance = revision - chunk.firstRevision
+    if (distance > 0xffff && chunk.revisions instanceof Uint16Array)
+      chunk.revisions = new Float64Array(chunk.revisions)
+    chunk.revisions[at] = distance
     this.#end++
   }
 
@@ -123,94 +123,94 @@ export class Replaced {
   }
 
   /** Returns a record by its number, which must be in [`head`, `end`). */
-  record(number: number): ReplacedChange {
-    const piece = this.#pieceOf(number)
-    const at = number % PIECE
+  record(number: number): UndoRecord {
+    const chunk = this.#chunkOf(number)
+    const at = number % CHUNK_SIZE
     return {
-      cell: piece.cells[at]!,
-      place: piece.locations[at]!,
-      revision: piece.firstRevision + piece.revisions[at]!,
+      cell: chunk.cells[at]!,
+      location: chunk.locations[at]!,
+      revision: chunk.firstRevision + chunk.revisions[at]!,
     }
   }
 
   /** True if the record with this number is the one for which `push` returned `ref`. */
-  isLine(number: number, line: number): boolean {
-    return number % WRAP === line
+  hasRef(number: number, ref: number): boolean {
+    return number % WRAP === ref
   }
 
   /** Removes the oldest record. */
   shift(): void {
     this.#head++
-    if (this.#head % PIECE > 0) return
-    this.#pieces.shift()
+    if (this.#head % CHUNK_SIZE > 0) return
+    this.#chunks.shift()
     this.#start = this.#head
   }
 
   /** The same key's next older record, or 0 if there is none left. */
-  older(line: number): number {
-    const number = this.#numberOf(line)
-    const older = this.#pieceOf(number).older[number % PIECE]!
+  older(ref: number): number {
+    const number = this.#numberOf(ref)
+    const older = this.#chunkOf(number).older[number % CHUNK_SIZE]!
     return older !== 0 && this.#numberOf(older) >= this.#head ? older : 0
   }
 
   /** The revision of the change that added a record. */
-  revision(line: number): number {
-    return this.record(this.#numberOf(line)).revision
+  revision(ref: number): number {
+    return this.record(this.#numberOf(ref)).revision
   }
 
   /** The location of the replaced change, or 0 if the key did not exist. */
-  place(line: number): number {
-    const number = this.#numberOf(line)
-    return this.#pieceOf(number).locations[number % PIECE]!
+  location(ref: number): number {
+    const number = this.#numberOf(ref)
+    return this.#chunkOf(number).locations[number % CHUNK_SIZE]!
   }
 
   /** Records that the replaced change has moved. */
-  setPlace(line: number, place: number): void {
-    this.setPlaceAt(this.#numberOf(line), place)
+  setLocation(ref: number, location: number): void {
+    this.setLocationAt(this.#numberOf(ref), location)
   }
 
   /** Like `location`, but takes the record's number. */
-  placeAt(number: number): number {
-    return this.#pieceOf(number).locations[number % PIECE]!
+  locationAt(number: number): number {
+    return this.#chunkOf(number).locations[number % CHUNK_SIZE]!
   }
 
   /** Like `setLocation`, but takes the record's number. */
-  setPlaceAt(number: number, place: number): void {
-    this.#pieceOf(number).locations[number % PIECE] = place
+  setLocationAt(number: number, location: number): void {
+    this.#chunkOf(number).locations[number % CHUNK_SIZE] = location
   }
 
   /** Converts a reference to a number. The record must be among the last 2^32. */
-  #numberOf(line: number): number {
-    return this.#end - (((this.#end % WRAP) - line + WRAP) % WRAP)
+  #numberOf(ref: number): number {
+    return this.#end - (((this.#end % WRAP) - ref + WRAP) % WRAP)
   }
 
-  #pieceOf(number: number): Piece {
-    return this.#pieces[Math.floor((number - this.#start) / PIECE)]!
+  #chunkOf(number: number): Chunk {
+    return this.#chunks[Math.floor((number - this.#start) / CHUNK_SIZE)]!
   }
 }
 
 /** The maximum number of a key's older changes to visit in one step. */
-const STEP = 1000
+const RECORDS_PER_STEP = 1000
 
 /** Finds a key's state at a revision by walking back from its newest change. */
-export class LookBack {
+export class HistorySearch {
   readonly #index: KeyIndex
-  readonly #replaced: Replaced
+  readonly #undoLog: UndoLog
   readonly #cell: number
   #revision: number
   /** The record that the search has reached, or 0 at the start. */
-  #line = 0
+  #ref = 0
 
   /** @param cell the key's cell, or 0 if the key is unknown */
-  constructor({ index, replaced }: { index: KeyIndex; replaced: Replaced }, cell: number, revision: number) {
+  constructor({ index, undoLog }: { index: KeyIndex; undoLog: UndoLog }, cell: number, revision: number) {
     this.#index = index
-    this.#replaced = replaced
+    this.#undoLog = undoLog
     this.#cell = cell
     this.#revision = revision
   }
 
   /** Sets an older target revision. The search continues from where it is. */
-  aim(revision: number): void {
+  retarget(revision: number): void {
     this.#revision = revision
   }
 
@@ -221,15 +221,15 @@ export class LookBack {
   step(): number | undefined {
     const { cells } = this.#index
     if (this.#cell === 0) return 0
-    if (this.#line === 0) {
-      if (cells.revision(this.#cell) <= this.#revision) return cells.place(this.#cell)
-      this.#line = cells.replaced(this.#cell)
+    if (this.#ref === 0) {
+      if (cells.revision(this.#cell) <= this.#revision) return cells.location(this.#cell)
+      this.#ref = cells.undoRef(this.#cell)
     }
-    for (let steps = 0; steps < STEP; steps++) {
-      const older = this.#replaced.older(this.#line)
-      if (older === 0 || this.#replaced.revision(older) <= this.#revision)
-        return this.#replaced.place(this.#line)
-      this.#line = older
+    for (let steps = 0; steps < RECORDS_PER_STEP; steps++) {
+      const older = this.#undoLog.older(this.#ref)
+      if (older === 0 || this.#undoLog.revision(older) <= this.#revision)
+        return this.#undoLog.location(this.#ref)
+      this.#ref = older
     }
     return undefined
   }

@@ -1,16 +1,16 @@
 import type { KeyCells } from './key-cells.ts'
 
-const MOST_SLAB_BYTES = 2 ** 20
+const MAX_SLAB_BYTES = 2 ** 20
 /** A small cache still has this many slabs, so that it evicts only a little at a time. */
-const LEAST_SLABS = 8
+const MIN_SLABS = 8
 /** Values larger than this fraction of a slab are not cached: sending one costs more than reading it. */
-const LARGE = 1 / 16
+const MAX_VALUE_FRACTION = 1 / 16
 
 /**
  * The header before each value: its cell and its length, with a flag that is set if the value was read since it was
  * cached.
  */
-const HEAD = 8
+const HEADER_BYTES = 8
 const USED = 0x8000_0000
 
 /** Values are aligned to this many bytes. A slab has at most 2^17 units. */
@@ -18,7 +18,7 @@ const UNIT = 8
 const SLAB_BITS = 17
 
 /** The cache's size, hits and misses. */
-export interface CacheUse {
+export interface CacheUsage {
   /** The memory that it uses. */
   readonly bytes: number
   /** Counted since startup. */
@@ -41,7 +41,7 @@ interface Slab {
 export class ValueCache {
   readonly #cells: KeyCells
   readonly #slabBytes: number
-  readonly #mostSlabs: number
+  readonly #maxSlabs: number
   readonly #slabs: Slab[] = []
   #current = 0
   #hits = 0
@@ -50,12 +50,12 @@ export class ValueCache {
   /** @param bytes the maximum memory to use */
   constructor(cells: KeyCells, bytes: number) {
     this.#cells = cells
-    this.#slabBytes = Math.floor(Math.min(MOST_SLAB_BYTES, bytes / LEAST_SLABS) / UNIT) * UNIT
-    this.#mostSlabs =
+    this.#slabBytes = Math.floor(Math.min(MAX_SLAB_BYTES, bytes / MIN_SLABS) / UNIT) * UNIT
+    this.#maxSlabs =
       this.#slabBytes === 0 ? 0 : Math.min(2 ** (32 - SLAB_BITS), Math.floor(bytes / this.#slabBytes))
   }
 
-  get use(): CacheUse {
+  get usage(): CacheUsage {
     return { bytes: this.#slabs.length * this.#slabBytes, hits: this.#hits, misses: this.#misses }
   }
 
@@ -76,11 +76,11 @@ export class ValueCache {
 
   /** Copies a key's value into the cache. It must not be cached already. */
   put(cell: number, value: Uint8Array): void {
-    const size = HEAD + Math.ceil(value.length / UNIT) * UNIT
-    if (size > this.#slabBytes * LARGE || value.length === 0) return
+    const size = HEADER_BYTES + Math.ceil(value.length / UNIT) * UNIT
+    if (size > this.#slabBytes * MAX_VALUE_FRACTION || value.length === 0) return
     let slab = this.#slabs[this.#current]
-    if (slab === undefined || slab.end + size > slab.bytes.length) slab = this.#next(size)
-    const start = slab.end + HEAD
+    if (slab === undefined || slab.end + size > slab.bytes.length) slab = this.#nextSlab(size)
+    const start = slab.end + HEADER_BYTES
     slab.words[start / 4 - 2] = cell
     slab.words[start / 4 - 1] = value.length
     slab.bytes.set(value, start)
@@ -93,8 +93,8 @@ export class ValueCache {
   }
 
   /** Returns a slab with room for `size` bytes. */
-  #next(size: number): Slab {
-    if (this.#slabs.length < this.#mostSlabs) {
+  #nextSlab(size: number): Slab {
+    if (this.#slabs.length < this.#maxSlabs) {
       const memory = new ArrayBuffer(this.#slabBytes)
       const slab = { bytes: new Uint8Array(memory), words: new Uint32Array(memory), end: 0 }
       this.#current = this.#slabs.length
@@ -103,26 +103,26 @@ export class ValueCache {
     }
     this.#current = (this.#current + 1) % this.#slabs.length
     const slab = this.#slabs[this.#current]!
-    this.#clear(slab, slab.bytes.length / 2 - size)
+    this.#evict(slab, slab.bytes.length / 2 - size)
     return slab
   }
 
   /**
    * Evicts all values from a slab, except for up to `maxKeptBytes` of those that were read, which move to its start.
    */
-  #clear(slab: Slab, most: number): void {
+  #evict(slab: Slab, maxKeptBytes: number): void {
     const { words, bytes, end } = slab
     slab.end = 0
     for (let at = 0; at < end;) {
       const cell = words[at / 4]!
-      const mark = words[at / 4 + 1]!
-      const size = HEAD + Math.ceil((mark & ~USED) / UNIT) * UNIT
+      const lengthAndFlag = words[at / 4 + 1]!
+      const size = HEADER_BYTES + Math.ceil((lengthAndFlag & ~USED) / UNIT) * UNIT
       // The key may have a different value by now, or the cell may belong to a different key.
-      if (this.#cells.cached(cell) === this.#address(at + HEAD)) {
-        if (mark >= USED && slab.end + size <= most) {
+      if (this.#cells.cached(cell) === this.#address(at + HEADER_BYTES)) {
+        if (lengthAndFlag >= USED && slab.end + size <= maxKeptBytes) {
           bytes.copyWithin(slab.end, at, at + size)
           words[slab.end / 4 + 1]! &= ~USED
-          this.#cells.setCached(cell, this.#address(slab.end + HEAD))
+          this.#cells.setCached(cell, this.#address(slab.end + HEADER_BYTES))
           slab.end += size
         } else this.#cells.setCached(cell, 0)
       }

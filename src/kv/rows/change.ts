@@ -5,7 +5,7 @@ import type { KeyEntry } from '../../wire/types.ts'
 import { SEAL_SIZE } from '../layout.ts'
 
 /** The metadata of a change. */
-export interface ChangeNumbers {
+export interface ChangeMetadata {
   readonly revision: number
   /** The revision that created the key, or 0 if this change deletes it. */
   readonly createRevision: number
@@ -23,7 +23,7 @@ export interface ChangeNumbers {
 }
 
 /** A single change to a single key. */
-export interface Change extends ChangeNumbers {
+export interface Change extends ChangeMetadata {
   readonly key: Buffer
   /** Undefined if the key was deleted. */
   readonly value: Buffer | undefined
@@ -42,34 +42,34 @@ export function entryOf({
 }
 
 /** A change's lease, or undefined if it has none or did not record the TTL. */
-export function leaseOf({ lease: id, ttlMs, isOwnLease = false }: ChangeNumbers): RecordedLease | undefined {
+export function leaseOf({ lease: id, ttlMs, isOwnLease = false }: ChangeMetadata): RecordedLease | undefined {
   return ttlMs ? { id, ttlMs, isOwn: isOwnLease } : undefined
 }
 
 /** The tag of a change within its row. */
-const CHANGE = 0x0a
+const CHANGE_TAG = 0x0a
 
 /** The sizes of a change's checksum and lease id, including their tags, in bytes. */
 const CHECKSUM_SIZE = 5
 const LEASE_SIZE = 9
 
 /** The size of a change in its row, in bytes. */
-export function changeSize(key: Uint8Array, value: Uint8Array | undefined, numbers: ChangeNumbers): number {
-  const body = bodySize(key, value, numbers)
+export function changeSize(key: Uint8Array, value: Uint8Array | undefined, metadata: ChangeMetadata): number {
+  const body = bodySize(key, value, metadata)
   return 1 + varintSize(body) + body
 }
 
-function bodySize(key: Uint8Array, value: Uint8Array | undefined, numbers: ChangeNumbers): number {
-  const size = 1 + varintSize(numbers.revision) + bytesFieldSize(key.length)
+function bodySize(key: Uint8Array, value: Uint8Array | undefined, metadata: ChangeMetadata): number {
+  const size = 1 + varintSize(metadata.revision) + bytesFieldSize(key.length)
   if (value === undefined) return size
-  const { createRevision, version, lease } = numbers
+  const { createRevision, version, lease } = metadata
   const created = 2 + varintSize(createRevision) + varintSize(version)
   return (
-    size + created + (lease === 0n ? 0 : leaseSize(numbers)) + CHECKSUM_SIZE + bytesFieldSize(value.length)
+    size + created + (lease === 0n ? 0 : leaseSize(metadata)) + CHECKSUM_SIZE + bytesFieldSize(value.length)
   )
 }
 
-function leaseSize({ ttlMs, isOwnLease }: ChangeNumbers): number {
+function leaseSize({ ttlMs, isOwnLease }: ChangeMetadata): number {
   return LEASE_SIZE + (ttlMs ? 1 + varintSize(ttlMs) : 0) + (isOwnLease ? 2 : 0)
 }
 
@@ -96,24 +96,24 @@ export function writeChange(
   start: number,
   key: Uint8Array,
   value: Uint8Array | undefined,
-  numbers: ChangeNumbers,
+  metadata: ChangeMetadata,
 ): number {
-  let at = putField(bytes, start, CHANGE, bodySize(key, value, numbers))
-  at = putField(bytes, at, 0x08, numbers.revision)
+  let at = putField(bytes, start, CHANGE_TAG, bodySize(key, value, metadata))
+  at = putField(bytes, at, 0x08, metadata.revision)
   let checksum = 0
   if (value !== undefined) {
-    at = putField(bytes, at, 0x10, numbers.createRevision)
-    at = putField(bytes, at, 0x18, numbers.version)
-    if (numbers.lease !== 0n) {
+    at = putField(bytes, at, 0x10, metadata.createRevision)
+    at = putField(bytes, at, 0x18, metadata.version)
+    if (metadata.lease !== 0n) {
       bytes[at] = 0x39
-      at = bytes.writeBigUInt64LE(numbers.lease, at + 1)
-      if (numbers.ttlMs) at = putField(bytes, at, 0x40, numbers.ttlMs)
-      if (numbers.isOwnLease) at = putField(bytes, at, 0x48, 1)
+      at = bytes.writeBigUInt64LE(metadata.lease, at + 1)
+      if (metadata.ttlMs) at = putField(bytes, at, 0x40, metadata.ttlMs)
+      if (metadata.isOwnLease) at = putField(bytes, at, 0x48, 1)
     }
     checksum = at + 1
     at += CHECKSUM_SIZE
   }
-  const pair = at
+  const pairStart = at
   at = putField(bytes, at, 0x2a, key.length)
   bytes.set(key, at)
   at += key.length
@@ -122,7 +122,7 @@ export function writeChange(
   bytes.set(value, at)
   at += value.length
   bytes[checksum - 1] = 0x25
-  bytes.writeUInt32LE(crc32(bytes.subarray(pair, at)), checksum)
+  bytes.writeUInt32LE(crc32(bytes.subarray(pairStart, at)), checksum)
   return at
 }
 
@@ -183,7 +183,7 @@ export class RowReader implements Change {
     const reader = this.#reader
     if (reader.end - reader.position <= SEAL_SIZE) return false
     const start = reader.position
-    reader.expect(CHANGE, 'a row')
+    reader.expect(CHANGE_TAG, 'a row')
     const end = reader.uint() + reader.position
     if (end > reader.end) throw new WireError('a row ends in the middle of a change')
     this.position++

@@ -1,11 +1,11 @@
 import { assert } from '../../raft/assert.ts'
 import type { KeyIndex } from '../index/key-index.ts'
-import type { Replaced } from '../index/replaced.ts'
+import type { UndoLog } from '../index/replaced.ts'
 import { numberedKey, Prefix } from '../layout.ts'
 import type { KvTuning } from '../limits.ts'
 import type { StateChange } from '../types.ts'
 import type { NewRows } from './new-rows.ts'
-import { MOST_CHANGES, type RowDirectory } from './row-directory.ts'
+import { MAX_ROW_CHANGES, type RowDirectory } from './row-directory.ts'
 import type { Rows } from './rows.ts'
 
 /**
@@ -13,19 +13,19 @@ import type { Rows } from './rows.ts'
  * `MIN_THRESHOLD` is needed, because they free the most space per byte moved. If that is not enough, the next pass
  * raises the threshold.
  */
-const ENOUGH = 0.75
-const SPARSEST = 0.3
-const LEAST_SPARSE = 0.7
-const STEP = 0.1
+const TARGET_UTILIZATION = 0.75
+const MIN_THRESHOLD = 0.3
+const MAX_THRESHOLD = 0.7
+const THRESHOLD_STEP = 0.1
 
 /** One step releases this many replaced changes, or checks this many rows, or reads this many rows. */
-const RELEASES = 2000
-const LOOKS = 10_000
-const READS = 8
+const RELEASES_PER_STEP = 2000
+const CHECKS_PER_STEP = 10_000
+const READS_PER_STEP = 8
 
-interface Parts {
+interface CleanerDeps {
   readonly index: KeyIndex
-  readonly replaced: Replaced
+  readonly undoLog: UndoLog
   readonly directory: RowDirectory
   readonly compactedRevision: number
 }
@@ -42,50 +42,50 @@ interface Parts {
  *   in rows. When there are too many tombstones, one pass cleans every row that holds anything unneeded. After that,
  *   no such older change is left, and the tombstones are dropped.
  */
-export class Cleaning {
-  readonly #parts: Parts
+export class Cleaner {
+  readonly #deps: CleanerDeps
   readonly #rows: Rows
-  readonly #new: NewRows
+  readonly #newRows: NewRows
   readonly #tuning: KvTuning
   /** As of the last written checkpoint: the end of `undoLog`, the compacted revision, and the last row. */
   #written: number
   #compactedRevision: number
   #lastRow: number
   /** The slots of the rows that the next checkpoint will delete, and of those that the one being written deletes. */
-  #leaving: number[] = []
-  #left: number[] = []
+  #pendingDeletes: number[] = []
+  #frozenDeletes: number[] = []
   #isFrozen = false
   /** The next slot in this pass, and the slot at which the pass ends. */
   #next = 1
   #end: number
   /** During a full pass, the newest revision whose tombstones can be dropped afterward. Otherwise 0. */
-  #guardsUpTo = 0
+  #tombstonesUpTo = 0
   /** In this pass, a row is cleaned if at most this fraction of its bytes is needed. */
-  #sparse = SPARSEST
+  #threshold = MIN_THRESHOLD
 
-  constructor(parts: Parts, rows: Rows, newRows: NewRows, tuning: KvTuning) {
-    this.#parts = parts
+  constructor(deps: CleanerDeps, rows: Rows, newRows: NewRows, tuning: KvTuning) {
+    this.#deps = deps
     this.#rows = rows
-    this.#new = newRows
+    this.#newRows = newRows
     this.#tuning = tuning
-    this.#written = parts.replaced.end
-    this.#compactedRevision = parts.compactedRevision
+    this.#written = deps.undoLog.end
+    this.#compactedRevision = deps.compactedRevision
     this.#lastRow = newRows.last
-    this.#end = parts.directory.end
+    this.#end = deps.directory.end
   }
 
   /** True if the next checkpoint would free space. */
-  get isWaiting(): boolean {
-    return this.#leaving.length > 0
+  get hasPendingDeletes(): boolean {
+    return this.#pendingDeletes.length > 0
   }
 
   /** Called when a checkpoint is frozen. Returns the row deletions that belong to it. */
   freeze(): readonly StateChange[] {
     this.#isFrozen = true
-    this.#left = this.#leaving
-    this.#leaving = []
-    const { directory } = this.#parts
-    return this.#left.map((slot) => [numberedKey(Prefix.Row, directory.number(slot)), undefined])
+    this.#frozenDeletes = this.#pendingDeletes
+    this.#pendingDeletes = []
+    const { directory } = this.#deps
+    return this.#frozenDeletes.map((slot) => [numberedKey(Prefix.Row, directory.number(slot)), undefined])
   }
 
   /**
@@ -95,9 +95,9 @@ export class Cleaning {
    * @param lastRow the last row as of this checkpoint
    */
   thaw(written: number, compactedRevision: number, lastRow: number): void {
-    const { directory, index } = this.#parts
-    for (const slot of this.#left) directory.remove(slot)
-    this.#left = []
+    const { directory, index } = this.#deps
+    for (const slot of this.#frozenDeletes) directory.remove(slot)
+    this.#frozenDeletes = []
     this.#isFrozen = false
     this.#written = written
     this.#compactedRevision = compactedRevision
@@ -105,85 +105,85 @@ export class Cleaning {
     if (this.#next < this.#end) return
     this.#next = 1
     this.#end = directory.end
-    this.#sparse = directory.neededPart() >= ENOUGH ? SPARSEST : Math.min(LEAST_SPARSE, this.#sparse + STEP)
-    const tooMany = directory.guards > Math.max(this.#tuning.maxTombstones, index.size)
+    this.#threshold = directory.neededFraction() >= TARGET_UTILIZATION ? MIN_THRESHOLD : Math.min(MAX_THRESHOLD, this.#threshold + THRESHOLD_STEP)
+    const tooMany = directory.tombstoneCount > Math.max(this.#tuning.maxTombstones, index.size)
     // A row that is not entirely before the compaction starts after this revision.
-    this.#guardsUpTo = tooMany ? Math.max(0, compactedRevision - MOST_CHANGES) : 0
+    this.#tombstonesUpTo = tooMany ? Math.max(0, compactedRevision - MAX_ROW_CHANGES) : 0
   }
 
   /** Does about a millisecond of work. Returns whether there is more to do now. Throws DamagedDataError. */
   step(): boolean {
     // Anything moved now would not be in a written checkpoint when the next pass starts.
     if (this.#isFrozen) return false
-    return this.#release() || this.#goRound()
+    return this.#release() || this.#continuePass()
   }
 
   /** Releases changes that were replaced at or before the compaction. Returns whether there may be more. */
   #release(): boolean {
-    const { index, replaced, directory } = this.#parts
+    const { index, undoLog, directory } = this.#deps
     const { cells } = index
-    for (let count = 0; count < RELEASES; count++) {
-      const { head } = replaced
+    for (let count = 0; count < RELEASES_PER_STEP; count++) {
+      const { head } = undoLog
       if (head >= this.#written) return false
-      const { cell, place, revision } = replaced.record(head)
+      const { cell, location, revision } = undoLog.record(head)
       if (revision > this.#compactedRevision) return false
-      if (place !== 0) directory.release(place)
-      if (cell !== 0 && replaced.isLine(head, cells.replaced(cell))) {
-        cells.setReplaced(cell, 0)
+      if (location !== 0) directory.release(location)
+      if (cell !== 0 && undoLog.hasRef(head, cells.undoRef(cell))) {
+        cells.setUndoRef(cell, 0)
         if (cells.isDeleted(cell)) {
-          directory.guard(cells.place(cell))
+          directory.markTombstone(cells.location(cell))
           index.remove(cell)
         }
       }
-      replaced.shift()
+      undoLog.shift()
     }
     return true
   }
 
-  #goRound(): boolean {
-    const { directory } = this.#parts
+  #continuePass(): boolean {
+    const { directory } = this.#deps
     let reads = 0
-    for (let looks = 0; this.#next < this.#end; this.#next++, looks++) {
-      if (looks === LOOKS || reads === READS) return true
+    for (let checks = 0; this.#next < this.#end; this.#next++, checks++) {
+      if (checks === CHECKS_PER_STEP || reads === READS_PER_STEP) return true
       const slot = this.#next
       if (!this.#isWorthCleaning(slot)) continue
       if (directory.neededIn(slot) > 0) {
         reads++
         this.#moveNeeded(slot)
       }
-      directory.leave(slot)
-      this.#leaving.push(slot)
+      directory.retire(slot)
+      this.#pendingDeletes.push(slot)
     }
-    this.#dismissGuards()
+    this.#dropTombstones()
     return false
   }
 
   #isWorthCleaning(slot: number): boolean {
-    const { directory } = this.#parts
+    const { directory } = this.#deps
     if (!directory.isUpTo(slot, this.#compactedRevision) || directory.number(slot) > this.#lastRow)
       return false
     if (directory.neededIn(slot) === directory.changesIn(slot)) return false
-    return this.#guardsUpTo > 0 || directory.neededPartOf(slot) <= this.#sparse
+    return this.#tombstonesUpTo > 0 || directory.neededFractionOf(slot) <= this.#threshold
   }
 
   #moveNeeded(slot: number): void {
-    const { index, directory } = this.#parts
+    const { index, directory } = this.#deps
     const { cells } = index
     const change = this.#rows.row(slot)
     while (change.next()) {
-      const place = slot * MOST_CHANGES + change.position
-      if (!directory.isNeeded(place)) continue
+      const location = slot * MAX_ROW_CHANGES + change.position
+      if (!directory.isNeeded(location)) continue
       const { key } = change
       const cell = index.find(key)
-      const isGuard = directory.isGuard(place)
+      const isTombstone = directory.isTombstone(location)
       // The key was recreated at or before the compaction, so the newer change now masks the older ones.
-      if (isGuard && cell !== 0 && cells.replaced(cell) === 0) continue
-      const moved = this.#new.move(key, change.value, change)
+      if (isTombstone && cell !== 0 && cells.undoRef(cell) === 0) continue
+      const moved = this.#newRows.move(key, change.value, change)
       directory.need(moved)
-      directory.setPresent(moved, directory.isPresent(place))
-      if (isGuard) directory.guard(moved)
-      else if (cells.place(cell) === place) cells.setPlace(cell, moved)
-      else this.#replacedMoved(cells.replaced(cell), place, moved)
+      directory.setLive(moved, directory.isLive(location))
+      if (isTombstone) directory.markTombstone(moved)
+      else if (cells.location(cell) === location) cells.setLocation(cell, moved)
+      else this.#updateUndoRecord(cells.undoRef(cell), location, moved)
     }
   }
 
@@ -192,29 +192,29 @@ export class Cleaning {
    * Searches from both ends: backward from the key's newest record, which is fast for a key that rarely changes, and
    * forward from the oldest record overall, which is fast for a key that changes constantly.
    */
-  #replacedMoved(newest: number, place: number, moved: number): void {
-    const { replaced } = this.#parts
-    let line = newest
-    let number = replaced.head
-    while (replaced.place(line) !== place) {
-      if (replaced.record(number).place === place) {
-        replaced.setPlaceAt(number, moved)
+  #updateUndoRecord(newest: number, location: number, moved: number): void {
+    const { undoLog } = this.#deps
+    let ref = newest
+    let number = undoLog.head
+    while (undoLog.location(ref) !== location) {
+      if (undoLog.record(number).location === location) {
+        undoLog.setLocationAt(number, moved)
         return
       }
       number++
-      line = replaced.older(line)
-      assert(line !== 0, 'a needed change must be in the index')
+      ref = undoLog.older(ref)
+      assert(ref !== 0, 'a needed change must be in the index')
     }
-    replaced.setPlace(line, moved)
+    undoLog.setLocation(ref, moved)
   }
 
   /** Called at the end of a pass. After a full pass, the earlier tombstones have nothing left to mask. */
-  #dismissGuards(): void {
-    if (this.#guardsUpTo === 0) return
-    const { directory } = this.#parts
+  #dropTombstones(): void {
+    if (this.#tombstonesUpTo === 0) return
+    const { directory } = this.#deps
     for (let slot = 1; slot < directory.end; slot++) {
-      if (directory.isUpTo(slot, this.#guardsUpTo)) directory.dismissGuards(slot)
+      if (directory.isUpTo(slot, this.#tombstonesUpTo)) directory.dropTombstones(slot)
     }
-    this.#guardsUpTo = 0
+    this.#tombstonesUpTo = 0
   }
 }

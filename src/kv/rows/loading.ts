@@ -1,7 +1,7 @@
 import { DamagedDataError } from '../../errors.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
-import { Replaced } from '../index/replaced.ts'
-import type { Contents } from '../key-space.ts'
+import { UndoLog } from '../index/replaced.ts'
+import type { StoreContents } from '../key-space.ts'
 import { checkSeal, damaged, keyNumber, type Meta, META_KEY, Prefix, prefixBytes } from '../layout.ts'
 import type { Leases } from '../leases.ts'
 import { SetHash } from '../set-hash.ts'
@@ -10,7 +10,7 @@ import { RowReader } from './change.ts'
 import { RowDirectory } from './row-directory.ts'
 
 /** The number of keys to process before letting other work run. */
-const TURN_KEYS = 20_000
+const KEYS_PER_TURN = 20_000
 
 /**
  * Reads all of a store's rows and builds the index from them. Verifies every row, that no change since the compaction
@@ -24,18 +24,18 @@ const TURN_KEYS = 20_000
  *
  * Throws DamagedDataError.
  */
-export async function loadContents(reader: StateReader, meta: Meta, leases: Leases): Promise<Contents> {
-  const loading = new Loading(meta, leases)
+export async function loadContents(reader: StateReader, meta: Meta, leases: Leases): Promise<StoreContents> {
+  const loader = new Loader(meta, leases)
   for await (const page of reader.scan(prefixBytes(Prefix.Row))) {
-    for (const [storeKey, row] of page) loading.add(storeKey, row)
+    for (const [storeKey, row] of page) loader.add(storeKey, row)
   }
-  const steps = loading.finish()
+  const steps = loader.finish()
   while (steps.next().done !== true) await reader.pause()
-  return loading.contents
+  return loader.contents
 }
 
-class Loading {
-  readonly contents: Contents
+class Loader {
+  readonly contents: StoreContents
   readonly #meta: Meta
   /** The revision of the newest change after the compaction. */
   #revision: number
@@ -54,7 +54,7 @@ class Loading {
     this.#revision = Math.max(Math.min(1, revision), compactedRevision)
     this.contents = {
       index: new KeyIndex(),
-      replaced: new Replaced(),
+      undoLog: new UndoLog(),
       directory: new RowDirectory(),
       hash: new SetHash(),
       leases,
@@ -72,9 +72,9 @@ class Loading {
     const slot = directory.add(number)
     try {
       for (const change = new RowReader(row); change.next();) {
-        const place = directory.addChange(slot, change.revision, change.size, change.isDeletion)
-        if (change.revision <= compactedRevision) this.#addBase(change, place)
-        else this.#addRecent(change, place, storeKey)
+        const location = directory.addChange(slot, change.revision, change.size, change.isDeletion)
+        if (change.revision <= compactedRevision) this.#addBase(change, location)
+        else this.#addRecent(change, location, storeKey)
       }
     } catch (error) {
       if (error instanceof DamagedDataError) throw error
@@ -83,31 +83,31 @@ class Loading {
   }
 
   /** Adds a change from at or before the compaction. Only each key's newest one is needed. */
-  #addBase(change: RowReader, place: number): void {
-    const { index, directory, replaced, compactedRevision } = this.contents
+  #addBase(change: RowReader, location: number): void {
+    const { index, directory, undoLog, compactedRevision } = this.contents
     const { cells } = index
     const { key } = change
     let cell = index.find(key)
     if (cell === 0) cell = index.add(key)
     if (cells.revision(cell) <= compactedRevision) {
       if (change.revision < cells.revision(cell)) return
-      if (cells.place(cell) !== 0) this.#release(cells.place(cell))
-      this.#adopt(cell, change, place)
+      if (cells.location(cell) !== 0) this.#release(cells.location(cell))
+      this.#setNewest(cell, change, location)
       return
     }
     // Later changes of the key are already loaded, so this is what the first of them replaced.
-    let first = cells.replaced(cell)
-    for (let older = first; older !== 0; older = replaced.older(older)) first = older
+    let first = cells.undoRef(cell)
+    for (let older = first; older !== 0; older = undoLog.older(older)) first = older
     if (change.revision < this.#bases[first]!) return
-    if (replaced.place(first) !== 0) directory.release(replaced.place(first))
-    replaced.setPlace(first, place)
+    if (undoLog.location(first) !== 0) directory.release(undoLog.location(first))
+    undoLog.setLocation(first, location)
     this.#bases[first] = change.revision
-    directory.need(place)
+    directory.need(location)
   }
 
   /** Adds a change from after the compaction. These arrive in order. */
-  #addRecent(change: RowReader, place: number, storeKey: Uint8Array): void {
-    const { index, replaced, directory, compactedRevision } = this.contents
+  #addRecent(change: RowReader, location: number, storeKey: Uint8Array): void {
+    const { index, undoLog, directory, compactedRevision } = this.contents
     const { cells } = index
     const { key, revision } = change
     const maySkip = revision > this.#revision && revision <= this.#meta.mirroring.sparseUpTo
@@ -117,16 +117,16 @@ class Loading {
     let cell = index.find(key)
     if (cell === 0) cell = index.add(key)
     const before = cells.revision(cell)
-    const line = replaced.push(cell, cells.place(cell), revision, cells.replaced(cell))
-    if (line >= this.#bases.length) {
-      const longer = new Float64Array(2 * this.#bases.length)
-      longer.set(this.#bases)
-      this.#bases = longer
+    const ref = undoLog.push(cell, cells.location(cell), revision, cells.undoRef(cell))
+    if (ref >= this.#bases.length) {
+      const grown = new Float64Array(2 * this.#bases.length)
+      grown.set(this.#bases)
+      this.#bases = grown
     }
-    this.#bases[line] = before <= compactedRevision ? before : 0
-    cells.setReplaced(cell, line)
-    if (cells.place(cell) !== 0) directory.setPresent(cells.place(cell), false)
-    this.#adopt(cell, change, place)
+    this.#bases[ref] = before <= compactedRevision ? before : 0
+    cells.setUndoRef(cell, ref)
+    if (cells.location(cell) !== 0) directory.setLive(cells.location(cell), false)
+    this.#setNewest(cell, change, location)
   }
 
   /** The revision that the store may have reached without any further change. */
@@ -136,22 +136,22 @@ class Loading {
   }
 
   /** Makes a change its key's newest. */
-  #adopt(cell: number, change: RowReader, place: number): void {
+  #setNewest(cell: number, change: RowReader, location: number): void {
     const { index, directory } = this.contents
-    directory.need(place)
+    directory.need(location)
     if (change.lease !== 0n) this.#leased.set(cell, change.lease)
     else if (this.#leased.size > 0) this.#leased.delete(cell)
-    if (change.isDeletion) index.cells.delete(cell, place, change.revision)
+    if (change.isDeletion) index.cells.delete(cell, location, change.revision)
     else {
-      directory.setPresent(place, true)
-      index.cells.put(cell, place, change, change.valueLength, change.checksum)
+      directory.setLive(location, true)
+      index.cells.put(cell, location, change, change.valueLength, change.checksum)
     }
   }
 
-  #release(place: number): void {
+  #release(location: number): void {
     const { directory } = this.contents
-    directory.release(place)
-    directory.setPresent(place, false)
+    directory.release(location)
+    directory.setLive(location, false)
   }
 
   /** Finalizes and verifies the index. Yields periodically, so that other work can run. */
@@ -169,15 +169,15 @@ class Loading {
     for (const [i, cell] of index.all().entries()) {
       if (!cells.isDeleted(cell)) addToHash(hash, index, cell, leases.of(cell), 1)
       else if (cells.revision(cell) <= compactedRevision) deleted.push(cell)
-      if (i % TURN_KEYS === 0) yield
+      if (i % KEYS_PER_TURN === 0) yield
     }
     if (hash.value !== keysHash) throw damaged(META_KEY, 'some keys are missing or unexpected')
     // These keys can no longer be read. Their deletions remain as tombstones; see `Cleaner`.
     for (const cell of deleted) {
-      directory.guard(cells.place(cell))
+      directory.markTombstone(cells.location(cell))
       index.remove(cell)
     }
-    yield* index.putInOrder()
+    yield* index.sortKeys()
   }
 }
 

@@ -2,21 +2,21 @@
  * The maximum number of changes in a row: a position takes 4 bits of a location, and each change has one bit in a
  * 16-bit mask.
  */
-export const MOST_CHANGES = 16
+export const MAX_ROW_CHANGES = 16
 
 /**
  * The revision of a row that is about to be deleted. It is later than any other, so the row is ignored from then on.
  */
-const LEAVING = Infinity
+const RETIRED = Infinity
 
 /** The approximate size of a row apart from its changes, in bytes: its key, its checksum, and LevelDB's overhead. */
 export const ROW_BYTES = 28
 
 /** Sizes are summed in buckets of this many consecutive row numbers. */
-const STRETCH_ROWS = 32
+const BUCKET_ROWS = 32
 
 /** Sizes from this value up are stored in KiB, so that even the largest change fits. */
-const LARGE = 2 ** 15
+const KIB_THRESHOLD = 2 ** 15
 
 /** The space used by all rows, in bytes. */
 export interface RowSpace {
@@ -40,20 +40,20 @@ export class RowDirectory {
   #numbers = new Float64Array(64)
   /** The newest revision in each row, or 0 if the slot is free. */
   #revisions = new Float64Array(64)
-  #sizes = new Uint8Array(64)
+  #changeCounts = new Uint8Array(64)
   #needed = new Uint16Array(64)
-  #present = new Uint16Array(64)
-  #guards = new Uint16Array(64)
+  #live = new Uint16Array(64)
+  #tombstones = new Uint16Array(64)
   #deletions = new Uint16Array(64)
-  readonly #changes = new RowSizes()
+  readonly #changeSizes = new RowSizes()
   readonly #free: number[] = []
   #end = 1
-  #guardCount = 0
+  #tombstoneCount = 0
   #neededBytes = 0
   #liveBytes = 0
 
   constructor() {
-    this.#changes.grow(this.#numbers.length * MOST_CHANGES)
+    this.#changeSizes.grow(this.#numbers.length * MAX_ROW_CHANGES)
   }
 
   /** One more than the highest slot in use. */
@@ -67,19 +67,19 @@ export class RowDirectory {
   }
 
   /** The number of tombstones; see `markTombstone`. */
-  get guards(): number {
-    return this.#guardCount
+  get tombstoneCount(): number {
+    return this.#tombstoneCount
   }
 
   /** The space used by the rows. */
   get space(): RowSpace {
     const liveBytes = this.#liveBytes
-    return { liveBytes, historyBytes: this.#neededBytes - liveBytes, rowBytes: this.#changes.bytes }
+    return { liveBytes, historyBytes: this.#neededBytes - liveBytes, rowBytes: this.#changeSizes.bytes }
   }
 
   /** The space currently used by any range of row numbers. */
   ranges(): RowRanges {
-    return this.#changes.ranges()
+    return this.#changeSizes.ranges()
   }
 
   /** Registers a new, empty row, and returns its slot. */
@@ -88,9 +88,9 @@ export class RowDirectory {
     if (slot === this.#numbers.length) this.#grow()
     this.#numbers[slot] = number
     this.#revisions[slot] = 0
-    this.#sizes[slot] = 0
-    this.#needed[slot] = this.#present[slot] = this.#guards[slot] = this.#deletions[slot] = 0
-    this.#changes.add(number)
+    this.#changeCounts[slot] = 0
+    this.#needed[slot] = this.#live[slot] = this.#tombstones[slot] = this.#deletions[slot] = 0
+    this.#changeSizes.add(number)
     return slot
   }
 
@@ -102,27 +102,27 @@ export class RowDirectory {
     }
     this.#numbers = copy(new Float64Array(length), this.#numbers)
     this.#revisions = copy(new Float64Array(length), this.#revisions)
-    this.#sizes = copy(new Uint8Array(length), this.#sizes)
+    this.#changeCounts = copy(new Uint8Array(length), this.#changeCounts)
     this.#needed = copy(new Uint16Array(length), this.#needed)
-    this.#present = copy(new Uint16Array(length), this.#present)
-    this.#guards = copy(new Uint16Array(length), this.#guards)
+    this.#live = copy(new Uint16Array(length), this.#live)
+    this.#tombstones = copy(new Uint16Array(length), this.#tombstones)
     this.#deletions = copy(new Uint16Array(length), this.#deletions)
-    this.#changes.grow(length * MOST_CHANGES)
+    this.#changeSizes.grow(length * MAX_ROW_CHANGES)
   }
 
   /** Registers a row's next change with its size in bytes, and returns its location. */
   addChange(slot: number, revision: number, bytes: number, isDeletion = false): number {
     if (revision > this.#revisions[slot]!) this.#revisions[slot] = revision
-    const position = this.#sizes[slot]!++
+    const position = this.#changeCounts[slot]!++
     if (isDeletion) this.#deletions[slot]! |= 1 << position
-    const place = slot * MOST_CHANGES + position
-    this.#changes.addChange(this.#numbers[slot]!, place, bytes)
-    return place
+    const location = slot * MAX_ROW_CHANGES + position
+    this.#changeSizes.addChange(this.#numbers[slot]!, location, bytes)
+    return location
   }
 
   /** True if the change at a location deleted its key. */
-  isDeletion(place: number): boolean {
-    return (this.#deletions[place >>> 4]! & (1 << (place & 15))) !== 0
+  isDeletion(location: number): boolean {
+    return (this.#deletions[location >>> 4]! & (1 << (location & 15))) !== 0
   }
 
   /** The number under which a row is stored. */
@@ -131,49 +131,49 @@ export class RowDirectory {
   }
 
   /** Marks a change as needed. */
-  need(place: number): void {
-    if (this.isNeeded(place)) return
-    this.#neededBytes += this.#changes.of(place)
-    if (this.isPresent(place)) this.#liveBytes += this.#changes.of(place)
-    this.#needed[place >>> 4]! |= 1 << (place & 15)
+  need(location: number): void {
+    if (this.isNeeded(location)) return
+    this.#neededBytes += this.#changeSizes.of(location)
+    if (this.isLive(location)) this.#liveBytes += this.#changeSizes.of(location)
+    this.#needed[location >>> 4]! |= 1 << (location & 15)
   }
 
   /** Marks a change as no longer needed. */
-  release(place: number): void {
-    if (!this.isNeeded(place)) return
-    this.#neededBytes -= this.#changes.of(place)
-    if (this.isPresent(place)) this.#liveBytes -= this.#changes.of(place)
-    this.#needed[place >>> 4]! &= ~(1 << (place & 15))
+  release(location: number): void {
+    if (!this.isNeeded(location)) return
+    this.#neededBytes -= this.#changeSizes.of(location)
+    if (this.isLive(location)) this.#liveBytes -= this.#changeSizes.of(location)
+    this.#needed[location >>> 4]! &= ~(1 << (location & 15))
   }
 
-  isNeeded(place: number): boolean {
-    return (this.#needed[place >>> 4]! & (1 << (place & 15))) !== 0
+  isNeeded(location: number): boolean {
+    return (this.#needed[location >>> 4]! & (1 << (location & 15))) !== 0
   }
 
   /** Records whether a change was its key's current one at the last checkpoint, or will be at the next. */
-  setPresent(place: number, present: boolean): void {
-    if (present === this.isPresent(place)) return
-    if (this.isNeeded(place)) this.#liveBytes += present ? this.#changes.of(place) : -this.#changes.of(place)
-    const bit = 1 << (place & 15)
-    if (present) this.#present[place >>> 4]! |= bit
-    else this.#present[place >>> 4]! &= ~bit
+  setLive(location: number, live: boolean): void {
+    if (live === this.isLive(location)) return
+    if (this.isNeeded(location)) this.#liveBytes += live ? this.#changeSizes.of(location) : -this.#changeSizes.of(location)
+    const bit = 1 << (location & 15)
+    if (live) this.#live[location >>> 4]! |= bit
+    else this.#live[location >>> 4]! &= ~bit
   }
 
-  isPresent(place: number): boolean {
-    return (this.#present[place >>> 4]! & (1 << (place & 15))) !== 0
+  isLive(location: number): boolean {
+    return (this.#live[location >>> 4]! & (1 << (location & 15))) !== 0
   }
 
   /**
    * Marks a deletion as a tombstone: its key has left the index, but rows may still hold older changes of it. Without
    * the deletion, the next startup would mistake those for current.
    */
-  guard(place: number): void {
-    this.#guards[place >>> 4]! |= 1 << (place & 15)
-    this.#guardCount++
+  markTombstone(location: number): void {
+    this.#tombstones[location >>> 4]! |= 1 << (location & 15)
+    this.#tombstoneCount++
   }
 
-  isGuard(place: number): boolean {
-    return (this.#guards[place >>> 4]! & (1 << (place & 15))) !== 0
+  isTombstone(location: number): boolean {
+    return (this.#tombstones[location >>> 4]! & (1 << (location & 15))) !== 0
   }
 
   /** True if all of a row's changes are at or before a revision. False for a free slot or a retired row. */
@@ -184,72 +184,72 @@ export class RowDirectory {
 
   /** The number of needed changes in a row. */
   neededIn(slot: number): number {
-    return bitsIn(this.#needed[slot]!)
+    return countBits(this.#needed[slot]!)
   }
 
   /** The fraction of all change bytes that is needed, from 0 to 1. */
-  neededPart(): number {
-    return this.#neededBytes / Math.max(1, this.#changes.bytes - this.size * ROW_BYTES)
+  neededFraction(): number {
+    return this.#neededBytes / Math.max(1, this.#changeSizes.bytes - this.size * ROW_BYTES)
   }
 
   /** The same fraction for one row. */
-  neededPartOf(slot: number): number {
+  neededFractionOf(slot: number): number {
     let needed = 0
     let all = 0
-    for (let place = slot * MOST_CHANGES, end = place + this.#sizes[slot]!; place < end; place++) {
-      all += this.#changes.of(place)
-      if (this.isNeeded(place)) needed += this.#changes.of(place)
+    for (let location = slot * MAX_ROW_CHANGES, end = location + this.#changeCounts[slot]!; location < end; location++) {
+      all += this.#changeSizes.of(location)
+      if (this.isNeeded(location)) needed += this.#changeSizes.of(location)
     }
     return needed / all
   }
 
   /** The number of changes in a row. */
   changesIn(slot: number): number {
-    return this.#sizes[slot]!
+    return this.#changeCounts[slot]!
   }
 
   /** Releases a row's tombstones. */
-  dismissGuards(slot: number): void {
-    const guards = this.#guards[slot]!
-    if (guards === 0) return
-    this.#guardCount -= bitsIn(guards)
-    this.#releaseAll(slot, guards)
-    this.#guards[slot] = 0
+  dropTombstones(slot: number): void {
+    const tombstones = this.#tombstones[slot]!
+    if (tombstones === 0) return
+    this.#tombstoneCount -= countBits(tombstones)
+    this.#releaseAll(slot, tombstones)
+    this.#tombstones[slot] = 0
   }
 
   /**
    * Marks everything in a row as no longer needed. The row stays until `remove`, because it is still in the store.
    */
-  leave(slot: number): void {
-    this.dismissGuards(slot)
+  retire(slot: number): void {
+    this.dropTombstones(slot)
     this.#releaseAll(slot, this.#needed[slot]!)
-    this.#revisions[slot] = LEAVING
+    this.#revisions[slot] = RETIRED
   }
 
   /** Releases the changes in a row whose bits are set. */
   #releaseAll(slot: number, bits: number): void {
-    for (let i = 0; bits >>> i > 0; i++) if (bits & (1 << i)) this.release(slot * MOST_CHANGES + i)
+    for (let i = 0; bits >>> i > 0; i++) if (bits & (1 << i)) this.release(slot * MAX_ROW_CHANGES + i)
   }
 
   /** Frees the slot of a row that has been deleted from the store. */
   remove(slot: number): void {
     this.#revisions[slot] = 0
-    const first = slot * MOST_CHANGES
-    this.#changes.remove(this.#numbers[slot]!, first, first + this.#sizes[slot]!)
+    const first = slot * MAX_ROW_CHANGES
+    this.#changeSizes.remove(this.#numbers[slot]!, first, first + this.#changeCounts[slot]!)
     this.#free.push(slot)
   }
 
   /** The live changes in all rows as of the last checkpoint. */
-  presentRows(): PresentRows {
+  liveRows(): LiveRows {
     const pairs = new BigUint64Array(this.#end - 1)
     const words = new Uint32Array(pairs.buffer)
     for (let slot = 1; slot < this.#end; slot++) {
       const number = this.#revisions[slot] === 0 ? 0 : this.#numbers[slot]!
-      words[2 * slot - 2] = (number % 0x1_0000) * 0x1_0000 + this.#present[slot]!
+      words[2 * slot - 2] = (number % 0x1_0000) * 0x1_0000 + this.#live[slot]!
       words[2 * slot - 1] = Math.floor(number / 0x1_0000)
     }
     pairs.sort()
-    return new PresentRows(words)
+    return new LiveRows(words)
   }
 }
 
@@ -257,7 +257,7 @@ export class RowDirectory {
 export class RowSizes {
   #sizes = new Uint16Array(0)
   /** Keyed by bucket number. Those only grow, so insertion order is sorted order. */
-  readonly #stretches = new Map<number, number>()
+  readonly #buckets = new Map<number, number>()
   #bytes = 0
 
   /** The size of all rows. */
@@ -266,51 +266,51 @@ export class RowSizes {
   }
 
   /** Makes room for this many locations. */
-  grow(places: number): void {
-    const sizes = new Uint16Array(places)
+  grow(capacity: number): void {
+    const sizes = new Uint16Array(capacity)
     sizes.set(this.#sizes)
     this.#sizes = sizes
   }
 
   /** Registers an empty row. */
   add(number: number): void {
-    this.#count(number, ROW_BYTES)
+    this.#addBytes(number, ROW_BYTES)
   }
 
   /** Registers a change in a row. */
-  addChange(number: number, place: number, bytes: number): void {
-    this.#sizes[place] = bytes < LARGE ? bytes : LARGE + Math.min(bytes >>> 10, LARGE - 1)
-    this.#count(number, this.of(place))
+  addChange(number: number, location: number, bytes: number): void {
+    this.#sizes[location] = bytes < KIB_THRESHOLD ? bytes : KIB_THRESHOLD + Math.min(bytes >>> 10, KIB_THRESHOLD - 1)
+    this.#addBytes(number, this.of(location))
   }
 
   /** The size of a change: exact up to 32 KiB, and rounded down to a KiB beyond that. */
-  of(place: number): number {
-    const size = this.#sizes[place]!
-    return size < LARGE ? size : (size - LARGE) << 10
+  of(location: number): number {
+    const size = this.#sizes[location]!
+    return size < KIB_THRESHOLD ? size : (size - KIB_THRESHOLD) << 10
   }
 
   /** Removes a row whose changes have the locations in [`from`, `to`). */
   remove(number: number, from: number, to: number): void {
     let bytes = ROW_BYTES
-    for (let place = from; place < to; place++) bytes += this.of(place)
-    this.#count(number, -bytes)
+    for (let location = from; location < to; location++) bytes += this.of(location)
+    this.#addBytes(number, -bytes)
   }
 
-  #count(number: number, bytes: number): void {
-    const stretch = Math.floor(number / STRETCH_ROWS)
-    const sum = (this.#stretches.get(stretch) ?? 0) + bytes
-    if (sum === 0) this.#stretches.delete(stretch)
-    else this.#stretches.set(stretch, sum)
+  #addBytes(number: number, bytes: number): void {
+    const bucket = Math.floor(number / BUCKET_ROWS)
+    const sum = (this.#buckets.get(bucket) ?? 0) + bytes
+    if (sum === 0) this.#buckets.delete(bucket)
+    else this.#buckets.set(bucket, sum)
     this.#bytes += bytes
   }
 
   /** The space currently used by any range of row numbers. */
   ranges(): RowRanges {
-    const numbers = new Float64Array(this.#stretches.size)
-    const sums = new Float64Array(this.#stretches.size + 1)
+    const numbers = new Float64Array(this.#buckets.size)
+    const sums = new Float64Array(this.#buckets.size + 1)
     let count = 0
-    for (const [stretch, bytes] of this.#stretches) {
-      numbers[count] = stretch
+    for (const [bucket, bytes] of this.#buckets) {
+      numbers[count] = bucket
       sums[count + 1] = sums[count]! + bytes
       count++
     }
@@ -320,18 +320,18 @@ export class RowSizes {
 
 /** A snapshot of the bytes used by any range of row numbers. Exact for multiples of 32. */
 export class RowRanges {
-  readonly #stretches: Float64Array
+  readonly #buckets: Float64Array
   /** For each bucket, the total bytes of all buckets before it. */
   readonly #sums: Float64Array
 
-  constructor(stretches: Float64Array, sums: Float64Array) {
-    this.#stretches = stretches
+  constructor(buckets: Float64Array, sums: Float64Array) {
+    this.#buckets = buckets
     this.#sums = sums
   }
 
   /** A number above that of the last row. */
   get end(): number {
-    return ((this.#stretches.at(-1) ?? -1) + 1) * STRETCH_ROWS
+    return ((this.#buckets.at(-1) ?? -1) + 1) * BUCKET_ROWS
   }
 
   /** The bytes used by the rows with numbers in [`from`, `to`). */
@@ -341,17 +341,17 @@ export class RowRanges {
 
   /** A row number that splits a range in half, or undefined if the range is too short. */
   middle(from: number, to: number): number | undefined {
-    const middle = Math.floor((from + to) / 2 / STRETCH_ROWS) * STRETCH_ROWS
+    const middle = Math.floor((from + to) / 2 / BUCKET_ROWS) * BUCKET_ROWS
     return middle > from ? middle : undefined
   }
 
   /** The number of buckets before a row. */
   #before(number: number): number {
     let low = 0
-    let high = this.#stretches.length
+    let high = this.#buckets.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (this.#stretches[middle]! * STRETCH_ROWS < number) low = middle + 1
+      if (this.#buckets[middle]! * BUCKET_ROWS < number) low = middle + 1
       else high = middle
     }
     return low
@@ -359,7 +359,7 @@ export class RowRanges {
 }
 
 /** A snapshot of which changes in each row are their keys' current ones. */
-export class PresentRows {
+export class LiveRows {
   /**
    * Two words per row, sorted by row number: the low 16 bits of the number with the mask of live changes, then the
    * rest of the number.
@@ -387,7 +387,7 @@ export class PresentRows {
 }
 
 /** Counts the set bits in a 16-bit number. */
-export function bitsIn(bits: number): number {
+export function countBits(bits: number): number {
   let count = bits - ((bits >>> 1) & 0x5555)
   count = (count & 0x3333) + ((count >>> 2) & 0x3333)
   count = (count + (count >>> 4)) & 0x0f0f

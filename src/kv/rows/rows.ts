@@ -10,7 +10,7 @@ import type { RowDirectory } from './row-directory.ts'
 export class Rows {
   readonly #reader: StateReader
   readonly #directory: RowDirectory
-  readonly #new: NewRows
+  readonly #newRows: NewRows
   /**
    * The stored row from which a value was last read. Keys that were written in sequence are often read in sequence
    * too.
@@ -20,20 +20,20 @@ export class Rows {
   constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows) {
     this.#reader = reader
     this.#directory = directory
-    this.#new = newRows
+    this.#newRows = newRows
   }
 
   /** Returns a reader at the start of a row. Throws DamagedDataError if the row is missing or damaged. */
   row(slot: number): RowReader {
     const number = this.#directory.number(slot)
-    const row = this.numbered(number)
+    const row = this.byNumber(number)
     if (row === undefined) throw damaged(numberedKey(Prefix.Row, number), 'it is missing')
     return row
   }
 
   /** Like `row`, but takes the row's number in the store. Returns undefined if there is no such row. */
-  numbered(number: number): RowReader | undefined {
-    const row = this.#new.find(number)
+  byNumber(number: number): RowReader | undefined {
+    const row = this.#newRows.find(number)
     if (row !== undefined) return new RowReader(row)
     const storeKey = numberedKey(Prefix.Row, number)
     const stored = this.#reader.get(storeKey)
@@ -46,17 +46,17 @@ export class Rows {
    * Reads the value that a change set, as a view. Verifies only the key and value, which is much cheaper than
    * verifying the whole row. Throws DamagedDataError if they do not match `checksum`.
    */
-  value(place: number, checksum: number): Buffer {
-    const number = this.#directory.number(place >>> 4)
-    const row = this.#new.find(number)
-    if (row !== undefined) return find(new RowReader(row), place).value!
+  value(location: number, checksum: number): Buffer {
+    const number = this.#directory.number(location >>> 4)
+    const row = this.#newRows.find(number)
+    if (row !== undefined) return find(new RowReader(row), location).value!
     const storeKey = numberedKey(Prefix.Row, number)
     try {
       if (this.#last?.number !== number) {
         const row = this.#stored(storeKey)
         this.#last = { number, row, reader: new RowReader(row) }
-      } else if (this.#last.reader.position > (place & 15)) this.#last.reader = new RowReader(this.#last.row)
-      const change = find(this.#last.reader, place)
+      } else if (this.#last.reader.position > (location & 15)) this.#last.reader = new RowReader(this.#last.row)
+      const change = find(this.#last.reader, location)
       if (!change.isDeletion && change.computeChecksum() === checksum) return change.value!
     } catch (error) {
       throw error instanceof DamagedDataError ? error : damaged(storeKey, 'it cannot be decoded', error)
@@ -71,12 +71,12 @@ export class Rows {
   }
 
   /** Reads the change at a location. Throws DamagedDataError, like `row`. */
-  change(place: number): RowReader {
-    return find(this.row(place >>> 4), place)
+  change(location: number): RowReader {
+    return find(this.row(location >>> 4), location)
   }
 }
 
-function find(row: RowReader, place: number): RowReader {
-  while (row.position < (place & 15)) if (!row.next()) throw new WireError('a row has too few changes')
+function find(row: RowReader, location: number): RowReader {
+  while (row.position < (location & 15)) if (!row.next()) throw new WireError('a row has too few changes')
   return row
 }

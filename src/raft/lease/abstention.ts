@@ -22,19 +22,19 @@ export class Abstention {
   readonly #options: AbstentionOptions
   #ticksLeft = 0
   /** The promise duration recorded in the marker, in milliseconds; 0 if there is no marker. */
-  #noteMs: number
+  #markerMs: number
   /** The id of the first write that contains the currently required marker. */
-  #notedBy: number | undefined
-  #asked = false
+  #markerWriteId: number | undefined
+  #isRequested = false
 
   constructor(options: AbstentionOptions, { abstainsMs = 0 }: HardState) {
     const { electionTicks, leaseMs } = options
     this.#options = options
-    this.#noteMs = abstainsMs
+    this.#markerMs = abstainsMs
     if (abstainsMs === 0) return
     // The election timeout may have been reconfigured since. The promise still lasts for its original duration.
     this.#ticksLeft = Math.ceil((abstainsMs / leaseMs) * electionTicks)
-    if (abstainsMs >= leaseMs) this.#notedBy = 0
+    if (abstainsMs >= leaseMs) this.#markerWriteId = 0
   }
 
   /** The ticks until this node may vote again; 0 if it may vote now. */
@@ -43,8 +43,8 @@ export class Abstention {
   }
 
   /** The write that must be on disk before a promise is made. Undefined if the hard state has yet to be written. */
-  get notedBy(): number | undefined {
-    return this.#notedBy
+  get markerWriteId(): number | undefined {
+    return this.#markerWriteId
   }
 
   tick(): void {
@@ -52,26 +52,26 @@ export class Abstention {
   }
 
   /** Records that a leader requested the promise, so the next write must include the marker. */
-  asked(): void {
-    this.#asked = true
+  request(): void {
+    this.#isRequested = true
   }
 
   /** Starts or renews the promise. */
-  begin(): true {
+  start(): true {
     this.#ticksLeft = Math.max(this.#ticksLeft, this.#options.electionTicks)
     return true
   }
 
   /** Returns the marker to include in the hard state of write `id`, or undefined if none is needed. */
-  noteFor(id: number): Pick<HardState, 'abstainsMs'> | undefined {
-    if (this.#ticksLeft === 0 && !this.#asked) {
-      this.#noteMs = 0
-      this.#notedBy = undefined
+  markerFor(id: number): Pick<HardState, 'abstainsMs'> | undefined {
+    if (this.#ticksLeft === 0 && !this.#isRequested) {
+      this.#markerMs = 0
+      this.#markerWriteId = undefined
       return undefined
     }
-    this.#asked = false
-    this.#noteMs = Math.max(this.#noteMs, this.#options.leaseMs)
-    this.#notedBy ??= id
-    return { abstainsMs: this.#noteMs }
+    this.#isRequested = false
+    this.#markerMs = Math.max(this.#markerMs, this.#options.leaseMs)
+    this.#markerWriteId ??= id
+    return { abstainsMs: this.#markerMs }
   }
 }

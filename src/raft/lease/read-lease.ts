@@ -22,7 +22,7 @@ export class ReadLease {
   readonly #progress: ReadonlyMap<NodeId, Progress>
   /** The remaining ticks during which heartbeats request the promise. */
   #ticksInUse = 0
-  #givenUp = false
+  #isRelinquished = false
   /** The latest known time. */
   #now = 0
 
@@ -37,9 +37,9 @@ export class ReadLease {
   }
 
   /** Adds a request for the promise to an outgoing heartbeat, if clients are using the lease. */
-  askWith(heartbeat: Heartbeat): Heartbeat {
+  withLeaseRequest(heartbeat: Heartbeat): Heartbeat {
     const leaseFrom = Math.floor(this.#now)
-    return this.#ticksInUse > 0 && !this.#givenUp && leaseFrom > 0 ? { ...heartbeat, leaseFrom } : heartbeat
+    return this.#ticksInUse > 0 && !this.#isRelinquished && leaseFrom > 0 ? { ...heartbeat, leaseFrom } : heartbeat
   }
 
   /**
@@ -50,11 +50,11 @@ export class ReadLease {
     const { id, options, quorum, log, commitIndex, currentTerm } = this.#state
     this.#now = now
     this.#ticksInUse = options.electionTicks
-    if (this.#givenUp || log.termAt(commitIndex) !== currentTerm) return false
+    if (this.#isRelinquished || log.termAt(commitIndex) !== currentTerm) return false
     return now < quorum.reached((voter) => (voter === id ? Infinity : this.#progress.get(voter)?.leaseUntil))
   }
 
-  giveUp(): void {
-    this.#givenUp = true
+  relinquish(): void {
+    this.#isRelinquished = true
   }
 }

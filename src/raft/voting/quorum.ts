@@ -55,10 +55,10 @@ export class Quorum {
   }
 
   /** The highest index (or read context) that both majorities have reached. */
-  reached(by: (voter: NodeId) => LogIndex | undefined): LogIndex {
+  reached(valueOf: (voter: NodeId) => LogIndex | undefined): LogIndex {
     const { voters, outgoing } = this.configuration
-    const reached = reachedByMajority(voters, by)
-    return outgoing.length === 0 ? reached : Math.min(reached, reachedByMajority(outgoing, by))
+    const reached = reachedByMajority(voters, valueOf)
+    return outgoing.length === 0 ? reached : Math.min(reached, reachedByMajority(outgoing, valueOf))
   }
 
   vote(votes: ReadonlyMap<NodeId, boolean>): VoteResult {

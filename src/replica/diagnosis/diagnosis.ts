@@ -2,9 +2,9 @@ import type { Input, Output } from '../../raft/boundary.ts'
 import type { Message } from '../../raft/messages.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import type { ReplicaEvents } from '../events.ts'
-import { rounded, type SlowLog } from './slow-log.ts'
+import { roundMs, type SlowLog } from './slow-log.ts'
 
-export interface DiagnosisParts {
+export interface DiagnosisDeps {
   readonly id: NodeId
   readonly core: { readonly commitIndex: LogIndex }
   readonly events: ReplicaEvents
@@ -15,7 +15,7 @@ export interface DiagnosisParts {
   readonly cpuMs: () => number
 }
 
-const UNLOGGED: ReadonlySet<Message['type']> = new Set([
+const UNLOGGED_TYPES: ReadonlySet<Message['type']> = new Set([
   'append',
   'heartbeat',
   'heartbeatReply',
@@ -39,7 +39,7 @@ export interface Batch {
  * same without it. It subscribes only while the slow log, debug logging or tracing is enabled.
  */
 export class Diagnosis {
-  readonly #parts: DiagnosisParts
+  readonly #deps: DiagnosisDeps
   /** The append currently being timed for each follower. */
   readonly #rounds = new Map<NodeId, { readonly upTo: LogIndex; readonly sentAt: number }>()
   /** Batches not yet applied, in log order. */
@@ -47,11 +47,11 @@ export class Diagnosis {
   #subscriptions: (() => void)[] = []
   #cpuMs = 0
 
-  constructor(parts: DiagnosisParts) {
-    this.#parts = parts
+  constructor(deps: DiagnosisDeps) {
+    this.#deps = deps
     // The log level may change at any time.
-    parts.events.ticked.subscribe(() => this.#subscribe())
-    this.#subscribe()
+    deps.events.ticked.subscribe(() => this.#updateSubscriptions())
+    this.#updateSubscriptions()
   }
 
   /** Returns the batch that contains this entry, until it has been applied. */
@@ -59,9 +59,9 @@ export class Diagnosis {
     return this.#batches.find(({ first, last }) => first <= index && index <= last)
   }
 
-  #subscribe(): void {
-    const { cpuMs, events, isTracing, log } = this.#parts
-    const isNeeded = log.limitMs < Infinity || isTracing === true || log.isDebug
+  #updateSubscriptions(): void {
+    const { cpuMs, events, isTracing, log } = this.#deps
+    const isNeeded = log.thresholdMs < Infinity || isTracing === true || log.isDebug
     if (isNeeded === this.#subscriptions.length > 0) return
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe()
     this.#batches.length = 0
@@ -76,7 +76,7 @@ export class Diagnosis {
   }
 
   #stepped(inputs: readonly Input[], { messages, proposed, status, write }: Output, now: number): void {
-    const { core, id, log } = this.#parts
+    const { core, id, log } = this.#deps
     const batches = this.#batches
     if (status !== undefined) this.#rounds.clear()
     for (const input of inputs) {
@@ -121,27 +121,27 @@ export class Diagnosis {
   }
 
   #synced(ms: number): void {
-    const { log } = this.#parts
-    if (ms > log.limitMs) log.slow('disk write', ms, 'the disk to sync the log')
-    else log.debug('synced the log', { ms: rounded(ms) })
+    const { log } = this.#deps
+    if (ms > log.thresholdMs) log.slow('disk write', ms, 'the disk to sync the log')
+    else log.debug('synced the log', { ms: roundMs(ms) })
   }
 
   /** CPU time since the last tick distinguishes a busy process from one that was not scheduled. */
   #ticked(lateMs: number): void {
-    const { cpuMs, log } = this.#parts
+    const { cpuMs, log } = this.#deps
     const before = this.#cpuMs
     this.#cpuMs = cpuMs()
-    if (lateMs <= log.limitMs) return
+    if (lateMs <= log.thresholdMs) return
     const usedMs = this.#cpuMs - before
     const cause =
       usedMs > lateMs / 2 ? 'CPU-bound work or garbage collection' : 'the OS to schedule this process'
-    log.slow('pause', lateMs, cause, { cpuMs: rounded(usedMs) })
+    log.slow('pause', lateMs, cause, { cpuMs: roundMs(usedMs) })
   }
 
   #received(message: Message, now: number): void {
-    const { log } = this.#parts
+    const { log } = this.#deps
     const { from: peer, term, type } = message
-    if (UNLOGGED.has(type)) return
+    if (UNLOGGED_TYPES.has(type)) return
     if (type !== 'appendReply') {
       const granted = 'granted' in message ? message.granted : undefined
       log.debug('received an election message', { type, peer, term, granted })
@@ -153,7 +153,7 @@ export class Diagnosis {
       if (round === undefined || message.matchIndex < round.upTo) return
       this.#rounds.delete(peer)
       const ms = now - round.sentAt
-      if (ms > log.limitMs)
+      if (ms > log.thresholdMs)
         log.slow('round', ms, `the network and ${peer}'s disk`, { peer, index: round.upTo })
     }
   }

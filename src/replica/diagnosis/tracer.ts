@@ -5,7 +5,7 @@ export interface Tracer {
   /**
    * Starts a request's span, unless the tracing rate limit is reached. A span that is never ended is not exported.
    */
-  begin(name: string, parent: TraceContext | undefined): RequestSpan | undefined
+  startSpan(name: string, parent: TraceContext | undefined): RequestSpan | undefined
   /** Flushes the remaining spans. Never rejects. */
   close(): Promise<void>
 }

@@ -22,9 +22,9 @@ const MEMORY_CHECK_MS = 100
 /**
  * Writes resume once free space reaches this multiple of the limit. This keeps a disk near the limit from flapping.
  */
-const LIFT = 1.25
+const RESUME_FACTOR = 1.25
 
-export interface SpaceGuardParts {
+export interface SpaceGuardDeps {
   readonly disk: { space(): Promise<DiskSpace> }
   readonly clock: Clock
   readonly logger: Logger
@@ -55,7 +55,7 @@ export interface SpaceGuardSettings {
  * Memory is guarded too; see `MemoryGauge`.
  */
 export class SpaceGuard {
-  readonly #parts: SpaceGuardParts
+  readonly #deps: SpaceGuardDeps
   readonly #minFreeBytes: number
   /** Free bytes on each peer that has reported low space. */
   readonly #lowPeers = new Map<NodeId, number>()
@@ -72,32 +72,32 @@ export class SpaceGuard {
   #timer: Timer | undefined
   #memoryTimer: Timer | undefined
 
-  constructor(parts: SpaceGuardParts, { minFreeBytes }: SpaceGuardSettings) {
-    this.#parts = parts
+  constructor(deps: SpaceGuardDeps, { minFreeBytes }: SpaceGuardSettings) {
+    this.#deps = deps
     this.#minFreeBytes = minFreeBytes
   }
 
   /** Resolves after the first check. Further checks run periodically. */
   async start(): Promise<void> {
-    this.#watchMemory()
-    await this.#watchDisk()
+    this.#pollMemory()
+    await this.#pollDisk()
   }
 
-  async #watchDisk(): Promise<void> {
+  async #pollDisk(): Promise<void> {
     const freeBytes = await this.#check()
     if (this.#stopped) return
     const isGuarding = this.#minFreeBytes > 0 && this.lowSpaceBytes === undefined
     const untilLowMs = isGuarding ? (freeBytes - this.#minFreeBytes) / MAX_FILL_BYTES_PER_MS : Infinity
     const delayMs = Math.min(MAX_CHECK_MS, Math.max(MIN_CHECK_MS, Math.floor(untilLowMs)))
-    this.#timer = this.#parts.clock.after(delayMs, () => void this.#watchDisk())
+    this.#timer = this.#deps.clock.after(delayMs, () => void this.#pollDisk())
   }
 
-  #watchMemory(): void {
-    const { clock, memory } = this.#parts
+  #pollMemory(): void {
+    const { clock, memory } = this.#deps
     if (memory === undefined || this.#stopped) return
     memory.check()
-    this.#raiseAlert()
-    this.#memoryTimer = clock.after(MEMORY_CHECK_MS, () => this.#watchMemory())
+    this.#updateAlerts()
+    this.#memoryTimer = clock.after(MEMORY_CHECK_MS, () => this.#pollMemory())
   }
 
   stop(): void {
@@ -110,7 +110,7 @@ export class SpaceGuard {
   peerReported(id: NodeId, lowSpaceBytes: number | undefined): void {
     if (lowSpaceBytes !== undefined) this.#lowPeers.set(id, lowSpaceBytes)
     else if (this.#lowPeers.size > 0) this.#lowPeers.delete(id)
-    this.#raiseAlert()
+    this.#updateAlerts()
   }
 
   /**
@@ -119,26 +119,26 @@ export class SpaceGuard {
    * @param peers the other members
    */
   refusal(peers: readonly Peer[], operation?: Operation): ErrorDetail | undefined {
-    return this.#diskRefusal(peers) ?? this.#parts.memory?.refusal(operation)
+    return this.#diskRefusal(peers) ?? this.#deps.memory?.refusal(operation)
   }
 
   #diskRefusal(peers: readonly Peer[]): ErrorDetail | undefined {
-    const own = this.lowSpaceBytes
-    if (own !== undefined) return lowSpace([[this.#parts.id, own]], this.#minFreeBytes)
+    const ownFreeBytes = this.lowSpaceBytes
+    if (ownFreeBytes !== undefined) return lowSpace([[this.#deps.id, ownFreeBytes]], this.#minFreeBytes)
     if (this.#lowPeers.size === 0) return undefined
-    const able = 1 + peers.filter(({ id, connected }) => connected && !this.#lowPeers.has(id)).length
-    if (able > (1 + peers.length) / 2) return undefined
+    const healthyNodes = 1 + peers.filter(({ id, connected }) => connected && !this.#lowPeers.has(id)).length
+    if (healthyNodes > (1 + peers.length) / 2) return undefined
     return lowSpace([...this.#lowPeers], this.#minFreeBytes)
   }
 
-  #raiseAlert(): void {
+  #updateAlerts(): void {
     this.diskAlert = this.lowSpaceBytes !== undefined || this.#lowPeers.size > 0
-    this.alert = this.diskAlert || this.#parts.memory?.status.isLow === true
+    this.alert = this.diskAlert || this.#deps.memory?.status.isLow === true
   }
 
   /** Returns the free space in bytes, or Infinity if it is unknown. */
   async #check(): Promise<number> {
-    const { disk, logger } = this.#parts
+    const { disk, logger } = this.#deps
     let freeBytes = Infinity
     try {
       const space = await disk.space()
@@ -154,12 +154,12 @@ export class SpaceGuard {
   }
 
   #update(freeBytes: number): void {
-    const { logger } = this.#parts
+    const { logger } = this.#deps
     const minFreeBytes = this.#minFreeBytes
     const wasLow = this.lowSpaceBytes !== undefined
-    const low = freeBytes < (wasLow ? minFreeBytes * LIFT : minFreeBytes)
+    const low = freeBytes < (wasLow ? minFreeBytes * RESUME_FACTOR : minFreeBytes)
     this.lowSpaceBytes = low ? Math.max(1, freeBytes) : undefined
-    this.#raiseAlert()
+    this.#updateAlerts()
     if (low === wasLow) return
     if (low) logger.warn({ freeBytes, minFreeBytes }, 'low on disk space: only reads and deletes are allowed')
     else logger.info({ freeBytes, minFreeBytes }, 'disk space recovered: writes are allowed again')

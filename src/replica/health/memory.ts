@@ -14,7 +14,7 @@ const WARNING_RATIO = 0.8
  */
 const RESUME_RATIO = 0.95
 
-export interface MemoryGaugeParts {
+export interface MemoryGaugeDeps {
   readonly id: NodeId
   readonly state: { readonly machine: Pick<StateMachine, 'indexUsage' | 'keysFrom'> }
   /** The other members, with their memory limits in bytes (0 or undefined if unknown). */
@@ -45,24 +45,24 @@ export interface MemoryStatus {
  * member decides even if it is in the minority: only writes fill its memory, and once killed it could not restart.
  */
 export class MemoryGauge {
-  readonly #parts: MemoryGaugeParts
-  readonly #ownBytes: number
+  readonly #deps: MemoryGaugeDeps
+  readonly #ownLimitBytes: number
   status: MemoryStatus
   /** True if history has used up its reserve, so that even overwrites are unsafe. */
   #isFull = false
   #hasWarned = false
 
   /** @param limitBytes this node's memory limit, or Infinity if unknown */
-  constructor(parts: MemoryGaugeParts, limitBytes: number) {
-    this.#parts = parts
-    this.#ownBytes = limitBytes
-    this.status = { node: parts.id, limitBytes, usedRatio: 0, isLow: false }
+  constructor(deps: MemoryGaugeDeps, limitBytes: number) {
+    this.#deps = deps
+    this.#ownLimitBytes = limitBytes
+    this.status = { node: deps.id, limitBytes, usedRatio: 0, isLow: false }
   }
 
   /** Updates `status`. */
   check(): void {
-    const { id, logger, peers, state } = this.#parts
-    let [node, limitBytes] = [id, this.#ownBytes]
+    const { id, logger, peers, state } = this.#deps
+    let [node, limitBytes] = [id, this.#ownLimitBytes]
     for (const { id: peer, connected, memoryBytes } of peers())
       if (connected && memoryBytes && memoryBytes < limitBytes) [node, limitBytes] = [peer, memoryBytes]
     const budgets = indexBudgetsFor(limitBytes)
@@ -90,28 +90,28 @@ export class MemoryGauge {
   refusal(operation: Operation | undefined): ErrorDetail | undefined {
     const { isLow, node, limitBytes } = this.status
     if (!isLow) return undefined
-    const isSafe = !this.#isFull && operation !== undefined && !this.#grows(operation)
+    const isSafe = !this.#isFull && operation !== undefined && !this.#growsIndex(operation)
     return isSafe ? undefined : lowMemory(node, limitBytes, this.#isFull)
   }
 
   /** True if an operation may add a key or a lease. Both branches of a transaction count. */
-  #grows(operation: Operation | Step): boolean {
+  #growsIndex(operation: Operation | Step): boolean {
     switch (operation.type) {
       case 'put':
       case 'cas':
-        return this.#isNew(operation.key)
+        return this.#isNewKey(operation.key)
       case 'putMany':
-        return operation.puts.some(({ key }) => this.#isNew(key))
+        return operation.puts.some(({ key }) => this.#isNewKey(key))
       case 'transaction':
-        return [...operation.then, ...operation.otherwise].some((step) => this.#grows(step))
+        return [...operation.then, ...operation.otherwise].some((step) => this.#growsIndex(step))
       default:
         return operation.type === 'grantLease'
     }
   }
 
   /** Uses only the index, because `get` would read the value from disk. */
-  #isNew(key: Uint8Array): boolean {
-    const [next] = this.#parts.state.machine.keysFrom(key, 1)
+  #isNewKey(key: Uint8Array): boolean {
+    const [next] = this.#deps.state.machine.keysFrom(key, 1)
     return next === undefined || Buffer.compare(next, key) !== 0
   }
 }

@@ -12,7 +12,7 @@ export interface ScrubSettings {
   readonly scrubBytesPerSecond: number
 }
 
-export interface ScrubberParts {
+export interface ScrubberDeps {
   readonly directory: DataDirectory
   /** Returns a view of the last checkpoint, or undefined if there is none yet. */
   readonly snapshot: () => Promise<StateSnapshot | undefined>
@@ -26,13 +26,13 @@ export interface ScrubberParts {
 const FIRST_PASS_MS = 60_000
 
 /** The maximum delay before an interrupted pass is retried. */
-const REPEAT_MS = 600_000
+const RETRY_MS = 600_000
 
 /** The maximum number of bytes to read before yielding to the event loop. */
 const TURN_BYTES = 256 * 1024
 
 /** Thrown to end a pass early. */
-class Interrupted extends Error {}
+class InterruptedError extends Error {}
 
 /**
  * Slowly rereads everything on disk while the node runs. It verifies the file checksums of both databases, every
@@ -40,18 +40,18 @@ class Interrupted extends Error {}
  * copies.
  */
 export class Scrubber {
-  readonly #parts: ScrubberParts
+  readonly #deps: ScrubberDeps
   readonly #settings: ScrubSettings
   #timer: Timer | undefined
   #wake: (() => void) | undefined
   #pass: Promise<void> | undefined
   #stopped = false
   /** The earliest time at which the bytes read so far are within the rate limit. */
-  #due = 0
+  #resumeAt = 0
   #turnBytes = 0
 
-  constructor(parts: ScrubberParts, settings: ScrubSettings) {
-    this.#parts = parts
+  constructor(deps: ScrubberDeps, settings: ScrubSettings) {
+    this.#deps = deps
     this.#settings = settings
   }
 
@@ -60,7 +60,7 @@ export class Scrubber {
   }
 
   /** Starts a pass now, unless one is running. Use this when damage is suspected. */
-  soon(): void {
+  scrubNow(): void {
     if (this.#pass === undefined) this.#schedule(0)
   }
 
@@ -75,26 +75,26 @@ export class Scrubber {
   #schedule(milliseconds: number): void {
     this.#timer?.cancel()
     if (this.#stopped || this.#settings.scrubBytesPerSecond === 0) return
-    this.#timer = this.#parts.clock.after(milliseconds, () => {
-      this.#pass = this.#run().then((isWhole) => {
+    this.#timer = this.#deps.clock.after(milliseconds, () => {
+      this.#pass = this.#run().then((isComplete) => {
         this.#pass = undefined
         const { scrubIntervalMs } = this.#settings
-        this.#schedule(isWhole ? scrubIntervalMs : Math.min(REPEAT_MS, scrubIntervalMs))
+        this.#schedule(isComplete ? scrubIntervalMs : Math.min(RETRY_MS, scrubIntervalMs))
       })
     })
   }
 
   /** Returns false if the pass was cut short. */
   async #run(): Promise<boolean> {
-    const { clock, logger, failed } = this.#parts
-    const began = clock.now()
-    this.#due = began
+    const { clock, logger, failed } = this.#deps
+    const startedAt = clock.now()
+    this.#resumeAt = startedAt
     try {
       const bytes = await this.#scrub()
-      logger.info({ bytes, milliseconds: Math.round(clock.now() - began) }, 'scrubbing found no damage')
+      logger.info({ bytes, milliseconds: Math.round(clock.now() - startedAt) }, 'scrubbing found no damage')
       return true
     } catch (error) {
-      if (error instanceof Interrupted || this.#stopped) return false
+      if (error instanceof InterruptedError || this.#stopped) return false
       if (!(error instanceof StopError)) throw error
       logger.error({ err: error }, 'scrubbing found damage')
       this.#stopped = true
@@ -104,29 +104,29 @@ export class Scrubber {
   }
 
   async #scrub(): Promise<number> {
-    const { directory } = this.#parts
+    const { directory } = this.#deps
     const { stateStore } = directory
     let bytes = 0
-    const pace = async (more: number): Promise<void> => {
-      bytes += more
-      await this.#pace(more)
+    const pace = async (bytesRead: number): Promise<void> => {
+      bytes += bytesRead
+      await this.#pace(bytesRead)
     }
     await directory.verifyLogFiles?.(pace)
     try {
       await stateStore.verifyFiles?.(pace)
-      const snapshot = await this.#parts.snapshot()
+      const snapshot = await this.#deps.snapshot()
       if (snapshot === undefined) return bytes
       try {
-        await verifySnapshot(snapshot, directory.path, async (more) => {
-          if (snapshot.holdsUpSpace) throw new Interrupted()
-          await pace(more)
+        await verifySnapshot(snapshot, directory.path, async (bytesRead) => {
+          if (snapshot.blocksReclaim) throw new InterruptedError()
+          await pace(bytesRead)
         })
       } finally {
         await snapshot.close()
       }
     } catch (error) {
       // A snapshot has replaced the state in the meantime.
-      if (directory.stateStore !== stateStore) throw new Interrupted()
+      if (directory.stateStore !== stateStore) throw new InterruptedError()
       throw error
     }
     return bytes
@@ -134,20 +134,20 @@ export class Scrubber {
 
   /** Throttles reading: waits for as long as `bytes` should take at the configured rate. */
   async #pace(bytes: number): Promise<void> {
-    const { clock } = this.#parts
-    if (this.#stopped) throw new Interrupted()
-    this.#due = Math.max(this.#due, clock.now()) + (bytes / this.#settings.scrubBytesPerSecond) * 1000
+    const { clock } = this.#deps
+    if (this.#stopped) throw new InterruptedError()
+    this.#resumeAt = Math.max(this.#resumeAt, clock.now()) + (bytes / this.#settings.scrubBytesPerSecond) * 1000
     this.#turnBytes += bytes
     if (this.#turnBytes < TURN_BYTES) return
     this.#turnBytes = 0
     await new Promise<void>((resolve) => {
-      const timer = clock.after(Math.max(0, this.#due - clock.now()), resolve)
+      const timer = clock.after(Math.max(0, this.#resumeAt - clock.now()), resolve)
       this.#wake = () => {
         timer.cancel()
         resolve()
       }
     })
     this.#wake = undefined
-    if (this.#stopped) throw new Interrupted()
+    if (this.#stopped) throw new InterruptedError()
   }
 }

@@ -4,18 +4,18 @@ import { DamagedDataError } from '../../errors.ts'
 import type { NodeId, LogIndex } from '../../raft/types.ts'
 import type { Members } from '../members.ts'
 
-export interface StateWatchParts {
+export interface StateCheckerDeps {
   readonly digests: StateDigests
   readonly members: Pick<Members, 'others'>
   /** Requests a peer's digests. Rejects if the peer does not respond. */
-  readonly ask: (id: NodeId) => Promise<readonly StateDigest[]>
+  readonly fetchDigests: (id: NodeId) => Promise<readonly StateDigest[]>
   readonly clock: Clock
   readonly logger: Logger
   /** The interval between comparisons, in milliseconds. */
   readonly intervalMs: number
 }
 
-export interface StateWatchEvents {
+export interface StateCheckerEvents {
   /** A majority disagrees with this node's state. The node must stop. */
   damaged(error: DamagedDataError): void
   /** States differ, but no majority shows which one is wrong. The node should verify its own data. */
@@ -26,15 +26,15 @@ export interface StateWatchEvents {
  * Periodically compares this node's state with its peers' at the same log entries. A mismatch raises an alarm. A node
  * that disagrees with the majority stops, and the others log an error that names it.
  */
-export class StateWatch {
-  readonly #parts: StateWatchParts
-  readonly #events: StateWatchEvents
+export class StateChecker {
+  readonly #deps: StateCheckerDeps
+  readonly #events: StateCheckerEvents
   #timer: Timer | undefined
   #stopped = false
   #alarm: string | undefined
 
-  constructor(parts: StateWatchParts, events: StateWatchEvents) {
-    this.#parts = parts
+  constructor(deps: StateCheckerDeps, events: StateCheckerEvents) {
+    this.#deps = deps
     this.#events = events
   }
 
@@ -53,42 +53,42 @@ export class StateWatch {
   }
 
   /** Fetches the peers' digests and compares them once. */
-  async look(): Promise<void> {
-    const { others } = this.#parts.members
-    const answers = await Promise.all(
+  async check(): Promise<void> {
+    const { others } = this.#deps.members
+    const responses = await Promise.all(
       [...others.keys()].map(async (id) => {
         // Unresponsive peers are reported elsewhere.
-        const digests = await this.#parts.ask(id).catch(() => [])
+        const digests = await this.#deps.fetchDigests(id).catch(() => [])
         return [id, digests] as const
       }),
     )
     if (this.#stopped) return
-    this.#report(compareStates(this.#parts.digests.list, new Map(answers), others.size + 1))
+    this.#report(compareStates(this.#deps.digests.list, new Map(responses), others.size + 1))
   }
 
   #schedule(): void {
-    const { clock, intervalMs } = this.#parts
+    const { clock, intervalMs } = this.#deps
     this.#timer = clock.after(intervalMs, () => {
-      void this.look().then(() => {
+      void this.check().then(() => {
         if (!this.#stopped) this.#schedule()
       })
     })
   }
 
-  #report(difference: Difference | undefined): void {
-    if (difference === undefined) {
+  #report(mismatch: StateMismatch | undefined): void {
+    if (mismatch === undefined) {
       this.#alarm = undefined
       return
     }
-    const { index, others, wrong } = difference
-    const what = `this node's state differs from that of ${others.join(' and ')} after entry ${index}`
+    const { index, others, wrong } = mismatch
+    const summary = `this node's state differs from that of ${others.join(' and ')} after entry ${index}`
     this.#alarm =
       wrong === 'others'
-        ? `${what}: a majority agrees with this node, so their state is damaged`
-        : `${what}: cannot determine which state is damaged`
-    this.#parts.logger.error(
+        ? `${summary}: a majority agrees with this node, so their state is damaged`
+        : `${summary}: cannot determine which state is damaged`
+    this.#deps.logger.error(
       { index, others, wrong },
-      wrong === 'own' ? `${what}: this node's state is damaged` : this.#alarm,
+      wrong === 'own' ? `${summary}: this node's state is damaged` : this.#alarm,
     )
     if (wrong === 'own') {
       this.#events.damaged(
@@ -111,29 +111,29 @@ export interface StateDigest {
  * The number of digests to keep. It covers a few minutes on a busy cluster, so that lagging nodes still have some in
  * common.
  */
-const MOST = 256
+const KEPT_DIGESTS = 256
 
 /**
  * A node's state hashes at the most recent timestamp entries. Every node applies these entries, so states can be
  * compared while the nodes are running.
  */
 export class StateDigests {
-  #kept: StateDigest[] = []
+  #digests: StateDigest[] = []
 
   /** Oldest first. */
   get list(): readonly StateDigest[] {
-    return this.#kept
+    return this.#digests
   }
 
   /** Records the hash for the entry at `index`, which was just applied. */
   add(index: LogIndex, hash: string): void {
-    this.#kept.push({ index, hash })
-    if (this.#kept.length > 2 * MOST) this.#kept = this.#kept.slice(-MOST)
+    this.#digests.push({ index, hash })
+    if (this.#digests.length > 2 * KEPT_DIGESTS) this.#digests = this.#digests.slice(-KEPT_DIGESTS)
   }
 }
 
 /** A mismatch between states that should be identical. */
-export interface Difference {
+export interface StateMismatch {
   /** The entry after which the states differ. */
   readonly index: LogIndex
   /** The nodes whose state differs from this node's. */
@@ -151,8 +151,8 @@ export interface Difference {
 export function compareStates(
   own: readonly StateDigest[],
   peers: ReadonlyMap<NodeId, readonly StateDigest[]>,
-  members: number,
-): Difference | undefined {
+  memberCount: number,
+): StateMismatch | undefined {
   const ownByIndex = new Map(own.map(({ index, hash }) => [index, hash]))
   let index = 0
   for (const digests of peers.values()) {
@@ -170,7 +170,7 @@ export function compareStates(
     votes.set(theirs, (votes.get(theirs) ?? 0) + 1)
     if (theirs !== hash) others.push(id)
   }
-  const winner = [...votes].find(([, count]) => count > members / 2)?.[0]
+  const winner = [...votes].find(([, count]) => count > memberCount / 2)?.[0]
   const wrong = winner === undefined ? undefined : winner === hash ? 'others' : 'own'
   return { index, others, wrong }
 }

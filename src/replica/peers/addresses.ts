@@ -1,12 +1,12 @@
 import type { NodeId } from '../../raft/types.ts'
-import type { AddressMemory } from '../../storage/address-file.ts'
+import type { AddressStore } from '../../storage/address-file.ts'
 import type { Peer } from '../../transport/transport.ts'
 import type { MemberChangeRequest } from '../../wire/members.ts'
 import type { Members } from '../members.ts'
 
-export interface PeerAddressesParts {
+export interface PeerAddressesDeps {
   readonly members: Members
-  readonly memory: AddressMemory
+  readonly memory: AddressStore
   readonly incarnation: number
   /** This node's client address. */
   readonly clientAddress: string
@@ -23,29 +23,29 @@ export interface PeerAddressesParts {
  * other node can know.
  */
 export class PeerAddresses {
-  readonly #parts: PeerAddressesParts
+  readonly #deps: PeerAddressesDeps
   /** The connected members. */
   readonly #connected = new Map<NodeId, Peer>()
   /** The peer address that this node advertises. Empty until it is listening. */
-  #own = ''
+  #ownAddress = ''
 
-  constructor(parts: PeerAddressesParts) {
-    this.#parts = parts
-    parts.members.onChange(() => this.#settle())
+  constructor(deps: PeerAddressesDeps) {
+    this.#deps = deps
+    deps.members.onChange(() => this.#settle())
   }
 
   /** Call once this node is listening. `ownAddress` is its peer address, as far as it can tell. */
-  begin(own: string): void {
-    this.#own = own
-    if (this.#parts.memory.address === undefined) this.#remember()
+  listening(ownAddress: string): void {
+    this.#ownAddress = ownAddress
+    if (this.#deps.memory.address === undefined) this.#persist()
     this.#settle()
   }
 
   /** The address for this node's Hello. Empty if peers should use the one from their own settings. */
   get announced(): string {
-    const { memory } = this.#parts
-    const own = this.#own
-    return this.#recorded === own || (memory.address ?? own) !== own ? own : ''
+    const { memory } = this.#deps
+    const ownAddress = this.#ownAddress
+    return this.#recorded === ownAddress || (memory.address ?? ownAddress) !== ownAddress ? ownAddress : ''
   }
 
   connected(peer: Peer): void {
@@ -61,9 +61,9 @@ export class PeerAddresses {
    * to date.
    */
   updates(): readonly MemberChangeRequest[] {
-    const { clientAddress, incarnation, members } = this.#parts
-    const own = { id: members.self, incarnation, clientAddress, peerAddress: this.announced }
-    return [own, ...this.#connected.values()].flatMap(
+    const { clientAddress, incarnation, members } = this.#deps
+    const self = { id: members.self, incarnation, clientAddress, peerAddress: this.announced }
+    return [self, ...this.#connected.values()].flatMap(
       ({ id, incarnation, peerAddress = '', clientAddress }) => {
         const contact = members.contactOf(id)
         if (peerAddress === '' || contact === undefined) return []
@@ -75,18 +75,18 @@ export class PeerAddresses {
   }
 
   get #recorded(): string | undefined {
-    const { members } = this.#parts
+    const { members } = this.#deps
     return members.configuration.contacts.get(members.self)?.peerAddress
   }
 
   /** Once the cluster has committed the new address, this node no longer counts as moved. */
   #settle(): void {
-    if (this.#own === '' || this.#parts.members.isChanging) return
-    if (this.#recorded === this.#own) this.#remember()
+    if (this.#ownAddress === '' || this.#deps.members.isChanging) return
+    if (this.#recorded === this.#ownAddress) this.#persist()
   }
 
-  #remember(): void {
-    const { failed, memory } = this.#parts
-    memory.remember(this.#own).catch(failed)
+  #persist(): void {
+    const { failed, memory } = this.#deps
+    memory.remember(this.#ownAddress).catch(failed)
   }
 }

@@ -3,14 +3,14 @@ import type { Clock } from '../../clock.ts'
 import { OlderCopyError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
-import type { StartMemory } from '../../storage/starts-file.ts'
+import type { StartStore } from '../../storage/starts-file.ts'
 import type { Peer, Refusal } from '../../transport/transport.ts'
 import type { Start, Verdict } from '../../wire/hello.ts'
 
 /** A node that has had no leader for this many election timeouts no longer represents the cluster. */
-const ALONE_ELECTIONS = 10
+const ISOLATED_AFTER_TIMEOUTS = 10
 
-export interface OlderCopiesParts {
+export interface OlderCopiesDeps {
   readonly id: NodeId
   /** This node's data directory. */
   readonly directory: Pick<DataDirectory, 'path' | 'starts'>
@@ -34,13 +34,13 @@ export interface OlderCopiesParts {
  * instead, preserving the data that only it still has.
  */
 export class OlderCopies {
-  readonly #parts: OlderCopiesParts
+  readonly #deps: OlderCopiesDeps
   /** The most recent starts of this node's directory, ending with the current one. */
-  #own: readonly Start[] = []
+  #ownStarts: readonly Start[] = []
   /** The start that each connected peer reported in its Hello. */
-  readonly #starts = new Map<NodeId, Start>()
+  readonly #helloStarts = new Map<NodeId, Start>()
   /** The newest start in which each peer participated. */
-  readonly #known: Map<NodeId, Start>
+  readonly #knownStarts: Map<NodeId, Start>
   /** The newest log batch that each peer has reported as persisted since that start. */
   readonly #logBatches = new Map<NodeId, number>()
   /** Starts that are being persisted. */
@@ -48,36 +48,36 @@ export class OlderCopies {
   /** When this node last lost its leader, in milliseconds, or undefined if it has one. */
   #leaderlessSince: number | undefined = -Infinity
 
-  constructor(parts: OlderCopiesParts) {
-    this.#parts = parts
-    this.#known = new Map(this.#memory.peers)
+  constructor(deps: OlderCopiesDeps) {
+    this.#deps = deps
+    this.#knownStarts = new Map(this.#startStore.peers)
   }
 
   get own(): readonly Start[] {
-    return this.#own
+    return this.#ownStarts
   }
 
   /** A problem that needs an operator's attention, if any. */
   get alarm(): string | undefined {
-    const { leftBehind } = this.#memory
+    const { leftBehind } = this.#startStore
     if (leftBehind.length === 0) return undefined
     return `runs on an older copy of its data: acknowledged writes held by ${leftBehind.join(' and ')} may be missing`
   }
 
   /** Records this start and resolves once it is durable. It must not be sent to peers before then. */
-  async begin(logBatch: number): Promise<void> {
-    this.#own = await this.#memory.begin(logBatch)
-    this.#tellAlarm()
+  async recordStart(logBatch: number): Promise<void> {
+    this.#ownStarts = await this.#startStore.recordStart(logBatch)
+    this.#logAlarm()
   }
 
   leaderChanged(leader: NodeId | undefined): void {
     this.#leaderlessSince =
-      leader === undefined ? (this.#leaderlessSince ?? this.#parts.clock.now()) : undefined
+      leader === undefined ? (this.#leaderlessSince ?? this.#deps.clock.now()) : undefined
   }
 
   /** Checks a peer's starts. Returns a refusal if it runs on an older copy; otherwise undefined. */
-  judge(peer: Peer): Refusal | undefined {
-    const { id: self, inMajority, directory, failed } = this.#parts
+  checkPeer(peer: Peer): Refusal | undefined {
+    const { id: self, inMajority, directory, failed } = this.#deps
     const { id } = peer
     const known = this.#newestOf(id)
     if (known === undefined || !isOlderCopy(peer.starts, known)) return undefined
@@ -85,8 +85,8 @@ export class OlderCopies {
     if (!peer.inMajority || inMajority()) return { reason, verdict: 'olderCopy' }
     // A majority appears to have moved on with the copy. That is certain only if this node has had no leader for a
     // long time. Otherwise this node may be about to find a leader, and the copy about to lose its own.
-    if (!this.#isAlone()) return { reason }
-    failed(leftBehind(self, id, directory.path))
+    if (!this.#isIsolated()) return { reason }
+    failed(leftBehindError(self, id, directory.path))
     return {
       reason: `${reason}, but the cluster has moved on with the older copy, so ${self} is stopping`,
       verdict: 'leftBehind',
@@ -96,11 +96,11 @@ export class OlderCopies {
   /** Call when a peer connects. If it had been left behind, it has since been repaired. */
   async connected({ id, starts }: Peer): Promise<void> {
     const start = starts.at(-1)
-    if (start === undefined) this.#starts.delete(id)
-    else this.#starts.set(id, start)
-    const { leftBehind } = this.#memory
+    if (start === undefined) this.#helloStarts.delete(id)
+    else this.#helloStarts.set(id, start)
+    const { leftBehind } = this.#startStore
     if (!leftBehind.includes(id)) return
-    await this.#memory.rememberLeftBehind(leftBehind.filter((other) => other !== id))
+    await this.#startStore.rememberLeftBehind(leftBehind.filter((other) => other !== id))
   }
 
   /**
@@ -109,13 +109,13 @@ export class OlderCopies {
    * @returns a promise that must resolve before acting on anything from the peer, or undefined if there is no need to
    *   wait
    */
-  heard(id: NodeId, logBatch: number): Promise<void> | undefined {
-    const start = this.#starts.get(id)
+  recordProgress(id: NodeId, logBatch: number): Promise<void> | undefined {
+    const start = this.#helloStarts.get(id)
     if (start === undefined) return undefined
     this.#logBatches.set(id, logBatch)
-    if (this.#known.get(id)?.count === start.count) return this.#writing.get(id)
-    this.#known.set(id, start)
-    const written = this.#memory.remember(id, start).finally(() => this.#writing.delete(id))
+    if (this.#knownStarts.get(id)?.count === start.count) return this.#writing.get(id)
+    this.#knownStarts.set(id, start)
+    const written = this.#startStore.remember(id, start).finally(() => this.#writing.delete(id))
     this.#writing.set(id, written)
     return written
   }
@@ -123,33 +123,33 @@ export class OlderCopies {
   /** Persists a peer's newest known log batch, in case the peer comes back with fewer batches. */
   async save(id: NodeId): Promise<void> {
     const known = this.#newestOf(id)
-    if (known === undefined || known.logBatch === this.#memory.peers.get(id)?.logBatch) return
-    this.#known.set(id, known)
-    await this.#memory.remember(id, known)
+    if (known === undefined || known.logBatch === this.#startStore.peers.get(id)?.logBatch) return
+    this.#knownStarts.set(id, known)
+    await this.#startStore.remember(id, known)
   }
 
   /** Durably forgets the starts of a peer's old data directory, after it has been replaced. */
   async replaced(id: NodeId): Promise<void> {
-    this.#known.delete(id)
+    this.#knownStarts.delete(id)
     this.#logBatches.delete(id)
     await this.#writing.get(id)
-    await this.#memory.forgetAll(id)
+    await this.#startStore.forgetAll(id)
   }
 
   /**
    * Handles a peer that has permanently refused this node, is stopping because of it, or is withdrawing its own
    * start.
    */
-  async judged(by: NodeId, verdict: Verdict): Promise<void> {
-    const { id, directory, failed } = this.#parts
-    const { leftBehind } = this.#memory
+  async handleVerdict(by: NodeId, verdict: Verdict): Promise<void> {
+    const { id, directory, failed } = this.#deps
+    const { leftBehind } = this.#startStore
     if (verdict === 'olderCopy') {
-      failed(olderCopy(id, by, directory.path))
+      failed(olderCopyError(id, by, directory.path))
     } else if (verdict === 'withdrawn') {
       await this.#withdraw(by)
     } else if (!leftBehind.includes(by)) {
-      await this.#memory.rememberLeftBehind([...leftBehind, by])
-      this.#tellAlarm()
+      await this.#startStore.rememberLeftBehind([...leftBehind, by])
+      this.#logAlarm()
     }
   }
 
@@ -158,48 +158,48 @@ export class OlderCopies {
    * started, it has neither voted nor acknowledged anything. The peers must then forget this start, or they would
    * refuse the newest copy.
    */
-  lastWord(logBatch: number): Refusal | undefined {
-    if (this.#own.at(-1)?.logBatch !== logBatch) return undefined
-    return { reason: `${this.#parts.id} withdraws its last start`, verdict: 'withdrawn' }
+  finalMessage(logBatch: number): Refusal | undefined {
+    if (this.#ownStarts.at(-1)?.logBatch !== logBatch) return undefined
+    return { reason: `${this.#deps.id} withdraws its last start`, verdict: 'withdrawn' }
   }
 
-  #tellAlarm(): void {
-    const { logger, directory } = this.#parts
+  #logAlarm(): void {
+    const { logger, directory } = this.#deps
     const { leftBehind } = directory.starts
     if (leftBehind.length === 0) return
-    const [who, whose] = [leftBehind.join(' and '), leftBehind.length === 1 ? 'its' : 'their']
+    const [peerNames, pronoun] = [leftBehind.join(' and '), leftBehind.length === 1 ? 'its' : 'their']
     logger.error(
       { leftBehind },
-      `this node was started on an older copy of its data directory while ${who} was offline, ` + 'and the cluster has moved on with it. ' + `It may be missing acknowledged writes that ${who} still has in ${whose} data directory. ` + 'Run `balsa recover --data DIR` there to see the options',
+      `this node was started on an older copy of its data directory while ${peerNames} was offline, ` + 'and the cluster has moved on with it. ' + `It may be missing acknowledged writes that ${peerNames} still has in ${pronoun} data directory. ` + 'Run `balsa recover --data DIR` there to see the options',
     )
   }
 
-  get #memory(): StartMemory {
-    return this.#parts.directory.starts
+  get #startStore(): StartStore {
+    return this.#deps.directory.starts
   }
 
   #newestOf(id: NodeId): Start | undefined {
-    const known = this.#known.get(id)
+    const known = this.#knownStarts.get(id)
     return known && { ...known, logBatch: Math.max(known.logBatch, this.#logBatches.get(id) ?? 0) }
   }
 
   /** Handles a peer withdrawing the start that it reported in its Hello. */
   async #withdraw(id: NodeId): Promise<void> {
-    const start = this.#starts.get(id)
-    this.#starts.delete(id)
-    if (start === undefined || this.#known.get(id)?.count !== start.count) return
-    this.#known.delete(id)
+    const start = this.#helloStarts.get(id)
+    this.#helloStarts.delete(id)
+    if (start === undefined || this.#knownStarts.get(id)?.count !== start.count) return
+    this.#knownStarts.delete(id)
     this.#logBatches.delete(id)
     await this.#writing.get(id)
-    await this.#memory.forget(id)
-    const before = this.#memory.peers.get(id)
-    if (before !== undefined) this.#known.set(id, before)
+    await this.#startStore.forget(id)
+    const before = this.#startStore.peers.get(id)
+    if (before !== undefined) this.#knownStarts.set(id, before)
   }
 
-  #isAlone(): boolean {
-    const { clock, electionMs } = this.#parts
+  #isIsolated(): boolean {
+    const { clock, electionMs } = this.#deps
     const since = this.#leaderlessSince
-    return since !== undefined && clock.now() - since >= ALONE_ELECTIONS * electionMs
+    return since !== undefined && clock.now() - since >= ISOLATED_AFTER_TIMEOUTS * electionMs
   }
 }
 
@@ -221,13 +221,13 @@ export function isOlderCopy(starts: readonly Start[], known: Start): boolean {
   return next !== undefined && next.logBatch < known.logBatch
 }
 
-function olderCopy(id: NodeId, knower: NodeId, path: string): OlderCopyError {
+function olderCopyError(id: NodeId, witness: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
-    `${path} is an older copy of ${id}'s data directory (a restored disk, a VM snapshot, or a copy running ` + `alongside the original): ${knower} knows of a newer one. This copy lacks votes that ${id} has since cast and ` + `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` + `Restart ${id} with its newest data directory.`,
+    `${path} is an older copy of ${id}'s data directory (a restored disk, a VM snapshot, or a copy running ` + `alongside the original): ${witness} knows of a newer one. This copy lacks votes that ${id} has since cast and ` + `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` + `Restart ${id} with its newest data directory.`,
   )
 }
 
-function leftBehind(id: NodeId, copy: NodeId, path: string): OlderCopyError {
+function leftBehindError(id: NodeId, copy: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
     `While ${id} was offline, ${copy} was started on an older copy of its data directory, and the cluster has moved on ` + `with it. The cluster may be missing acknowledged writes; those that ${id} still has are in ${path}. ` + `${id} has stopped so that the cluster does not overwrite them.`,
     { leftBehind: true },

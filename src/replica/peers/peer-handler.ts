@@ -18,9 +18,9 @@ import type { Peers } from './peers.ts'
  * election per millisecond a cluster would need 34 years to get this far. A node that was offline for years can
  * therefore still catch up, but a corrupt message cannot exhaust the range of terms.
  */
-const FARTHEST_AHEAD = 2 ** 40
+const MAX_TERM_GAP = 2 ** 40
 
-export interface PeerHandlerParts {
+export interface PeerHandlerDeps {
   readonly id: NodeId
   readonly driver: Pick<Driver, 'input' | 'receive' | 'status'>
   readonly peers: Peers
@@ -30,7 +30,7 @@ export interface PeerHandlerParts {
   /** Called when the connection to a peer is lost. */
   lost(id: NodeId): void
   /** Called when a peer's client address changes. */
-  readonly movedForClients: () => void
+  readonly clientAddressChanged: () => void
 }
 
 /**
@@ -38,73 +38,73 @@ export interface PeerHandlerParts {
  * persisted, such a term would spread to all nodes and leave no terms for later elections.
  */
 export class PeerHandler implements TransportHandler {
-  readonly #parts: PeerHandlerParts
+  readonly #deps: PeerHandlerDeps
   readonly snapshots: SnapshotReceiver
 
-  constructor(parts: PeerHandlerParts) {
-    this.#parts = parts
+  constructor(deps: PeerHandlerDeps) {
+    this.#deps = deps
     this.snapshots = {
       offered: async (from, offer) => {
-        const reason = this.#faultOf(offer.term)
-        return reason === undefined ? parts.snapshots.offered(from, offer) : { type: 'refuse', reason }
+        const reason = this.#termProblem(offer.term)
+        return reason === undefined ? deps.snapshots.offered(from, offer) : { type: 'refuse', reason }
       },
     }
   }
 
   greeting(): Greeting {
-    const { addresses, peers } = this.#parts
+    const { addresses, peers } = this.#deps
     return { ...peers.greeting(), peerAddress: addresses.announced }
   }
 
   admit(peer: Peer): Promise<Refusal | undefined> {
-    return this.#parts.peers.admit(peer)
+    return this.#deps.peers.admit(peer)
   }
 
-  judged(by: NodeId, verdict: Verdict): void {
-    this.#parts.peers.judged(by, verdict)
+  onVerdict(by: NodeId, verdict: Verdict): void {
+    this.#deps.peers.handleVerdict(by, verdict)
   }
 
   receive(messages: readonly Message[], from: NodeId, logBatch: number): string | undefined {
     for (const { term } of messages) {
-      const fault = this.#faultOf(term)
-      if (fault !== undefined) return fault
+      const problem = this.#termProblem(term)
+      if (problem !== undefined) return problem
     }
-    this.#parts.peers.heard(from, messages, logBatch, this.#take)
+    this.#deps.peers.receive(from, messages, logBatch, this.#deliver)
     return undefined
   }
 
-  readonly #take = (messages: readonly Message[]): void => {
-    if (messages.length > 0) this.#parts.driver.receive(messages)
+  readonly #deliver = (messages: readonly Message[]): void => {
+    if (messages.length > 0) this.#deps.driver.receive(messages)
   }
 
   alive(peer: NodeId): void {
-    this.#parts.driver.input({ type: 'alive', peer })
+    this.#deps.driver.input({ type: 'alive', peer })
   }
 
   logBatch(): number {
-    return this.#parts.peers.tell(this.#parts.log.batchNumber)
+    return this.#deps.peers.batchToReport(this.#deps.log.batchNumber)
   }
 
   connected(peer: Peer): void {
-    const { addresses, movedForClients, peers } = this.#parts
+    const { addresses, clientAddressChanged, peers } = this.#deps
     const before = peers.clientAddressOf(peer.id)
     addresses.connected(peer)
     peers.connected(peer)
-    if (before !== '' && before !== peer.clientAddress) movedForClients()
+    if (before !== '' && before !== peer.clientAddress) clientAddressChanged()
   }
 
   disconnected(peer: NodeId, reason: string, refused: boolean): void {
-    this.#parts.addresses.disconnected(peer)
-    this.#parts.peers.disconnected(peer, reason, refused)
-    this.#parts.driver.input({ type: 'linkLost', peer })
-    this.#parts.lost(peer)
+    this.#deps.addresses.disconnected(peer)
+    this.#deps.peers.disconnected(peer, reason, refused)
+    this.#deps.driver.input({ type: 'linkLost', peer })
+    this.#deps.lost(peer)
   }
 
-  #faultOf(term: Term): string | undefined {
-    const { id, driver } = this.#parts
-    const own = driver.status.term
-    return term > own + FARTHEST_AHEAD
-      ? `its term ${term} is impossibly far ahead of ${id}'s term ${own}`
+  #termProblem(term: Term): string | undefined {
+    const { id, driver } = this.#deps
+    const ownTerm = driver.status.term
+    return term > ownTerm + MAX_TERM_GAP
+      ? `its term ${term} is impossibly far ahead of ${id}'s term ${ownTerm}`
       : undefined
   }
 }

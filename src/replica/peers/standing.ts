@@ -1,12 +1,12 @@
 import type { Configuration } from '../../raft/configuration.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
-import type { StateInForce } from '../state/state-in-force.ts'
+import type { CurrentState } from '../state/state-in-force.ts'
 
-interface StandingParts {
+interface ServingGuardDeps {
   readonly id: NodeId
   readonly incarnation: number
-  readonly state: StateInForce
+  readonly state: CurrentState
   /** The configuration to use until the log contains one. */
   readonly initial: Configuration
 }
@@ -16,8 +16,8 @@ interface StandingParts {
  * was the cluster's state at some point during its membership. An empty or removed node may not, because clients
  * would mistake "no keys" or a silent watch for the truth.
  */
-export class Standing {
-  readonly #parts: StandingParts
+export class ServingGuard {
+  readonly #deps: ServingGuardDeps
   /**
    * The configuration index reported by the first peer. A node with a new disk cannot otherwise tell how far it must
    * catch up.
@@ -27,8 +27,8 @@ export class Standing {
   readonly #rejectedBy = new Set<NodeId>()
   #leader: NodeId | undefined
 
-  constructor(parts: StandingParts) {
-    this.#parts = parts
+  constructor(deps: ServingGuardDeps) {
+    this.#deps = deps
   }
 
   /** @param configurationIndex the index of the peer's configuration, or 0 for the initial one */
@@ -49,7 +49,7 @@ export class Standing {
 
   /** The reason why this node's state must not be served, or undefined if it may be. */
   get refusal(): ErrorDetail | undefined {
-    const { id, incarnation, initial, state } = this.#parts
+    const { id, incarnation, initial, state } = this.#deps
     const { applied, configuration: placed } = state.machine
     const configuration = placed?.configuration ?? initial
     const recorded = configuration.contacts.get(id)?.incarnation ?? 0

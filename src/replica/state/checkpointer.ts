@@ -4,16 +4,16 @@ import type { Checkpoint } from '../../kv/types.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
-import type { StateInForce } from './state-in-force.ts'
+import type { CurrentState } from './state-in-force.ts'
 
 /** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
-const TIDY_STEPS = 3
+const CLEANUP_STEPS = 3
 
 /**
  * The number of batches in which a checkpoint of `checkpointBytes` or more is written. Each batch waits for the disk.
  * A single large batch would tie up the CPU and the disk, and be copied repeatedly as its buffer grows.
  */
-const PIECES = 8
+const BATCH_COUNT = 8
 
 export interface CheckpointSettings {
   /** The maximum time that changes wait for a checkpoint, in milliseconds. */
@@ -47,7 +47,7 @@ const SPARE_BYTES = 8 * 1024 * 1024
  * effect only with the next checkpoint.
  */
 export class Checkpointer {
-  readonly #state: StateInForce
+  readonly #state: CurrentState
   #store: StateStore
   readonly #clock: Clock
   readonly #settings: CheckpointSettings
@@ -55,17 +55,17 @@ export class Checkpointer {
   /** The space reclamation step in progress. */
   #reclaiming: Promise<void> | undefined
   /** True if there may be more space to reclaim. */
-  #wasteful = true
+  #mayReclaim = true
   /** True if the state machine may have cleanup to do. */
-  #untidy = true
+  #needsCleanup = true
   #paused = false
   /** True if the last checkpoint was triggered by size, in which case the next one gets no head start. */
-  #byBytes = false
+  #triggeredBySize = false
   #lastAt: number
   #writtenAt: number
   #index: LogIndex
 
-  constructor(state: StateInForce, store: StateStore, clock: Clock, settings: CheckpointSettings) {
+  constructor(state: CurrentState, store: StateStore, clock: Clock, settings: CheckpointSettings) {
     this.#state = state
     this.#store = store
     this.#clock = clock
@@ -89,16 +89,16 @@ export class Checkpointer {
   /** Writes a checkpoint if one is due, and does some cleanup in between. Store errors propagate. */
   async writeIfDue(): Promise<void> {
     if (this.#writing !== undefined || this.#paused) return
-    for (let step = 0; step < TIDY_STEPS && this.#untidy; step++) this.#untidy = this.#state.machine.tidy()
+    for (let step = 0; step < CLEANUP_STEPS && this.#needsCleanup; step++) this.#needsCleanup = this.#state.machine.tidy()
     const {
       checkpointIntervalMs,
       checkpointBytes,
       maxUnwrittenBytes = Infinity,
       headStart = 0,
     } = this.#settings
-    const enough = this.#byBytes ? checkpointBytes : checkpointBytes * (1 - headStart)
+    const thresholdBytes = this.#triggeredBySize ? checkpointBytes : checkpointBytes * (1 - headStart)
     const { unwrittenBytes, unwrittenMemoryBytes } = this.#state.machine
-    const full = unwrittenBytes >= enough || unwrittenMemoryBytes >= maxUnwrittenBytes / 2
+    const full = unwrittenBytes >= thresholdBytes || unwrittenMemoryBytes >= maxUnwrittenBytes / 2
     if (!full && this.#clock.now() - this.#lastAt < checkpointIntervalMs) {
       this.#reclaim()
       return
@@ -106,26 +106,26 @@ export class Checkpointer {
     // A LevelDB compaction never finishes while new tables overlap its range, so checkpoints and reclamation
     // alternate.
     if (this.#reclaiming !== undefined && unwrittenMemoryBytes < maxUnwrittenBytes / 4) return
-    this.#byBytes = full
+    this.#triggeredBySize = full
     await this.#write()
-    this.#wasteful = true
+    this.#mayReclaim = true
     this.#reclaim()
   }
 
   /** Starts a space reclamation step, unless there is too little to free. */
   #reclaim(): void {
-    if (!this.#wasteful || this.#reclaiming !== undefined || this.#paused) return
+    if (!this.#mayReclaim || this.#reclaiming !== undefined || this.#paused) return
     const { machine } = this.#state
     const { liveBytes, historyBytes, rowBytes } = machine.space
     const spare = SPARE_BYTES + Math.max(0, SPACE_FACTOR * (liveBytes + historyBytes) - rowBytes)
-    const ended = (more: boolean): void => {
-      this.#wasteful = more
+    const onReclaimed = (more: boolean): void => {
+      this.#mayReclaim = more
       this.#reclaiming = undefined
     }
     // A failure here only wastes space. If the disk is broken, the next checkpoint will fail.
     this.#reclaiming = this.#store
       .reclaim?.(machine.rowRanges(), this.#settings.isLow?.() ? 0 : spare)
-      .then(ended, () => ended(false))
+      .then(onReclaimed, () => onReclaimed(false))
   }
 
   /** Writes all changes for a clean shutdown, so that the next start has nothing to replay. */
@@ -159,7 +159,7 @@ export class Checkpointer {
   async snapshot(): Promise<StateSnapshot | undefined> {
     while (this.#writing !== undefined) await this.#writing
     // The store and the state machine are at the same checkpoint only during this turn.
-    return this.#store.snapshot(this.#state.machine.presentRows())
+    return this.#store.snapshot(this.#state.machine.liveRows())
   }
 
   /** Stops writing, because the store is about to be replaced. Resolves when the write in progress has finished. */
@@ -173,7 +173,7 @@ export class Checkpointer {
   resume(store: StateStore): void {
     this.#store = store
     this.#index = this.#state.machine.applied.index
-    this.#untidy = this.#wasteful = true
+    this.#needsCleanup = this.#mayReclaim = true
     this.#paused = false
   }
 
@@ -188,22 +188,22 @@ export class Checkpointer {
     } finally {
       this.#writing = undefined
     }
-    if (!checkpoint.isWhole) return
+    if (!checkpoint.isComplete) return
     this.#index = checkpoint.upTo.index
     this.#writtenAt = this.#clock.now()
-    this.#untidy = true
+    this.#needsCleanup = true
   }
 
   async #writeAll(checkpoint: Checkpoint): Promise<void> {
     const { machine } = this.#state
-    await this.#store.writeCheckpoint(checkpoint, this.#pieceBytes(checkpoint))
+    await this.#store.writeCheckpoint(checkpoint, this.#batchBytes(checkpoint))
     while (!machine.checkpointWritten()) await new Promise<void>((resolve) => this.#clock.soon(resolve))
   }
 
   /**
    * Large checkpoints use larger batches rather than more of them, because each batch waits for a possibly slow disk.
    */
-  #pieceBytes({ bytes }: Checkpoint): number {
-    return Math.max(this.#settings.checkpointBytes, bytes) / PIECES
+  #batchBytes({ bytes }: Checkpoint): number {
+    return Math.max(this.#settings.checkpointBytes, bytes) / BATCH_COUNT
   }
 }

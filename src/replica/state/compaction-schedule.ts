@@ -2,13 +2,13 @@ import type { Clock } from '../../clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { HistoryLimit } from './history-limit.ts'
-import type { StateInForce } from './state-in-force.ts'
+import type { CurrentState } from './state-in-force.ts'
 
 /** The minimum interval between history compactions, in milliseconds, unless history is far over its limit. */
 export const COMPACTION_INTERVAL_MS = 5_000
 
 /** History is far over its limit at this multiple of it. Heavy writers can get there within seconds. */
-const FAR_TOO_LARGE = 1.25
+const URGENT_FACTOR = 1.25
 
 /** How long a paging client's revision is retained after each page, in milliseconds. */
 export const HOLD_MS = 60_000
@@ -29,21 +29,21 @@ export interface RetentionHold {
 }
 
 /** Returns a policy that limits history by size only, to `factor` times the given limits. */
-function spaceOnly(
-  times: number,
+function sizeOnlyPolicy(
+  factor: number,
   { maxHistoryBytes, maxIndexBytes }: Required<RetentionPolicy>,
 ): RetentionPolicy {
   return {
     historyRevisions: Infinity,
     historyMs: Infinity,
-    maxHistoryBytes: times * maxHistoryBytes,
-    maxIndexBytes: times * maxIndexBytes,
+    maxHistoryBytes: factor * maxHistoryBytes,
+    maxIndexBytes: factor * maxIndexBytes,
   }
 }
 
 /** Decides when history is compacted automatically, and to which revision. Only the leader proposes it. */
 export class CompactionSchedule {
-  readonly #state: StateInForce
+  readonly #state: CurrentState
   readonly #clock: Clock
   readonly #settings: CompactionSettings
   readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>
@@ -53,7 +53,7 @@ export class CompactionSchedule {
   readonly #held = new Map<number, number>()
 
   constructor(
-    state: StateInForce,
+    state: CurrentState,
     clock: Clock,
     limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>,
     settings: CompactionSettings,
@@ -93,15 +93,15 @@ export class CompactionSchedule {
     const { machine } = this.#state
     const { policy } = this.#limit
     const isEarly = this.#clock.now() - this.#lastAt < COMPACTION_INTERVAL_MS
-    if (isEarly && machine.compactionTarget(spaceOnly(FAR_TOO_LARGE, policy)) === undefined) return undefined
-    this.#limit.check(machine.historyUse)
-    const wanted = machine.compactionTarget(policy)
-    if (wanted === undefined) return undefined
+    if (isEarly && machine.compactionTarget(sizeOnlyPolicy(URGENT_FACTOR, policy)) === undefined) return undefined
+    this.#limit.check(machine.historyUsage)
+    const policyTarget = machine.compactionTarget(policy)
+    if (policyTarget === undefined) return undefined
     // For an archive and for paging clients, history may grow to twice its limit, but no further.
-    const most = machine.compactionTarget(spaceOnly(2, policy)) ?? 0
+    const minTarget = machine.compactionTarget(sizeOnlyPolicy(2, policy)) ?? 0
     // Otherwise an unreachable archive would keep the disk full and writes blocked.
     const archived = this.#limit.isLow ? Infinity : (this.#retention?.neededAfter() ?? Infinity)
-    const target = Math.max(Math.min(wanted, this.#oldestHeld(), archived), most)
+    const target = Math.max(Math.min(policyTarget, this.#oldestHeld(), archived), minTarget)
     if (target <= machine.compactedRevision) return undefined
     this.#lastAt = this.#clock.now()
     return target
@@ -110,7 +110,7 @@ export class CompactionSchedule {
   /** True while there is room to keep more history for an archive. */
   get canWait(): boolean {
     const { isLow, policy } = this.#limit
-    return !isLow && this.#state.machine.compactionTarget(spaceOnly(2, policy)) === undefined
+    return !isLow && this.#state.machine.compactionTarget(sizeOnlyPolicy(2, policy)) === undefined
   }
 
   #oldestHeld(): number {

@@ -1,18 +1,18 @@
 import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
-import type { HistoryUse, RetentionPolicy } from '../../kv/history/retention.ts'
+import type { HistoryUsage, RetentionPolicy } from '../../kv/history/retention.ts'
 
 /** By default, history may use this fraction of the smallest disk in the cluster, up to a fixed maximum. */
-const PART_OF_DISK = 0.1
-const MOST_BYTES = 1024 * 1024 * 1024
+const DISK_FRACTION = 0.1
+const MAX_DEFAULT_BYTES = 1024 * 1024 * 1024
 
 /** The retention while a disk is nearly full. It is short, so that deleting keys frees space. */
-const LEAST = { historyRevisions: 10_000, historyMs: 5 * 60_000 }
+const LOW_SPACE_RETENTION = { historyRevisions: 10_000, historyMs: 5 * 60_000 }
 
 /** Warn when history reaches this fraction of its limit. */
-const NEARLY_FULL = 0.9
+const WARNING_RATIO = 0.9
 
-export interface HistoryLimitParts {
+export interface HistoryLimitDeps {
   /** The known disk sizes of all nodes, in bytes. */
   readonly disks: () => readonly number[]
   /** True while any of those disks is nearly full. */
@@ -28,38 +28,38 @@ export interface HistoryLimitParts {
  * discarded only to make room.
  */
 export class HistoryLimit {
-  readonly #parts: HistoryLimitParts
+  readonly #deps: HistoryLimitDeps
   readonly #settings: RetentionPolicy
   #hasWarned = false
 
-  constructor(settings: RetentionPolicy, parts: HistoryLimitParts) {
+  constructor(settings: RetentionPolicy, deps: HistoryLimitDeps) {
     this.#settings = settings
-    this.#parts = parts
+    this.#deps = deps
   }
 
   /** The current retention policy. */
   get policy(): Required<RetentionPolicy> {
     const { maxHistoryBytes } = this.#settings
-    const { historyRevisions, historyMs } = this.#keepsAll && this.#parts.isLow() ? LEAST : this.#settings
-    const budgets = indexBudgetsFor(this.#parts.memoryBytes?.() ?? Infinity)
+    const { historyRevisions, historyMs } = this.#keepsAll && this.#deps.isLow() ? LOW_SPACE_RETENTION : this.#settings
+    const budgets = indexBudgetsFor(this.#deps.memoryBytes?.() ?? Infinity)
     if (maxHistoryBytes !== Infinity) {
       // With no other limit set, far more than a few minutes of history is kept, and it must fit in memory too.
-      const indexBytes = budgets.historyBytes * Math.max(1, maxHistoryBytes / MOST_BYTES)
+      const indexBytes = budgets.historyBytes * Math.max(1, maxHistoryBytes / MAX_DEFAULT_BYTES)
       const maxIndexBytes = this.#keepsAll ? indexBytes : Infinity
       return { historyRevisions, historyMs, maxHistoryBytes, maxIndexBytes }
     }
-    const ofDisk = Math.floor(Math.min(...this.#parts.disks()) * PART_OF_DISK)
+    const diskShareBytes = Math.floor(Math.min(...this.#deps.disks()) * DISK_FRACTION)
     return {
       historyRevisions,
       historyMs,
-      maxHistoryBytes: Math.min(MOST_BYTES, ofDisk),
+      maxHistoryBytes: Math.min(MAX_DEFAULT_BYTES, diskShareBytes),
       maxIndexBytes: budgets.historyBytes,
     }
   }
 
   /** True while a disk is nearly full. */
   get isLow(): boolean {
-    return this.#parts.isLow()
+    return this.#deps.isLow()
   }
 
   /** True if history is discarded only for lack of space. */
@@ -68,18 +68,18 @@ export class HistoryLimit {
   }
 
   /** The fraction of the history limit in use. Above 1, the oldest revisions are discarded. */
-  usedPart({ bytes, indexBytes }: HistoryUse): number {
+  usedRatio({ bytes, indexBytes }: HistoryUsage): number {
     const { maxHistoryBytes, maxIndexBytes } = this.policy
     return Math.max(bytes / maxHistoryBytes, indexBytes / maxIndexBytes)
   }
 
   /** Warns once, before history is first discarded for lack of space. */
-  check(use: HistoryUse): void {
+  check(use: HistoryUsage): void {
     const { maxHistoryBytes, maxIndexBytes } = this.policy
-    if (!this.#keepsAll || this.#hasWarned || this.usedPart(use) < NEARLY_FULL) return
+    if (!this.#keepsAll || this.#hasWarned || this.usedRatio(use) < WARNING_RATIO) return
     this.#hasWarned = true
     const message =
       `history is nearing its size limit: revisions before ${use.nextRevision} will be discarded first. ` + 'To keep more, raise --max-history-bytes'
-    this.#parts.logger.warn({ ...use, maxHistoryBytes, maxIndexBytes }, message)
+    this.#deps.logger.warn({ ...use, maxHistoryBytes, maxIndexBytes }, message)
   }
 }

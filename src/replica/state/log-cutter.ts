@@ -2,7 +2,7 @@ import type { RaftNode } from '../../raft/node.ts'
 import type { LogIndex, LogPosition, NodeId } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
-import type { SnapshotSending } from './snapshot-sending.ts'
+import type { SnapshotSender } from './snapshot-sending.ts'
 
 /** The log is no longer retained for a follower that makes no progress for this many consecutive checkpoints. */
 const MAX_IDLE_CHECKPOINTS = 3
@@ -10,18 +10,18 @@ const MAX_IDLE_CHECKPOINTS = 3
 /** The maximum extra log retained for followers that are catching up from a snapshot, in bytes. */
 const MAX_HELD_BYTES = 512 * 1024 * 1024
 
-export interface LogCutterParts {
+export interface LogTrimmerDeps {
   readonly raft: RaftNode
   readonly log: LogStore
   readonly checkpointer: Checkpointer
-  readonly snapshots: Pick<SnapshotSending, 'heldIndex'>
+  readonly snapshots: Pick<SnapshotSender, 'heldIndex'>
 }
 
 /**
  * Decides where to trim the log: at the last checkpoint on disk, or earlier if followers may still need the entries.
  */
-export class LogCutter {
-  readonly #parts: LogCutterParts
+export class LogTrimmer {
+  readonly #deps: LogTrimmerDeps
   readonly #keepBytes: number
   #checkpointIndex: LogIndex = 0
   /**
@@ -31,8 +31,8 @@ export class LogCutter {
   readonly #catchingUp = new Map<NodeId, { matchIndex: LogIndex; idle: number }>()
 
   /** @param keepBytes how much of the log before the checkpoint is always kept, in bytes */
-  constructor(parts: LogCutterParts, keepBytes: number) {
-    this.#parts = parts
+  constructor(deps: LogTrimmerDeps, keepBytes: number) {
+    this.#deps = deps
     this.#keepBytes = keepBytes
   }
 
@@ -42,24 +42,24 @@ export class LogCutter {
   }
 
   /** Trims the part of the log that is covered by a checkpoint on disk. `compact` notifies the core. */
-  cut(compact: (upTo: LogPosition) => void): void {
+  trim(compact: (upTo: LogPosition) => void): void {
     const upTo = this.due()
     if (upTo === undefined) return
     compact(upTo)
-    this.#parts.log.cut(upTo)
+    this.#deps.log.trim(upTo)
   }
 
   /** Returns the position to trim to after a new checkpoint, or undefined if there is nothing to trim now. */
   due(): LogPosition | undefined {
-    const { checkpointer, log, raft, snapshots } = this.#parts
+    const { checkpointer, log, raft, snapshots } = this.#deps
     const { index } = checkpointer
     if (index === this.#checkpointIndex) return undefined
     this.#checkpointIndex = index
     // Without this limit, a follower that never catches up would fill this node's disk.
     const mayHold = log.bytes < this.#keepBytes + MAX_HELD_BYTES
     if (!mayHold) this.#catchingUp.clear()
-    const held = mayHold ? Math.min(snapshots.heldIndex, this.#lackedFrom(index)) : Infinity
-    const upTo = log.cutPoint(Math.min(index, held), this.#keepBytes)
+    const held = mayHold ? Math.min(snapshots.heldIndex, this.#minMatchIndex(index)) : Infinity
+    const upTo = log.trimPoint(Math.min(index, held), this.#keepBytes)
     return upTo === undefined || upTo.index < raft.view().firstIndex ? undefined : upTo
   }
 
@@ -67,21 +67,21 @@ export class LogCutter {
    * The last entry that all followers in `#catchingUp` have, or Infinity if trimming to `index` would not affect
    * them.
    */
-  #lackedFrom(index: LogIndex): LogIndex {
-    const { log, raft } = this.#parts
-    const cut = log.cutPoint(index, this.#keepBytes)?.index
-    let lacked = Infinity
+  #minMatchIndex(index: LogIndex): LogIndex {
+    const { log, raft } = this.#deps
+    const trimIndex = log.trimPoint(index, this.#keepBytes)?.index
+    let minMatchIndex = Infinity
     for (const [id, before] of this.#catchingUp) {
       const matchIndex = raft.view().followers.find((follower) => follower.id === id)?.matchIndex
       const idle = matchIndex === before.matchIndex ? before.idle + 1 : 0
       // The follower has all the entries that would be trimmed, or this node is no longer the leader.
-      const over = matchIndex === undefined || (cut !== undefined && matchIndex >= cut)
-      if (over || idle >= MAX_IDLE_CHECKPOINTS) this.#catchingUp.delete(id)
+      const isDone = matchIndex === undefined || (trimIndex !== undefined && matchIndex >= trimIndex)
+      if (isDone || idle >= MAX_IDLE_CHECKPOINTS) this.#catchingUp.delete(id)
       else {
         this.#catchingUp.set(id, { matchIndex, idle })
-        lacked = Math.min(lacked, matchIndex)
+        minMatchIndex = Math.min(minMatchIndex, matchIndex)
       }
     }
-    return lacked
+    return minMatchIndex
   }
 }

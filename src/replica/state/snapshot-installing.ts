@@ -12,7 +12,7 @@ import type { Checkpointer } from './checkpointer.ts'
  */
 export type InstallState = (reset: LogReset, replaced: () => void) => Promise<void>
 
-export interface InstallingParts {
+export interface StateInstallerDeps {
   readonly state: { machine: StateMachine }
   readonly directory: DataDirectory
   /** Loads the state machine from another state store. */
@@ -28,7 +28,7 @@ export function stateInstaller({
   restore,
   checkpointer,
   logger,
-}: InstallingParts): InstallState {
+}: StateInstallerDeps): InstallState {
   return async ({ directory: name, boundary }, replaced) => {
     await checkpointer.pause()
     await directory.replaceState(name, async (store) => {

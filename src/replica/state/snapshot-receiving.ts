@@ -5,7 +5,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
 import { SnapshotError, type SnapshotBuilder } from '../../storage/snapshot/snapshot.ts'
 import {
-  type SnapshotAnswer,
+  type SnapshotDecision,
   type SnapshotReceiver,
   type SnapshotSink,
   TransferError,
@@ -14,9 +14,9 @@ import type { SnapshotOffer } from '../../wire/snapshot-frame.ts'
 import type { Driver } from '../driver.ts'
 
 /** How long an incomplete snapshot is kept without receiving more data, in milliseconds. */
-const PATIENCE_MS = 60_000
+const IDLE_TIMEOUT_MS = 60_000
 
-export interface SnapshotReceivingParts {
+export interface SnapshotReceiverDeps {
   readonly directory: DataDirectory
   readonly driver: Pick<Driver, 'fail' | 'receiveSnapshot'>
   readonly raft: Pick<RaftNode, 'view'>
@@ -25,7 +25,7 @@ export interface SnapshotReceivingParts {
 }
 
 /** The snapshot being received. */
-interface Receiving {
+interface IncomingSnapshot {
   readonly from: NodeId
   readonly offer: SnapshotOffer
   readonly directory: string
@@ -34,7 +34,7 @@ interface Receiving {
   sink: Sink | undefined
   /** The most recent operation on the builder. */
   work: Promise<unknown>
-  patience: Timer | undefined
+  idleTimer: Timer | undefined
   /** True while it is being installed, at which point it can no longer be discarded. */
   finishing: boolean
 }
@@ -44,21 +44,21 @@ interface Receiving {
  * connection breaks, the transfer can resume on another one. A snapshot from a newer leader replaces an incomplete
  * one.
  */
-export class SnapshotReceiving implements SnapshotReceiver {
-  readonly #parts: SnapshotReceivingParts
-  #current: Receiving | undefined
+export class ReplicaSnapshotReceiver implements SnapshotReceiver {
+  readonly #deps: SnapshotReceiverDeps
+  #current: IncomingSnapshot | undefined
   /** Serializes the handling of offers. */
   #offers: Promise<unknown> = Promise.resolve()
   #closed = false
 
-  constructor(parts: SnapshotReceivingParts) {
-    this.#parts = parts
+  constructor(deps: SnapshotReceiverDeps) {
+    this.#deps = deps
   }
 
-  offered(from: NodeId, offer: SnapshotOffer): Promise<SnapshotAnswer> {
-    const answer = this.#offers.then(() => this.#answer(from, offer))
-    this.#offers = answer.catch((error: unknown) => this.#parts.driver.fail(error))
-    return answer
+  offered(from: NodeId, offer: SnapshotOffer): Promise<SnapshotDecision> {
+    const response = this.#offers.then(() => this.#handleOffer(from, offer))
+    this.#offers = response.catch((error: unknown) => this.#deps.driver.fail(error))
+    return response
   }
 
   /** Stops receiving and removes any incomplete snapshot. */
@@ -68,8 +68,8 @@ export class SnapshotReceiving implements SnapshotReceiver {
     await this.#discard()
   }
 
-  async #answer(from: NodeId, offer: SnapshotOffer): Promise<SnapshotAnswer> {
-    const parts = this.#parts
+  async #handleOffer(from: NodeId, offer: SnapshotOffer): Promise<SnapshotDecision> {
+    const deps = this.#deps
     if (this.#closed) return { type: 'refuse', reason: 'this node is stopping' }
     const current = this.#current
     if (current?.finishing) return { type: 'refuse', reason: 'another snapshot is being installed' }
@@ -82,109 +82,109 @@ export class SnapshotReceiving implements SnapshotReceiver {
     }
     await this.#discard()
     try {
-      const directory = parts.directory.newStateName()
-      const builder = await parts.directory.buildState(directory, offer.meta)
+      const directory = deps.directory.newStateName()
+      const builder = await deps.directory.buildState(directory, offer.meta)
       const { position } = builder.meta
-      const isOld = position.index <= parts.raft.view().commitIndex
+      const isOld = position.index <= deps.raft.view().commitIndex
       if (isOld || position.term > offer.term) {
         await builder.discard()
         return isOld
           ? { type: 'have' }
           : { type: 'refuse', reason: "the snapshot's term is higher than its sender's" }
       }
-      parts.logger.info({ peer: from, index: position.index }, `receiving a snapshot from ${from}`)
-      const receiving: Receiving = {
+      deps.logger.info({ peer: from, index: position.index }, `receiving a snapshot from ${from}`)
+      const incoming: IncomingSnapshot = {
         from,
         offer,
         directory,
         builder,
         sink: undefined,
         work: Promise.resolve(),
-        patience: undefined,
+        idleTimer: undefined,
         finishing: false,
       }
-      receiving.patience = parts.clock.after(PATIENCE_MS, () => this.#giveUp(receiving))
-      this.#current = receiving
-      return { type: 'take', sink: this.#sinkFor(receiving) }
+      incoming.idleTimer = deps.clock.after(IDLE_TIMEOUT_MS, () => this.#onIdleTimeout(incoming))
+      this.#current = incoming
+      return { type: 'take', sink: this.#sinkFor(incoming) }
     } catch (error) {
       if (error instanceof SnapshotError) return { type: 'refuse', reason: error.message }
       throw error
     }
   }
 
-  #sinkFor(receiving: Receiving): Sink {
-    return (receiving.sink = new Sink(
-      receiving.builder,
-      (chunk) => this.#add(receiving, chunk),
-      () => this.#finish(receiving),
+  #sinkFor(incoming: IncomingSnapshot): Sink {
+    return (incoming.sink = new Sink(
+      incoming.builder,
+      (chunk) => this.#add(incoming, chunk),
+      () => this.#finish(incoming),
     ))
   }
 
-  async #add(receiving: Receiving, chunk: Uint8Array): Promise<void> {
-    receiving.patience?.cancel()
-    receiving.patience = this.#parts.clock.after(PATIENCE_MS, () => this.#giveUp(receiving))
-    await this.#guarded(receiving, () => receiving.builder.add(chunk))
+  async #add(incoming: IncomingSnapshot, chunk: Uint8Array): Promise<void> {
+    incoming.idleTimer?.cancel()
+    incoming.idleTimer = this.#deps.clock.after(IDLE_TIMEOUT_MS, () => this.#onIdleTimeout(incoming))
+    await this.#guarded(incoming, () => incoming.builder.add(chunk))
   }
 
-  async #finish(receiving: Receiving): Promise<void> {
-    const parts = this.#parts
-    const { from, offer, directory, builder } = receiving
-    await this.#guarded(receiving, async () => {
+  async #finish(incoming: IncomingSnapshot): Promise<void> {
+    const deps = this.#deps
+    const { from, offer, directory, builder } = incoming
+    await this.#guarded(incoming, async () => {
       await builder.finish()
-      if (this.#closed || receiving !== this.#current)
+      if (this.#closed || incoming !== this.#current)
         throw new TransferError('the snapshot transfer was canceled', { resumable: false })
-      receiving.finishing = true
+      incoming.finishing = true
       const { position, configuration } = builder.meta
-      const counts = await parts.driver.receiveSnapshot({
+      const isInstalled = await deps.driver.receiveSnapshot({
         from,
         term: offer.term,
         position,
         configuration,
         directory,
       })
-      this.#over(receiving)
-      if (counts)
-        parts.logger.info({ peer: from, index: position.index }, `installed the snapshot from ${from}`)
-      else await parts.directory.removeState(directory)
+      this.#endTransfer(incoming)
+      if (isInstalled)
+        deps.logger.info({ peer: from, index: position.index }, `installed the snapshot from ${from}`)
+      else await deps.directory.removeState(directory)
     })
   }
 
   /** Runs an operation on the snapshot. If it fails and the transfer cannot resume, discards the snapshot. */
-  async #guarded(receiving: Receiving, run: () => Promise<void>): Promise<void> {
+  async #guarded(incoming: IncomingSnapshot, run: () => Promise<void>): Promise<void> {
     const work = run()
-    receiving.work = work.catch(() => {})
+    incoming.work = work.catch(() => {})
     try {
       await work
     } catch (error) {
       if (!(error instanceof SnapshotError)) {
-        if (!(error instanceof TransferError)) this.#parts.driver.fail(error)
+        if (!(error instanceof TransferError)) this.#deps.driver.fail(error)
         throw error
       }
-      if (!error.resumable && receiving === this.#current) {
-        this.#parts.logger.warn({ peer: receiving.from, err: error }, 'cannot use the snapshot')
+      if (!error.resumable && incoming === this.#current) {
+        this.#deps.logger.warn({ peer: incoming.from, err: error }, 'cannot use the snapshot')
         await this.#discard()
       }
       throw new TransferError(error.message, { resumable: error.resumable, cause: error })
     }
   }
 
-  #giveUp(receiving: Receiving): void {
-    if (receiving !== this.#current || receiving.finishing) return
+  #onIdleTimeout(incoming: IncomingSnapshot): void {
+    if (incoming !== this.#current || incoming.finishing) return
     this.#offers = this.#offers
-      .then(() => (receiving === this.#current && !receiving.finishing ? this.#discard() : undefined))
-      .catch((error: unknown) => this.#parts.driver.fail(error))
+      .then(() => (incoming === this.#current && !incoming.finishing ? this.#discard() : undefined))
+      .catch((error: unknown) => this.#deps.driver.fail(error))
   }
 
-  #over(receiving: Receiving): void {
-    receiving.patience?.cancel()
-    receiving.sink?.end()
-    if (this.#current === receiving) this.#current = undefined
+  #endTransfer(incoming: IncomingSnapshot): void {
+    incoming.idleTimer?.cancel()
+    incoming.sink?.end()
+    if (this.#current === incoming) this.#current = undefined
   }
 
   async #discard(): Promise<void> {
     const current = this.#current
     if (current === undefined || current.finishing) return
-    this.#over(current)
+    this.#endTransfer(current)
     await current.work
     await current.builder.discard()
   }

@@ -8,7 +8,7 @@ import type { Checkpointer } from './checkpointer.ts'
 /** A receiver is never more than this many chunks behind the last one sent. */
 const KEPT_CURSORS = 64
 
-export interface SnapshotSendingParts {
+export interface SnapshotSenderDeps {
   readonly transport: Pick<Transport, 'sendSnapshot'>
   readonly logger: Logger
   readonly checkpointer: Pick<Checkpointer, 'snapshot'>
@@ -16,7 +16,7 @@ export interface SnapshotSendingParts {
   readonly firstId: number
 }
 
-interface Sending {
+interface OutgoingSnapshot {
   readonly request: SnapshotRequest
   position: LogPosition | undefined
   transfer: SnapshotTransfer | undefined
@@ -27,14 +27,14 @@ interface Sending {
  * Sends snapshots from the leader to followers. Several can run concurrently, each with its own view of the state
  * (§5).
  */
-export class SnapshotSending {
-  readonly #parts: SnapshotSendingParts
-  readonly #underWay = new Set<Sending>()
+export class SnapshotSender {
+  readonly #deps: SnapshotSenderDeps
+  readonly #inProgress = new Set<OutgoingSnapshot>()
   #nextId: number
 
-  constructor(parts: SnapshotSendingParts) {
-    this.#parts = parts
-    this.#nextId = parts.firstId
+  constructor(deps: SnapshotSenderDeps) {
+    this.#deps = deps
+    this.#nextId = deps.firstId
   }
 
   /**
@@ -42,46 +42,46 @@ export class SnapshotSending {
    * disk fails.
    */
   async send(request: SnapshotRequest): Promise<LogPosition | undefined> {
-    const sending: Sending = { request, position: undefined, transfer: undefined, cancelled: false }
-    this.#underWay.add(sending)
+    const outgoing: OutgoingSnapshot = { request, position: undefined, transfer: undefined, cancelled: false }
+    this.#inProgress.add(outgoing)
     try {
-      const snapshot = await this.#parts.checkpointer.snapshot()
+      const snapshot = await this.#deps.checkpointer.snapshot()
       if (snapshot === undefined) return undefined
       try {
-        return await this.#transfer(sending, snapshot)
+        return await this.#transfer(outgoing, snapshot)
       } finally {
         await snapshot.close()
       }
     } finally {
-      this.#underWay.delete(sending)
+      this.#inProgress.delete(outgoing)
     }
   }
 
   /** The last entry of the oldest snapshot being sent, or Infinity if there is none. */
   get heldIndex(): LogIndex {
     let held = Infinity
-    for (const { position } of this.#underWay) held = Math.min(held, position?.index ?? Infinity)
+    for (const { position } of this.#inProgress) held = Math.min(held, position?.index ?? Infinity)
     return held
   }
 
   /** Cancels all transfers, because this node is stopping or is no longer the leader. */
   cancel(): void {
-    for (const sending of this.#underWay) {
-      sending.cancelled = true
-      sending.transfer?.cancel()
+    for (const outgoing of this.#inProgress) {
+      outgoing.cancelled = true
+      outgoing.transfer?.cancel()
     }
   }
 
-  async #transfer(sending: Sending, snapshot: StateSnapshot): Promise<LogPosition | undefined> {
-    if (sending.cancelled) return undefined
-    const { to, term } = sending.request
+  async #transfer(outgoing: OutgoingSnapshot, snapshot: StateSnapshot): Promise<LogPosition | undefined> {
+    if (outgoing.cancelled) return undefined
+    const { to, term } = outgoing.request
     const { position, encoded } = snapshot.meta
-    sending.position = position
-    const { logger, transport } = this.#parts
+    outgoing.position = position
+    const { logger, transport } = this.#deps
     logger.info({ peer: to, index: position.index }, `sending a snapshot to ${to}`)
     const source = new Source(snapshot, { term, id: this.#nextId++, meta: encoded })
-    sending.transfer = transport.sendSnapshot(to, source)
-    const delivered = await sending.transfer.done
+    outgoing.transfer = transport.sendSnapshot(to, source)
+    const delivered = await outgoing.transfer.done
     const { chunks, bytes } = source
     if (delivered)
       logger.info({ peer: to, index: position.index, chunks, bytes }, `sent the snapshot to ${to}`)

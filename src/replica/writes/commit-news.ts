@@ -11,11 +11,11 @@ export const PAUSE_MS = 2
  */
 export const BURST_WRITES = 8
 
-export interface NewsParts {
+export interface CommitNotifierDeps {
   readonly clock: Clock
   /** True if a follower has not been notified of a commit, and no entries are about to carry it. */
-  hasNews(): boolean
-  tell(): void
+  needsNotice(): boolean
+  notify(): void
 }
 
 /**
@@ -26,16 +26,16 @@ export interface NewsParts {
  * whereas a separate message would wake every follower once more per write. So the notification briefly waits for
  * those entries.
  */
-export class CommitNews {
-  readonly #parts: NewsParts
+export class CommitNotifier {
+  readonly #deps: CommitNotifierDeps
   /** The number of writes since the last pause. */
-  #burst = 0
+  #burstWrites = 0
   #appliedAt = -Infinity
-  #isSoon = false
-  #waiting: Timer | undefined
+  #isScheduled = false
+  #delayTimer: Timer | undefined
 
-  constructor(parts: NewsParts) {
-    this.#parts = parts
+  constructor(deps: CommitNotifierDeps) {
+    this.#deps = deps
   }
 
   /**
@@ -45,37 +45,37 @@ export class CommitNews {
    * @param isForwarded true if a follower responds only after learning of the commit, so the client's next write
    *   cannot carry it
    */
-  wrote(isAlone: boolean, isForwarded: boolean): void {
-    const hasPaused = isAlone && this.#parts.clock.now() - this.#appliedAt >= PAUSE_MS
-    this.#burst = isForwarded || hasPaused ? 0 : this.#burst + 1
-    this.#waiting?.cancel()
-    this.#waiting = undefined
+  writeArrived(isOnlyWrite: boolean, isForwarded: boolean): void {
+    const hasPaused = isOnlyWrite && this.#deps.clock.now() - this.#appliedAt >= PAUSE_MS
+    this.#burstWrites = isForwarded || hasPaused ? 0 : this.#burstWrites + 1
+    this.#delayTimer?.cancel()
+    this.#delayTimer = undefined
   }
 
   /** Call after entries have been applied and their writes acknowledged. */
   applied(): void {
-    this.#appliedAt = this.#parts.clock.now()
+    this.#appliedAt = this.#deps.clock.now()
   }
 
   /** Schedules a notification if one is needed. It is sent only after the responses to this node's own clients. */
-  tellSoon(): void {
-    const { clock } = this.#parts
-    if (this.#isSoon || !this.#parts.hasNews()) return
-    if (this.#burst < BURST_WRITES) {
-      this.#isSoon = true
+  notifySoon(): void {
+    const { clock } = this.#deps
+    if (this.#isScheduled || !this.#deps.needsNotice()) return
+    if (this.#burstWrites < BURST_WRITES) {
+      this.#isScheduled = true
       clock.soon(() => {
-        this.#isSoon = false
-        this.#tell()
+        this.#isScheduled = false
+        this.#notify()
       })
     } else {
-      this.#waiting ??= clock.after(PAUSE_MS, () => {
-        this.#waiting = undefined
-        this.#tell()
+      this.#delayTimer ??= clock.after(PAUSE_MS, () => {
+        this.#delayTimer = undefined
+        this.#notify()
       })
     }
   }
 
-  #tell(): void {
-    if (this.#parts.hasNews()) this.#parts.tell()
+  #notify(): void {
+    if (this.#deps.needsNotice()) this.#deps.notify()
   }
 }

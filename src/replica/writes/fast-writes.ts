@@ -1,11 +1,11 @@
 import type { Clock } from '../../clock.ts'
 import { firstEntry, fastQuorum } from '../../nilext/recovery.ts'
 import { HeldWrites } from '../../nilext/held-writes.ts'
-import { PlacedWrites } from '../../nilext/placed-writes.ts'
+import { AppendedWrites } from '../../nilext/placed-writes.ts'
 import type { FastWrite } from '../../nilext/fast-write.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { RaftNode } from '../../raft/node.ts'
-import type { PlacedConfiguration } from '../../raft/configuration.ts'
+import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HeldWrites as CoreHeldWrites } from '../../raft/voting/votes.ts'
 import { EntryKind, type LogEntry, type LogIndex, type NodeId } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord, Holding } from '../../wire/fast-writes.ts'
@@ -13,11 +13,11 @@ import { rangeOf } from '../../kv/rights.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
 import type { PendingWrite } from '../pending.ts'
-import type { StateInForce } from '../state/state-in-force.ts'
+import type { CurrentState } from '../state/state-in-force.ts'
 
-export interface FastWriteParts {
+export interface FastWritesDeps {
   readonly id: NodeId
-  readonly state: StateInForce
+  readonly state: CurrentState
   /** The held writes recovered from disk. */
   readonly records: readonly HeldRecord[]
   readonly clock: Clock
@@ -40,7 +40,7 @@ export interface FastWriteCounts {
 /** Receives the terms under which a follower holds a fast write, or undefined if it does not hold it. */
 export type HoldListener = (holding: Holding | undefined) => void
 
-interface Waiting {
+interface Waiter {
   readonly done: HoldListener
   readonly holding: Holding
 }
@@ -50,36 +50,36 @@ interface Waiting {
  * `src/nilext`. This class connects them to the core, the disk and the clients.
  */
 export class FastWrites implements CoreHeldWrites {
-  readonly #parts: FastWriteParts
-  readonly #followed: HeldWrites
-  readonly #led = new PlacedWrites<PendingWrite>()
-  #configurations: readonly PlacedConfiguration[] = []
+  readonly #deps: FastWritesDeps
+  readonly #followerWrites: HeldWrites
+  readonly #leaderWrites = new AppendedWrites<PendingWrite>()
+  #configurations: readonly IndexedConfiguration[] = []
   #status: RoleStatus | undefined
   /** What this node currently reports to the client of each write that it holds. */
   #holding: Holding | undefined
   /** The clients to notify when the next disk write completes, and when the current one does. */
-  #waiting: Waiting[] = []
-  #writing: Waiting[] = []
-  #held = 0
-  #refused = 0
+  #nextWaiters: Waiter[] = []
+  #currentWaiters: Waiter[] = []
+  #heldCount = 0
+  #refusedCount = 0
 
-  constructor(parts: FastWriteParts) {
-    this.#parts = parts
-    this.#followed = new HeldWrites(parts.records)
+  constructor(deps: FastWritesDeps) {
+    this.#deps = deps
+    this.#followerWrites = new HeldWrites(deps.records)
   }
 
   get counts(): FastWriteCounts {
-    return { held: this.#held, refused: this.#refused, pending: this.#followed.size + this.#led.size }
+    return { held: this.#heldCount, refused: this.#refusedCount, pending: this.#followerWrites.size + this.#leaderWrites.size }
   }
 
   // ---- queries from the core ----
 
   held(): readonly Uint8Array[] {
-    return this.#followed.commands()
+    return this.#followerWrites.commands()
   }
 
   newestPromised(): LogIndex {
-    return this.#led.newest
+    return this.#leaderWrites.newest
   }
 
   readonly firstEntry = firstEntry
@@ -89,21 +89,21 @@ export class FastWrites implements CoreHeldWrites {
   statusChanged(status: RoleStatus): void {
     this.#status = status
     this.#holding = undefined
-    if (status.role !== 'leader') this.#led.clear()
+    if (status.role !== 'leader') this.#leaderWrites.clear()
   }
 
-  reconfigured(configurations: readonly PlacedConfiguration[]): void {
+  reconfigured(configurations: readonly IndexedConfiguration[]): void {
     this.#configurations = configurations
     this.#holding = undefined
   }
 
   applied(entry: LogEntry): void {
-    this.#followed.applied(entry)
+    this.#followerWrites.applied(entry)
   }
 
   /** Call when all entries up to `index` are applied. */
   appliedUpTo(index: LogIndex): void {
-    this.#led.applied(index)
+    this.#leaderWrites.applied(index)
   }
 
   // ---- as a follower ----
@@ -112,41 +112,41 @@ export class FastWrites implements CoreHeldWrites {
   hold(write: FastWrite, user: string | undefined, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
     const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
-    if (holding !== undefined && this.#followed.take(write, holding.term, this.#parts.clock.now()))
-      this.#waiting.push({ done, holding })
+    if (holding !== undefined && this.#followerWrites.take(write, holding.term, this.#deps.clock.now()))
+      this.#nextWaiters.push({ done, holding })
     else {
-      this.#refused++
+      this.#refusedCount++
       done(undefined)
     }
   }
 
   /** True if a client is waiting for the next disk write. */
   get due(): boolean {
-    return this.#followed.due
+    return this.#followerWrites.due
   }
 
   /** Returns the changes to persist along with the log. The caller must then call `written`. */
   changes(): HeldChanges | undefined {
-    this.#writing = this.#waiting
-    this.#waiting = []
-    return this.#followed.changes()
+    this.#currentWaiters = this.#nextWaiters
+    this.#nextWaiters = []
+    return this.#followerWrites.changes()
   }
 
   /** Call when the changes are on disk. */
   written(): void {
-    const writing = this.#writing
-    this.#writing = []
-    this.#held += writing.length
-    for (const { done, holding } of writing) done(holding)
+    const waiters = this.#currentWaiters
+    this.#currentWaiters = []
+    this.#heldCount += waiters.length
+    for (const { done, holding } of waiters) done(holding)
   }
 
   /**
    * Returns held writes that the leader has not appended in time. They are sent to it with the next heartbeat reply.
    */
   overdue(): readonly Uint8Array[] {
-    if (this.#followed.size === 0) return []
-    const { clock, overdueMs } = this.#parts
-    return this.#followed.overdue(clock.now(), overdueMs)
+    if (this.#followerWrites.size === 0) return []
+    const { clock, overdueMs } = this.#deps
+    return this.#followerWrites.overdue(clock.now(), overdueMs)
   }
 
   // ---- as the leader ----
@@ -155,17 +155,17 @@ export class FastWrites implements CoreHeldWrites {
   placed(writes: readonly PendingWrite[], first: LogIndex): void {
     for (let i = 0; i < writes.length; i++) {
       const write = writes[i]!
-      if (write.fast !== undefined) this.#led.placed(first + i, write.fast, write)
-      else if (write.kind !== EntryKind.Command || write.changesRights) this.#led.changesRules(first + i)
+      if (write.fast !== undefined) this.#leaderWrites.appended(first + i, write.fast, write)
+      else if (write.kind !== EntryKind.Command || write.changesPermissions) this.#leaderWrites.accessChangeAppended(first + i)
     }
   }
 
   /** Notifies clients whose writes are now persisted in this node's log. */
-  tellHeld(raft: Pick<RaftNode, 'view'>): void {
-    if (!this.#led.waits) return
-    const { machine } = this.#parts.state
-    const holding = this.#leads ? this.#currentHolding() : undefined
-    this.#led.written(
+  notifyHeld(raft: Pick<RaftNode, 'view'>): void {
+    if (!this.#leaderWrites.hasUnwritten) return
+    const { machine } = this.#deps.state
+    const holding = this.#isReadyLeader ? this.#currentHolding() : undefined
+    this.#leaderWrites.written(
       raft.view().persistedIndex,
       machine.applied.index,
       ({ fast, request }) =>
@@ -173,7 +173,7 @@ export class FastWrites implements CoreHeldWrites {
         machine.isSafeSession(fast!.session, request?.user) &&
         this.#mayWrite(request?.user, fast!),
       ({ request }) => {
-        this.#held++
+        this.#heldCount++
         request?.held?.(holding!)
       },
     )
@@ -181,39 +181,39 @@ export class FastWrites implements CoreHeldWrites {
 
   /** Returns the last entry that must be applied before this read is served, or 0 if it need not wait. */
   entryBefore({ keys, range, leases, revision }: ReadRequest): LogIndex {
-    if (this.#led.size === 0 || revision !== 0) return 0
+    if (this.#leaderWrites.size === 0 || revision !== 0) return 0
     // Any write may have attached a key to a lease or detached it.
-    if (leases?.keys) return this.#led.newestIn('', undefined)
+    if (leases?.keys) return this.#leaderWrites.newestIn('', undefined)
     if (range !== undefined)
-      return this.#led.newestIn(
+      return this.#leaderWrites.newestIn(
         keyString(range.from),
         range.to === undefined ? undefined : keyString(range.to),
       )
-    return keys.reduce((newest, key) => Math.max(newest, this.#led.newestOf(keyString(key))), 0)
+    return keys.reduce((newest, key) => Math.max(newest, this.#leaderWrites.newestOf(keyString(key))), 0)
   }
 
   /** True once this leader has applied its first entry, which recovers the fast writes from earlier terms. */
-  get #leads(): boolean {
+  get #isReadyLeader(): boolean {
     const { role, term, transferring } = this.#status ?? {}
-    return role === 'leader' && !transferring && this.#parts.state.machine.applied.term === term
+    return role === 'leader' && !transferring && this.#deps.state.machine.applied.term === term
   }
 
   /** Undefined if this node may not hold writes. No leader relies on held writes during a membership change. */
   #currentHolding(): Holding | undefined {
-    const { id, allowed } = this.#parts
+    const { id, allowed } = this.#deps
     const { term, role, leader } = this.#status!
     const { index, configuration } = this.#configurations.at(-1)!
     const { voters, outgoing } = configuration
     const isStable = this.#configurations.length === 1 && outgoing.length === 0
     if (leader === undefined || !voters.includes(id) || !isStable || !allowed()) return undefined
     const quorum = role === 'leader' ? fastQuorum(voters.length) : 0
-    const rights = this.#parts.state.machine.rights.checksum
+    const rights = this.#deps.state.machine.rights.checksum
     if (this.#holding?.rights !== rights) this.#holding = { term, configuration: index, rights, quorum }
     return this.#holding
   }
 
   #mayWrite(user: string | undefined, { keys }: FastWrite): boolean {
-    const { rights } = this.#parts.state.machine
+    const { rights } = this.#deps.state.machine
     if (!rights.enabled) return true
     const write = keys.map((key) => rangeOf(Buffer.from(key, 'latin1')))
     return rights.refusalOf(user, { read: [], write }) === undefined

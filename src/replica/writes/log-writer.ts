@@ -12,7 +12,7 @@ export interface LogWriterEvents {
    * Everything up to this write is on disk, and the messages that depended on it may be sent. `writeId` is undefined
    * if the batch only trimmed the log.
    */
-  written(writeId: number | undefined, promises: readonly Message[]): void
+  written(writeId: number | undefined, deferred: readonly Message[]): void
   /** The disk failed. Nothing more is written. */
   failed(error: unknown): void
 }
@@ -28,14 +28,14 @@ export class LogWriter {
   readonly #fastWrites: Pick<FastWrites, 'changes' | 'due' | 'written'>
   /** Writes that have not started, and the messages that must wait for them. */
   #writes: Write[] = []
-  #promises: Message[] = []
+  #deferred: Message[] = []
   /** The messages waiting for the write in progress, or undefined if no write is in progress. */
-  #underWay: Message[] | undefined
+  #inFlightMessages: Message[] | undefined
   /** The newest term passed to `add`, or 0 if there was none. */
   #term: Term = 0
   #last = Promise.resolve()
   /** The write that a `whenWritten` call is waiting for. */
-  #awaited: { readonly id: number; readonly ended: (error?: Error) => void } | undefined
+  #awaited: { readonly id: number; readonly settle: (error?: Error) => void } | undefined
 
   /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */
   constructor(
@@ -52,7 +52,7 @@ export class LogWriter {
 
   /** True if a write is in progress. */
   get busy(): boolean {
-    return this.#underWay !== undefined
+    return this.#inFlightMessages !== undefined
   }
 
   /** Resolves when the write in progress has finished, successfully or not. */
@@ -66,13 +66,13 @@ export class LogWriter {
    */
   whenWritten({ id }: Write): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#awaited = { id, ended: (error) => (error === undefined ? resolve() : reject(error)) }
+      this.#awaited = { id, settle: (error) => (error === undefined ? resolve() : reject(error)) }
     })
   }
 
   /** Rejects any pending `whenWritten` promise, because the node is stopping. */
   stop(): void {
-    this.#awaited?.ended(new TransferError('this node is stopping', { resumable: false }))
+    this.#awaited?.settle(new TransferError('this node is stopping', { resumable: false }))
     this.#awaited = undefined
   }
 
@@ -85,9 +85,9 @@ export class LogWriter {
    * Defers the messages until all writes so far are durable. If no write is pending, returns them to be sent
    * immediately.
    */
-  promise(messages: readonly Message[]): readonly Message[] {
-    if (this.#writes.length > 0) this.#promises.push(...messages)
-    else if (this.#underWay !== undefined) this.#underWay.push(...messages)
+  deferUntilDurable(messages: readonly Message[]): readonly Message[] {
+    if (this.#writes.length > 0) this.#deferred.push(...messages)
+    else if (this.#inFlightMessages !== undefined) this.#inFlightMessages.push(...messages)
     else return messages
     return []
   }
@@ -100,26 +100,26 @@ export class LogWriter {
    * A message is dropped if a newer term starts within the batch, because it may acknowledge an entry that the new
    * leader overwrote before it reached the disk. Dropping it is safe, since the network may lose any message.
    */
-  begin(): void {
-    if (this.busy || (this.#writes.length === 0 && !this.#log.cutReady && !this.#fastWrites.due)) return
+  startWrite(): void {
+    if (this.busy || (this.#writes.length === 0 && !this.#log.trimReady && !this.#fastWrites.due)) return
     const reset = this.#writes.findIndex((write) => write.reset !== undefined)
     const writes = this.#writes.splice(0, reset === -1 ? this.#writes.length : Math.max(reset, 1))
-    const promises = this.#writes.length === 0 ? this.#promises.splice(0) : []
-    this.#underWay = promises.filter(({ term }) => term >= this.#term)
+    const deferred = this.#writes.length === 0 ? this.#deferred.splice(0) : []
+    this.#inFlightMessages = deferred.filter(({ term }) => term >= this.#term)
     const held = reset === 0 ? undefined : this.#fastWrites.changes()
     this.#stopwatch.start()
     this.#last = this.#log.append(writes, held).then(
       () => {
         this.#stopwatch.stop()
         if (reset !== 0) this.#fastWrites.written()
-        const promises = this.#underWay!
-        this.#underWay = undefined
+        const deferred = this.#inFlightMessages!
+        this.#inFlightMessages = undefined
         const id = writes.at(-1)?.id
         if (id !== undefined && this.#awaited !== undefined && this.#awaited.id <= id) {
-          this.#awaited.ended()
+          this.#awaited.settle()
           this.#awaited = undefined
         }
-        this.#events.written(id, promises)
+        this.#events.written(id, deferred)
       },
       (error: unknown) => this.#events.failed(error),
     )

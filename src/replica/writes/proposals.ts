@@ -8,13 +8,13 @@ import { OWN_SESSION, type PendingWrite } from '../pending.ts'
  * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
  * than a few bytes. Every write in a batch waits until the whole batch is written.
  */
-const BATCH_BYTES = 1024 * 1024
+const MAX_BATCH_BYTES = 1024 * 1024
 
 /**
  * No batch is added while this many bytes in the log are uncommitted. Log order is fixed, so a small write would have
  * to wait for all of them. This is enough to saturate a 300 Mbit/s link with a 100 ms round trip.
  */
-const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
+const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
 
 /**
  * A write waits until the batches before it are applied. So once an occasional writer competes with a heavy one, the
@@ -27,13 +27,13 @@ const SHARED_BATCH_WRITES = 48
  * When a limit on waiting requests is reached, clients that did not cause it are still admitted up to this multiple
  * of the limit.
  */
-export const RESERVE = 1.125
+export const RESERVE_FACTOR = 1.125
 
 /**
  * A placeholder for an entry between two batches. The core appends configurations itself, and nothing waits for them
  * here.
  */
-const CONFIGURATION: PendingWrite = Object.freeze({
+const CONFIGURATION_PLACEHOLDER: PendingWrite = Object.freeze({
   kind: EntryKind.Configuration,
   data: new Uint8Array(0),
 })
@@ -73,7 +73,7 @@ export class Proposals {
 
   /** True if writes are waiting and may be proposed now. */
   get due(): boolean {
-    return this.#queued.length > 0 && this.#bytesInLog < UNCOMMITTED_BYTES
+    return this.#queued.length > 0 && this.#bytesInLog < MAX_UNCOMMITTED_BYTES
   }
 
   /**
@@ -86,7 +86,7 @@ export class Proposals {
 
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
   next(): readonly PendingWrite[] {
-    const maxBytes = this.#queued.length > SHARED_BATCH_WRITES ? this.#batchBytes() : BATCH_BYTES
+    const maxBytes = this.#queued.length > SHARED_BATCH_WRITES ? this.#batchBytes() : MAX_BATCH_BYTES
     if (this.#queuedBytes <= maxBytes) {
       this.#batch = this.#queued
       this.#queued = []
@@ -107,9 +107,9 @@ export class Proposals {
   #batchBytes(): number {
     const { length } = this.#queued
     if (isUneven(this.#queued)) this.#sharedBatches = SHARED_BATCHES
-    if (this.#sharedBatches === 0) return BATCH_BYTES
+    if (this.#sharedBatches === 0) return MAX_BATCH_BYTES
     this.#sharedBatches--
-    return Math.min(BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
+    return Math.min(MAX_BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
   }
 
   get waiting(): number {
@@ -126,7 +126,7 @@ export class Proposals {
     if (used < 1) return true
     const source = sourceOf(write)
     return (
-      used < RESERVE && source !== undefined && this.#backlogged.size > 0 && !this.#backlogged.has(source)
+      used < RESERVE_FACTOR && source !== undefined && this.#backlogged.size > 0 && !this.#backlogged.has(source)
     )
   }
 
@@ -157,7 +157,7 @@ export class Proposals {
     } else {
       let next = this.#headIndex + this.#inLog.length - this.#head
       assert(first >= next, `entry ${next} has already been proposed`)
-      for (; next < first; next++) this.#inLog.push(CONFIGURATION)
+      for (; next < first; next++) this.#inLog.push(CONFIGURATION_PLACEHOLDER)
       for (const write of batch) this.#inLog.push(write)
     }
     return batch
@@ -174,14 +174,14 @@ export class Proposals {
     // An error only means that this entry did nothing. An earlier entry for the same write may have been executed.
     if ('code' in result) write.request?.fail(result)
     else write.request?.succeed(result)
-    this.#forgetAnswered()
+    this.#dropCompleted()
   }
 
   /**
    * Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be.
    */
-  failAll(notExecuted: ErrorDetail, unknown: ErrorDetail): void {
-    this.failInLog(unknown)
+  failAll(notExecuted: ErrorDetail, outcomeUnknown: ErrorDetail): void {
+    this.failInLog(outcomeUnknown)
     this.failQueued(notExecuted)
   }
 
@@ -189,17 +189,17 @@ export class Proposals {
    * Call when this node loses leadership. The writes in its log may or may not be executed. Queued entries that the
    * node itself proposed as leader are dropped.
    */
-  failInLog(unknown: ErrorDetail): void {
+  failInLog(outcomeUnknown: ErrorDetail): void {
     const inLog = this.#inLog.slice(this.#head)
     this.#inLog = []
     this.#head = 0
     this.#bytesInLog = 0
-    for (const { request } of inLog) request?.fail(unknown)
+    for (const { request } of inLog) request?.fail(outcomeUnknown)
     const own = this.#queued.filter(({ session }) => session === OWN_SESSION)
     this.#queued = this.#queued.filter(({ session }) => session !== OWN_SESSION)
     for (const { data, request } of own) {
       this.#queuedBytes -= data.length
-      request?.fail(unknown)
+      request?.fail(outcomeUnknown)
     }
   }
 
@@ -212,7 +212,7 @@ export class Proposals {
     for (const { request } of queued) request?.fail(notExecuted)
   }
 
-  #forgetAnswered(): void {
+  #dropCompleted(): void {
     if (this.#head === this.#inLog.length) {
       this.#inLog = []
       this.#head = 0
@@ -240,30 +240,30 @@ export interface Split {
  * @param maxBytes the maximum size of the batch, not counting the oldest write
  */
 export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): Split {
-  const classes = waitingClasses(waiting)
-  const bytesOfClass = new Float64Array(33)
-  for (let i = 1; i < waiting.length; i++) bytesOfClass[classes[i]!]! += waiting[i]!.data.length
+  const classes = sizeClasses(waiting)
+  const bytesByClass = new Float64Array(33)
+  for (let i = 1; i < waiting.length; i++) bytesByClass[classes[i]!]! += waiting[i]!.data.length
   // All classes below `last` fit. Writes in class `last` are included up to the first one that does not fit.
   let room = maxBytes
   let last = 0
-  while (last < 32 && bytesOfClass[last]! <= room) room -= bytesOfClass[last++]!
+  while (last < 32 && bytesByClass[last]! <= room) room -= bytesByClass[last++]!
   const batch: PendingWrite[] = []
   const rest: PendingWrite[] = []
   for (const [i, write] of waiting.entries()) {
     if (i > 0 && classes[i] === last) room -= write.data.length
-    const goes = i === 0 || classes[i]! < last || (classes[i] === last && room >= 0)
-    ;(goes ? batch : rest).push(write)
+    const isIncluded = i === 0 || classes[i]! < last || (classes[i] === last && room >= 0)
+    ;(isIncluded ? batch : rest).push(write)
   }
   return { batch, rest }
 }
 
 /** Returns each write's size class: the bit length of its source's queued bytes, up to and including that write. */
-function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
-  const bytesOfSource = new Map<unknown, number>()
+function sizeClasses(waiting: readonly PendingWrite[]): Uint8Array {
+  const bytesBySource = new Map<unknown, number>()
   return Uint8Array.from(waiting, (write) => {
     const source = sourceOf(write)
-    const bytes = write.data.length + (source === undefined ? 0 : (bytesOfSource.get(source) ?? 0))
-    if (source !== undefined) bytesOfSource.set(source, bytes)
+    const bytes = write.data.length + (source === undefined ? 0 : (bytesBySource.get(source) ?? 0))
+    if (source !== undefined) bytesBySource.set(source, bytes)
     return 32 - Math.clz32(bytes)
   })
 }

@@ -17,7 +17,7 @@ import {
 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
-import { Sending } from './sending.ts'
+import { SendQueue } from './sending.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
 
 export interface ConnectionOptions {
@@ -46,7 +46,7 @@ export interface ConnectionListener {
    */
   requested?(stream: Http2Stream, headers: Headers): StreamListener | undefined
   /** Bytes have arrived, and are about to be processed. */
-  heard?(): void
+  onActivity?(): void
   /** The last open stream has ended. */
   idle?(): void
   /** The connection and its socket are closed. `Connection.closeReason` may say why. */
@@ -62,18 +62,18 @@ type Stage = 'greeting' | 'open' | 'draining' | 'closed'
 const NO_BYTES = new Uint8Array(0)
 
 /** Maximum number of reset streams that a connection remembers. */
-const MOST_RESET = 1000
+const MAX_RESET_STREAMS = 1000
 
 /**
  * How long the peer gets to read the close reason, in milliseconds, and how many of its bytes are discarded
  * meanwhile.
  */
 const LINGER_MS = 1000
-const MOST_IGNORED_BYTES = 1024 * 1024
+const MAX_DISCARDED_BYTES = 1024 * 1024
 
 /** Either side of an HTTP/2 connection (RFC 9113), on any socket. */
 export class Connection implements StreamOwner, FrameHandler {
-  readonly sending: Sending
+  readonly sendQueue: SendQueue
   readonly backlog: ConnectionOptions['backlog']
   readonly #isServer: boolean
   readonly #listener: ConnectionListener
@@ -83,26 +83,26 @@ export class Connection implements StreamOwner, FrameHandler {
   readonly #reader: FrameReader
   readonly #streams = new ChurnMap<number, Http2Stream>()
   /** The streams most recently reset by this side. Frames for them may still arrive. */
-  readonly #reset = new Set<number>()
+  readonly #resetStreams = new Set<number>()
   #socket: Duplex | undefined
   #stage: Stage = 'greeting'
-  #why: string | undefined
+  #closeReason: string | undefined
   /** The number of client preface bytes still expected. */
-  #preface: number
+  #prefaceRemaining: number
   /** The ID of the last stream opened by the peer. */
-  #lastTheirs = 0
+  #lastRemoteId = 0
   /** The ID of the last stream opened by this side. */
-  #lastOurs = -1
+  #lastLocalId = -1
   /** The peer's initial window for each stream, in bytes. */
   #streamWindow = DEFAULT_WINDOW
   /** The number of data bytes that the peer may still send. */
-  #receivable: number
+  #receiveWindow: number
   /** The number of bytes received since the last WINDOW_UPDATE. */
-  #arrived = 0
+  #unacknowledged = 0
   /** Memory used by paused streams to buffer received data, in bytes. */
-  #held = 0
-  #ignored = 0
-  readonly #pongs: (() => void)[] = []
+  #heldBytes = 0
+  #discardedBytes = 0
+  readonly #pingCallbacks: (() => void)[] = []
 
   private constructor(isServer: boolean, listener: ConnectionListener, options: ConnectionOptions) {
     const { clock = performance, limits = CONNECTION_LIMITS, windowBytes = DEFAULT_WINDOW } = options
@@ -110,13 +110,13 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#listener = listener
     this.#limits = limits
     this.#windowBytes = windowBytes
-    this.#receivable = Math.max(windowBytes, DEFAULT_WINDOW)
+    this.#receiveWindow = Math.max(windowBytes, DEFAULT_WINDOW)
     this.#flood = new FloodLimit(limits, clock)
-    this.#reader = new FrameReader(new FrameParser(this, this.#flood, limits).take)
-    this.sending = new Sending(this.#flood)
+    this.#reader = new FrameReader(new FrameParser(this, this.#flood, limits).onFrame)
+    this.sendQueue = new SendQueue(this.#flood)
     this.backlog = options.backlog
-    this.#preface = isServer ? PREFACE.length : 0
-    if (!isServer) this.sending.raw(PREFACE)
+    this.#prefaceRemaining = isServer ? PREFACE.length : 0
+    if (!isServer) this.sendQueue.raw(PREFACE)
     this.#writeSettings()
   }
 
@@ -135,11 +135,11 @@ export class Connection implements StreamOwner, FrameHandler {
   /** Attaches a connected socket. The connection takes responsibility for closing it. */
   attach(socket: Duplex, reader?: ConnectionOptions['reader']): void {
     this.#socket = socket
-    const receive = (piece: Buffer): void => this.receive(piece)
+    const receive = (chunk: Buffer): void => this.receive(chunk)
     socket.on('data', reader?.(socket, receive) ?? receive)
-    socket.on('error', (error: Error) => (this.#why ??= error.message))
+    socket.on('error', (error: Error) => (this.#closeReason ??= error.message))
     socket.on('close', () => this.#end())
-    this.sending.attach(socket)
+    this.sendQueue.attach(socket)
   }
 
   /** True if new streams can be opened. */
@@ -148,8 +148,8 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   /** Why the connection closed, if known. */
-  get why(): string | undefined {
-    return this.#why
+  get closeReason(): string | undefined {
+    return this.#closeReason
   }
 
   get isClosed(): boolean {
@@ -163,20 +163,20 @@ export class Connection implements StreamOwner, FrameHandler {
    * @param last true if the request has no body
    */
   request(block: Uint8Array, last: boolean, listener: StreamListener): Http2Stream {
-    this.#lastOurs += 2
-    const stream = new Http2Stream(this.#lastOurs, this, this.#streamWindow, this.#windowBytes)
-    stream.hear(listener)
+    this.#lastLocalId += 2
+    const stream = new Http2Stream(this.#lastLocalId, this, this.#streamWindow, this.#windowBytes)
+    stream.listen(listener)
     this.#streams.set(stream.id, stream)
     stream.request(block, last)
     // Close once the open streams finish. The next request needs a new connection.
-    if (this.#lastOurs >= this.#limits.lastStream && this.isOpen) this.#stage = 'draining'
+    if (this.#lastLocalId >= this.#limits.lastStream && this.isOpen) this.#stage = 'draining'
     return stream
   }
 
   /** Sends a ping. Calls `onAck` when it is acknowledged. */
-  sendPing(heard: () => void): void {
-    this.#pongs.push(heard)
-    this.sending.write(FrameType.Ping, 0, 0, new Uint8Array(8))
+  sendPing(onAck: () => void): void {
+    this.#pingCallbacks.push(onAck)
+    this.sendQueue.write(FrameType.Ping, 0, 0, new Uint8Array(8))
   }
 
   /**
@@ -184,10 +184,10 @@ export class Connection implements StreamOwner, FrameHandler {
    *
    * @param reason sent to the peer
    */
-  drain(words = '', code: number = ErrorCode.NoError): void {
+  drain(reason = '', code: number = ErrorCode.NoError): void {
     if (!this.isOpen) return
     this.#stage = 'draining'
-    this.#sendGoAway(code, words)
+    this.#sendGoAway(code, reason)
     this.#closeIfDone()
   }
 
@@ -196,21 +196,21 @@ export class Connection implements StreamOwner, FrameHandler {
    *
    * @param reason sent to the peer
    */
-  destroy(words?: string, code: number = ErrorCode.NoError): void {
+  destroy(reason?: string, code: number = ErrorCode.NoError): void {
     // The socket may have been left open so that the peer could read the reason.
     if (this.#stage === 'closed') this.#socket?.destroy()
-    else this.#hangUp(words, code)
+    else this.#terminate(reason, code)
   }
 
   /** @param linger true to delay closing the socket. Otherwise a peer that is still sending could miss the reason. */
-  #hangUp(words: string | undefined, code: number, { patient = false } = {}): void {
-    if (words !== undefined) {
-      this.#sendGoAway(code, words)
-      this.sending.flush()
+  #terminate(reason: string | undefined, code: number, { patient: linger = false } = {}): void {
+    if (reason !== undefined) {
+      this.#sendGoAway(code, reason)
+      this.sendQueue.flush()
     }
     const socket = this.#socket
     this.#end()
-    if (socket === undefined || (socket.writableLength === 0 && !patient)) {
+    if (socket === undefined || (socket.writableLength === 0 && !linger)) {
       socket?.destroy()
       return
     }
@@ -219,90 +219,90 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   /** Processes received bytes. */
-  receive(piece: Buffer): void {
+  receive(chunk: Buffer): void {
     if (this.#stage === 'closed') {
-      this.#ignored += piece.length
-      if (this.#ignored > MOST_IGNORED_BYTES) this.#socket?.pause()
+      this.#discardedBytes += chunk.length
+      if (this.#discardedBytes > MAX_DISCARDED_BYTES) this.#socket?.pause()
       return
     }
-    this.#listener.heard?.()
+    this.#listener.onActivity?.()
     try {
-      this.#reader.read(this.#preface > 0 ? this.#readPreface(piece) : piece)
+      this.#reader.read(this.#prefaceRemaining > 0 ? this.#readPreface(chunk) : chunk)
       const { arriving } = this.#reader
       if (arriving !== 0) this.#streams.get(arriving)?.arriving()
-      if (this.sending.unread > this.#limits.unreadBytes) {
+      if (this.sendQueue.unread > this.#limits.unreadBytes) {
         throw new ConnectionError(ErrorCode.EnhanceYourCalm, 'too many unread responses')
       }
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error
-      this.#why ??= error.message
-      this.#hangUp(error.message, error.code, { patient: true })
+      this.#closeReason ??= error.message
+      this.#terminate(error.message, error.code, { patient: true })
     }
   }
 
-  #readPreface(piece: Buffer): Buffer {
-    const length = Math.min(piece.length, this.#preface)
-    const from = PREFACE.length - this.#preface
-    if (PREFACE.compare(piece, 0, length, from, from + length) !== 0) {
+  #readPreface(chunk: Buffer): Buffer {
+    const length = Math.min(chunk.length, this.#prefaceRemaining)
+    const from = PREFACE.length - this.#prefaceRemaining
+    if (PREFACE.compare(chunk, 0, length, from, from + length) !== 0) {
       throw new ConnectionError(ErrorCode.ProtocolError, 'this port speaks HTTP/2')
     }
-    this.#preface -= length
-    return piece.subarray(length)
+    this.#prefaceRemaining -= length
+    return chunk.subarray(length)
   }
 
   // ---- received frames ----
 
   data(id: number, bytes: Buffer, from: number, to: number, length: number, ended: boolean): void {
-    this.#receivable -= length
-    if (this.#receivable < 0)
+    this.#receiveWindow -= length
+    if (this.#receiveWindow < 0)
       throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window exceeded')
-    this.#makeRoom(length)
+    this.#replenishWindow(length)
     const stream = this.#streams.get(id)
     if (stream === undefined) {
-      this.#assertBegun(id)
+      this.#assertOpened(id)
       // If this side reset the stream, the data was already in flight. Otherwise the peer had already ended the
       // stream.
-      if (!this.#reset.has(id)) this.refuse(id, ErrorCode.StreamClosed)
+      if (!this.#resetStreams.has(id)) this.refuse(id, ErrorCode.StreamClosed)
       return
     }
-    const wrong = stream.receiveData(bytes, from, to, length, ended)
-    if (wrong !== undefined) this.refuse(id, wrong)
-    if (this.#held > this.#limits.heldBytes) this.#dropGreediest()
+    const errorCode = stream.receiveData(bytes, from, to, length, ended)
+    if (errorCode !== undefined) this.refuse(id, errorCode)
+    if (this.#heldBytes > this.#limits.heldBytes) this.#resetLargestStream()
   }
 
   /**
    * Replenishes the connection window as soon as data arrives, not when it is read. Otherwise a paused stream would
    * exhaust it and block all the others. Backpressure comes from each stream's own window.
    */
-  #makeRoom(arrived: number): void {
-    this.#arrived += arrived
-    if (this.#arrived < this.#windowBytes / 2) return
-    this.#receivable += this.#arrived
-    this.sending.write(FrameType.WindowUpdate, 0, 0, uint32(this.#arrived))
-    this.#arrived = 0
+  #replenishWindow(bytes: number): void {
+    this.#unacknowledged += bytes
+    if (this.#unacknowledged < this.#windowBytes / 2) return
+    this.#receiveWindow += this.#unacknowledged
+    this.sendQueue.write(FrameType.WindowUpdate, 0, 0, uint32(this.#unacknowledged))
+    this.#unacknowledged = 0
   }
 
   /** Resets the paused stream that is buffering the most data. */
-  #dropGreediest(): void {
+  #resetLargestStream(): void {
     const streams = [...this.#streams.values()]
-    const greediest = streams.reduce((one, other) => (other.heldBytes > one.heldBytes ? other : one))
-    this.refuse(greediest.id, ErrorCode.EnhanceYourCalm)
+    const largest = streams.reduce((a, b) => (b.heldBytes > a.heldBytes ? b : a))
+    this.refuse(largest.id, ErrorCode.EnhanceYourCalm)
   }
 
-  headers(id: number, headers: Headers, ended: boolean, isWrong: boolean): void {
+  headers(id: number, headers: Headers, ended: boolean, isMalformed: boolean): void {
     const stream = this.#streams.get(id)
     if (stream !== undefined) {
-      if (headers.isCut) return this.refuse(id, ErrorCode.EnhanceYourCalm)
-      const fits = this.#isServer ? ended && headers.isTrailers : headers.isResponse || headers.isTrailers
-      const wrong = fits && !isWrong ? stream.receiveHeaders(headers, ended) : ErrorCode.ProtocolError
-      if (wrong !== undefined) this.refuse(id, wrong)
+      if (headers.isTruncated) return this.refuse(id, ErrorCode.EnhanceYourCalm)
+      const isExpected = this.#isServer ? ended && headers.isTrailers : headers.isResponse || headers.isTrailers
+      const errorCode = isExpected && !isMalformed ? stream.receiveHeaders(headers, ended) : ErrorCode.ProtocolError
+      if (errorCode !== undefined) this.refuse(id, errorCode)
       return
     }
-    if (!this.#isServer || this.#reset.has(id)) return this.#assertBegun(id)
+    if (!this.#isServer || this.#resetStreams.has(id)) return this.#assertOpened(id)
     if (id % 2 === 0) throw new ConnectionError(ErrorCode.ProtocolError, `a client cannot open stream ${id}`)
-    if (id <= this.#lastTheirs) throw new ConnectionError(ErrorCode.StreamClosed, `stream ${id} is closed`)
-    this.#lastTheirs = id
-    if (!(headers.isRequest || headers.isCut) || isWrong) this.refuse(id, ErrorCode.ProtocolError)
+    if (id <= this.#lastRemoteId) throw new ConnectionError(ErrorCode.StreamClosed, `stream ${id} is closed`)
+    this.#lastRemoteId = id
+    if (!(headers.isRequest || headers.isTruncated) || isMalformed) this.refuse(id, ErrorCode.ProtocolError)
     else if (!this.isOpen || this.#streams.size >= this.#limits.streams)
       this.refuse(id, ErrorCode.RefusedStream)
     else this.#accept(id, headers, ended)
@@ -312,59 +312,59 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#flood.madeProgress(1)
     const stream = new Http2Stream(id, this, this.#streamWindow, this.#windowBytes)
     this.#streams.set(id, stream)
-    stream.begun(headers.get('content-length'))
-    stream.hear(this.#listener.requested?.(stream, headers))
-    const wrong = ended ? stream.receiveEnd() : undefined
-    if (wrong !== undefined) this.refuse(id, wrong)
+    stream.setContentLength(headers.get('content-length'))
+    stream.listen(this.#listener.requested?.(stream, headers))
+    const errorCode = ended ? stream.receiveEnd() : undefined
+    if (errorCode !== undefined) this.refuse(id, errorCode)
     if (id >= this.#limits.lastStream) this.drain('stream limit reached for this connection')
   }
 
   reset(id: number, code: number): void {
     const stream = this.#streams.get(id)
-    if (stream === undefined) return this.#assertBegun(id)
+    if (stream === undefined) return this.#assertOpened(id)
     // Count two, because the request that opened the stream offset one.
     this.#flood.add(2)
-    stream.broken(code)
+    stream.abort(code)
   }
 
   initialWindow(bytes: number): void {
-    const more = bytes - this.#streamWindow
+    const increment = bytes - this.#streamWindow
     this.#streamWindow = bytes
     for (const stream of this.#streams.values()) {
-      if (!stream.enlargeWindow(more))
+      if (!stream.enlargeWindow(increment))
         throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window overflow')
     }
   }
 
   maxStreams(count: number): void {
-    this.sending.allow(count)
+    this.sendQueue.setMaxStreams(count)
   }
 
   headerTable(bytes: number): void {
-    this.sending.limitTable(bytes)
+    this.sendQueue.limitTable(bytes)
   }
 
-  settled(): void {
-    this.sending.write(FrameType.Settings, Flag.Ack, 0, NO_BYTES)
-    this.sending.settled()
+  settingsDone(): void {
+    this.sendQueue.write(FrameType.Settings, Flag.Ack, 0, NO_BYTES)
+    this.sendQueue.settingsDone()
     if (this.#stage !== 'greeting') return
     this.#stage = 'open'
     this.#listener.ready?.()
   }
 
   ping(bytes: Uint8Array): void {
-    this.sending.write(FrameType.Ping, Flag.Ack, 0, bytes)
+    this.sendQueue.write(FrameType.Ping, Flag.Ack, 0, bytes)
   }
 
   pong(): void {
-    this.#pongs.shift()?.()
+    this.#pingCallbacks.shift()?.()
   }
 
-  goAway(last: number, words: string): void {
-    if (words !== '') this.#why ??= words
+  goAway(last: number, reason: string): void {
+    if (reason !== '') this.#closeReason ??= reason
     if (this.isOpen) this.#stage = 'draining'
-    const unseen = [...this.#streams.values()].filter(({ id }) => !this.#isServer && id > last)
-    for (const stream of unseen) stream.broken(ErrorCode.RefusedStream)
+    const unprocessed = [...this.#streams.values()].filter(({ id }) => !this.#isServer && id > last)
+    for (const stream of unprocessed) stream.abort(ErrorCode.RefusedStream)
     this.#closeIfDone()
   }
 
@@ -372,11 +372,11 @@ export class Connection implements StreamOwner, FrameHandler {
     if (id === 0) {
       if (bytes === 0)
         throw new ConnectionError(ErrorCode.ProtocolError, 'WINDOW_UPDATE has an increment of 0')
-      if (this.sending.enlargeWindow(bytes)) return
+      if (this.sendQueue.enlargeWindow(bytes)) return
       throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window overflow')
     }
     const stream = this.#streams.get(id)
-    if (stream === undefined) this.#assertBegun(id)
+    if (stream === undefined) this.#assertOpened(id)
     else if (bytes === 0) this.refuse(id, ErrorCode.ProtocolError)
     else if (!stream.enlargeWindow(bytes)) this.refuse(id, ErrorCode.FlowControlError)
   }
@@ -384,19 +384,19 @@ export class Connection implements StreamOwner, FrameHandler {
   refuse(id: number, code: number): void {
     this.#flood.add()
     this.#rememberReset(id)
-    this.sending.write(FrameType.RstStream, 0, id, Uint8Array.of(0, 0, 0, code))
-    this.#streams.get(id)?.broken(code)
+    this.sendQueue.write(FrameType.RstStream, 0, id, Uint8Array.of(0, 0, 0, code))
+    this.#streams.get(id)?.abort(code)
   }
 
-  #assertBegun(id: number): void {
-    const last = (id % 2 === 1) === this.#isServer ? this.#lastTheirs : this.#lastOurs
+  #assertOpened(id: number): void {
+    const last = (id % 2 === 1) === this.#isServer ? this.#lastRemoteId : this.#lastLocalId
     if (id > last) throw new ConnectionError(ErrorCode.ProtocolError, `stream ${id} has not been opened`)
   }
 
   // ---- called by streams ----
 
-  held(bytes: number): void {
-    this.#held += bytes
+  addHeldBytes(bytes: number): void {
+    this.#heldBytes += bytes
   }
 
   forget(stream: Http2Stream, reset: boolean): void {
@@ -407,10 +407,10 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   #rememberReset(id: number): void {
-    this.#reset.add(id)
-    if (this.#reset.size <= MOST_RESET) return
-    const [oldest] = this.#reset
-    this.#reset.delete(oldest!)
+    this.#resetStreams.add(id)
+    if (this.#resetStreams.size <= MAX_RESET_STREAMS) return
+    const [oldest] = this.#resetStreams
+    this.#resetStreams.delete(oldest!)
   }
 
   // ---- setup and shutdown ----
@@ -423,19 +423,19 @@ export class Connection implements StreamOwner, FrameHandler {
         ]
       : [[Setting.EnablePush, 0]]
     settings.push([Setting.InitialWindowSize, this.#windowBytes])
-    this.sending.write(FrameType.Settings, 0, 0, encodeSettings(settings))
-    const more = this.#receivable - DEFAULT_WINDOW
-    if (more > 0) this.sending.write(FrameType.WindowUpdate, 0, 0, uint32(more))
+    this.sendQueue.write(FrameType.Settings, 0, 0, encodeSettings(settings))
+    const increment = this.#receiveWindow - DEFAULT_WINDOW
+    if (increment > 0) this.sendQueue.write(FrameType.WindowUpdate, 0, 0, uint32(increment))
   }
 
-  #sendGoAway(code: number, words: string): void {
-    const head = Buffer.concat([uint32(this.#lastTheirs), uint32(code)])
-    this.sending.write(FrameType.GoAway, 0, 0, head, Buffer.from(words))
+  #sendGoAway(code: number, reason: string): void {
+    const head = Buffer.concat([uint32(this.#lastRemoteId), uint32(code)])
+    this.sendQueue.write(FrameType.GoAway, 0, 0, head, Buffer.from(reason))
   }
 
   #closeIfDone(): void {
     if (this.#stage !== 'draining' || this.#streams.size > 0) return
-    this.sending.flush()
+    this.sendQueue.flush()
     this.#socket?.end()
   }
 
@@ -443,8 +443,8 @@ export class Connection implements StreamOwner, FrameHandler {
     if (this.#stage === 'closed') return
     this.#stage = 'closed'
     this.#reader.stop()
-    for (const stream of [...this.#streams.values()]) stream.broken(ErrorCode.Cancel)
-    this.sending.stop()
+    for (const stream of [...this.#streams.values()]) stream.abort(ErrorCode.Cancel)
+    this.sendQueue.stop()
     const socket = this.#socket
     if (socket === undefined || socket.closed) this.#listener.closed()
     else socket.once('close', () => this.#listener.closed())

@@ -6,7 +6,7 @@ import {
   MAX_FRAME_BYTES,
   MAX_WINDOW,
   Setting,
-  HEAD_BYTES,
+  FRAME_HEADER_BYTES,
 } from './frames.ts'
 import { Headers } from './headers.ts'
 import type { ConnectionLimits, FloodLimit } from './limits.ts'
@@ -17,7 +17,7 @@ export interface FrameHandler {
   /** @param length the payload length including padding, in bytes */
   data(stream: number, bytes: Buffer, from: number, to: number, length: number, ended: boolean): void
   /** @param isMalformed true if the frame makes the stream depend on itself, which is an error */
-  headers(stream: number, headers: Headers, ended: boolean, isWrong: boolean): void
+  headers(stream: number, headers: Headers, ended: boolean, isMalformed: boolean): void
   reset(stream: number, code: number): void
   /** The peer's initial window for each stream is `bytes`. Called at most once per SETTINGS frame. */
   initialWindow(bytes: number): void
@@ -26,14 +26,14 @@ export interface FrameHandler {
   /** The peer's dynamic table holds at most `bytes` of headers. */
   headerTable(bytes: number): void
   /** Called after all settings in a SETTINGS frame have been reported. */
-  settled(): void
+  settingsDone(): void
   ping(bytes: Uint8Array): void
   pong(): void
   /**
    * @param last the ID of the last stream that the peer processed
    * @param reason the peer's explanation
    */
-  goAway(last: number, words: string): void
+  goAway(last: number, reason: string): void
   /** @param stream 0 for the connection */
   windowUpdate(stream: number, bytes: number): void
   /** The frame has an error that affects only this stream. */
@@ -45,7 +45,7 @@ export class FrameParser {
   readonly #handler: FrameHandler
   readonly #flood: FloodLimit
   readonly #blocks: HeaderBlocks
-  #greeted = false
+  #hasSettings = false
 
   constructor(handler: FrameHandler, flood: FloodLimit, limits: ConnectionLimits) {
     this.#handler = handler
@@ -53,7 +53,7 @@ export class FrameParser {
     this.#blocks = new HeaderBlocks(limits)
   }
 
-  readonly take = (
+  readonly onFrame = (
     type: number,
     flags: number,
     id: number,
@@ -61,12 +61,12 @@ export class FrameParser {
     from: number,
     to: number,
   ): void => {
-    if (!this.#greeted) {
-      if (type !== FrameType.Settings || has(flags, Flag.Ack)) throw wrong('the first frame is not SETTINGS')
-      this.#greeted = true
+    if (!this.#hasSettings) {
+      if (type !== FrameType.Settings || has(flags, Flag.Ack)) throw protocolError('the first frame is not SETTINGS')
+      this.#hasSettings = true
     }
     if (this.#blocks.isOpen && (type !== FrameType.Continuation || id !== this.#blocks.stream)) {
-      throw wrong('header block interrupted by another frame')
+      throw protocolError('header block interrupted by another frame')
     }
     switch (type) {
       case FrameType.Data:
@@ -74,7 +74,7 @@ export class FrameParser {
       case FrameType.Headers:
         return this.#headers(flags, id, bytes, from, to)
       case FrameType.Continuation:
-        if (!this.#blocks.isOpen) throw wrong('CONTINUATION without HEADERS')
+        if (!this.#blocks.isOpen) throw protocolError('CONTINUATION without HEADERS')
         return this.#block(flags, bytes, from, to)
       case FrameType.Settings:
         return this.#settings(flags, id, bytes, from, to)
@@ -103,7 +103,7 @@ export class FrameParser {
       case FrameType.Priority:
         return this.#priority(id, bytes, from, to)
       case FrameType.PushPromise:
-        throw wrong('server push is not allowed')
+        throw protocolError('server push is not allowed')
     }
     // Unknown frame types are ignored (section 5.5).
     this.#flood.add()
@@ -119,8 +119,8 @@ export class FrameParser {
 
   #headers(flags: number, id: number, bytes: Buffer, from: number, to: number): void {
     assertStream('HEADERS', id)
-    const [begin, last] = has(flags, Flag.Padded) ? unpadded(bytes, from, to) : [from, to]
-    let first = begin
+    const [start, last] = has(flags, Flag.Padded) ? unpadded(bytes, from, to) : [from, to]
+    let first = start
     let dependsOnItself = false
     if (has(flags, Flag.Priority)) {
       if (last - first < 5) throw new ConnectionError(ErrorCode.FrameSizeError, 'HEADERS is too short')
@@ -133,9 +133,9 @@ export class FrameParser {
 
   /** Reads a header block fragment. Every block must be decoded, because later ones depend on it. */
   #block(flags: number, bytes: Buffer, from: number, to: number): void {
-    const { stream, ended, isWrong } = this.#blocks
+    const { stream, ended, isMalformed } = this.#blocks
     const headers = this.#blocks.add(has(flags, Flag.EndHeaders), bytes, from, to)
-    if (headers !== undefined) this.#handler.headers(stream, headers, ended, isWrong)
+    if (headers !== undefined) this.#handler.headers(stream, headers, ended, isMalformed)
   }
 
   #settings(flags: number, id: number, bytes: Buffer, from: number, to: number): void {
@@ -151,23 +151,23 @@ export class FrameParser {
     for (let at = from; at < to; at += 6) {
       const setting = bytes.readUInt16BE(at)
       const value = bytes.readUInt32BE(at + 2)
-      this.#check(setting, value)
+      this.#checkSetting(setting, value)
       if (setting === Setting.InitialWindowSize) window = value
       else if (setting === Setting.MaxConcurrentStreams) this.#handler.maxStreams(value)
       else if (setting === Setting.HeaderTableSize) this.#handler.headerTable(value)
     }
     if (window !== undefined) this.#handler.initialWindow(window)
-    this.#handler.settled()
+    this.#handler.settingsDone()
   }
 
   /**
    * Validates a setting. MAX_FRAME_SIZE is otherwise ignored, because this side never sends frames above the default
    * size.
    */
-  #check(setting: number, value: number): void {
-    if (setting === Setting.EnablePush && value > 1) throw wrong('ENABLE_PUSH is neither 0 nor 1')
+  #checkSetting(setting: number, value: number): void {
+    if (setting === Setting.EnablePush && value > 1) throw protocolError('ENABLE_PUSH is neither 0 nor 1')
     if (setting === Setting.MaxFrameSize && (value < MAX_FRAME_BYTES || value >= 2 ** 24)) {
-      throw wrong('MAX_FRAME_SIZE is out of range')
+      throw protocolError('MAX_FRAME_SIZE is out of range')
     }
     if (setting === Setting.InitialWindowSize && value > MAX_WINDOW) {
       throw new ConnectionError(ErrorCode.FlowControlError, 'INITIAL_WINDOW_SIZE is too large')
@@ -186,31 +186,31 @@ function has(flags: number, flag: number): boolean {
   return (flags & flag) !== 0
 }
 
-function wrong(message: string): ConnectionError {
+function protocolError(message: string): ConnectionError {
   return new ConnectionError(ErrorCode.ProtocolError, message)
 }
 
-function assertLength(type: string, length: number, right: number): void {
-  if (length !== right) throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has an invalid length of ${length} bytes`)
+function assertLength(type: string, length: number, expected: number): void {
+  if (length !== expected) throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has an invalid length of ${length} bytes`)
 }
 
 function assertConnection(type: string, stream: number): void {
-  if (stream !== 0) throw wrong(`${type} must be sent on stream 0`)
+  if (stream !== 0) throw protocolError(`${type} must be sent on stream 0`)
 }
 
 function assertStream(type: string, stream: number): void {
-  if (stream === 0) throw wrong(`${type} must not be sent on stream 0`)
+  if (stream === 0) throw protocolError(`${type} must not be sent on stream 0`)
 }
 
 /** Returns the start and end of a padded frame's content. */
 function unpadded(bytes: Buffer, from: number, to: number): [number, number] {
   const padding = bytes[from] ?? 0
-  if (from === to || padding >= to - from) throw wrong('the padding is longer than the frame')
+  if (from === to || padding >= to - from) throw protocolError('the padding is longer than the frame')
   return [from + 1, to - padding]
 }
 
 /** Receives a frame whose payload spans `from` to `to` in `bytes`. The bytes are valid only during the call. */
-type TakeFrame = (
+type FrameCallback = (
   type: number,
   flags: number,
   stream: number,
@@ -221,16 +221,16 @@ type TakeFrame = (
 
 /** Splits received bytes into frames. A frame that arrives in a single chunk is not copied. */
 export class FrameReader {
-  readonly #take: TakeFrame
-  readonly #head = Buffer.alloc(HEAD_BYTES)
+  readonly #onFrame: FrameCallback
+  readonly #head = Buffer.alloc(FRAME_HEADER_BYTES)
   #headBytes = 0
   /** The payload of an incomplete frame, once its header is complete. */
   #payload: Buffer | undefined
   #payloadBytes = 0
   #stopped = false
 
-  constructor(take: TakeFrame) {
-    this.#take = take
+  constructor(onFrame: FrameCallback) {
+    this.#onFrame = onFrame
   }
 
   /** The stream ID of a partially received DATA frame; 0 if there is none. */
@@ -245,46 +245,46 @@ export class FrameReader {
   }
 
   /** Reads the next chunk. Throws ConnectionError if a frame is too long, and propagates errors from `onFrame`. */
-  read(piece: Buffer): void {
-    let at = this.#headBytes > 0 ? this.#goOn(piece) : 0
-    while (piece.length - at >= HEAD_BYTES && !this.#stopped) {
-      const end = at + HEAD_BYTES + lengthOf(piece, at)
-      if (end > piece.length) break
-      this.#hand(piece, at, piece, at + HEAD_BYTES, end)
+  read(chunk: Buffer): void {
+    let at = this.#headBytes > 0 ? this.#continuePartial(chunk) : 0
+    while (chunk.length - at >= FRAME_HEADER_BYTES && !this.#stopped) {
+      const end = at + FRAME_HEADER_BYTES + lengthOf(chunk, at)
+      if (end > chunk.length) break
+      this.#emit(chunk, at, chunk, at + FRAME_HEADER_BYTES, end)
       at = end
     }
-    if (at < piece.length && !this.#stopped) this.#begin(piece, at)
+    if (at < chunk.length && !this.#stopped) this.#startPartial(chunk, at)
   }
 
-  #begin(piece: Buffer, at: number): void {
-    this.#headBytes = piece.copy(this.#head, 0, at, at + HEAD_BYTES)
-    if (this.#headBytes < HEAD_BYTES) return
+  #startPartial(chunk: Buffer, at: number): void {
+    this.#headBytes = chunk.copy(this.#head, 0, at, at + FRAME_HEADER_BYTES)
+    if (this.#headBytes < FRAME_HEADER_BYTES) return
     this.#payload = Buffer.allocUnsafe(lengthOf(this.#head, 0))
-    this.#payloadBytes = piece.copy(this.#payload, 0, at + HEAD_BYTES)
+    this.#payloadBytes = chunk.copy(this.#payload, 0, at + FRAME_HEADER_BYTES)
   }
 
   /** Continues the incomplete frame. Returns the offset of the next one. */
-  #goOn(piece: Buffer): number {
+  #continuePartial(chunk: Buffer): number {
     let at = 0
     if (this.#payload === undefined) {
-      at = piece.copy(this.#head, this.#headBytes)
+      at = chunk.copy(this.#head, this.#headBytes)
       this.#headBytes += at
-      if (this.#headBytes < HEAD_BYTES) return at
+      if (this.#headBytes < FRAME_HEADER_BYTES) return at
       this.#payload = Buffer.allocUnsafe(lengthOf(this.#head, 0))
       this.#payloadBytes = 0
     }
     const payload = this.#payload
-    const taken = piece.copy(payload, this.#payloadBytes, at)
-    this.#payloadBytes += taken
-    if (this.#payloadBytes < payload.length) return piece.length
+    const copied = chunk.copy(payload, this.#payloadBytes, at)
+    this.#payloadBytes += copied
+    if (this.#payloadBytes < payload.length) return chunk.length
     this.#payload = undefined
     this.#headBytes = 0
-    this.#hand(this.#head, 0, payload, 0, payload.length)
-    return at + taken
+    this.#emit(this.#head, 0, payload, 0, payload.length)
+    return at + copied
   }
 
-  #hand(head: Buffer, at: number, bytes: Buffer, from: number, to: number): void {
-    this.#take(head[at + 3]!, head[at + 4]!, head.readUInt32BE(at + 5) & 0x7fffffff, bytes, from, to)
+  #emit(head: Buffer, at: number, bytes: Buffer, from: number, to: number): void {
+    this.#onFrame(head[at + 3]!, head[at + 4]!, head.readUInt32BE(at + 5) & 0x7fffffff, bytes, from, to)
   }
 }
 
@@ -297,12 +297,12 @@ function lengthOf(head: Buffer, at: number): number {
 /**
  * Extra bytes counted per header block fragment, for its memory overhead. This also bounds the number of fragments.
  */
-const PART_OVERHEAD = 256
+const FRAGMENT_OVERHEAD = 256
 
 /** Maximum size of a cached header block, in bytes. */
-const MEMORABLE_BYTES = 1024
+const MAX_CACHED_BLOCK_BYTES = 1024
 /** Maximum number of cached header blocks. */
-const MOST_REMEMBERED = 64
+const MAX_CACHED_BLOCKS = 64
 
 /**
  * Assembles and decodes a connection's header blocks. Clients send the same block many times, so decoded blocks are
@@ -312,9 +312,9 @@ const MOST_REMEMBERED = 64
 class HeaderBlocks {
   readonly #limits: ConnectionLimits
   readonly #decoder = new HeaderDecoder()
-  readonly #known = new Map<string, Headers>()
-  #knownSince = 0
-  #parts: Buffer[] = []
+  readonly #cache = new Map<string, Headers>()
+  #cacheVersion = 0
+  #fragments: Buffer[] = []
   #bytes = 0
   /** True while a block is incomplete. */
   isOpen = false
@@ -323,17 +323,17 @@ class HeaderBlocks {
   /** True if the stream ends with the block. */
   ended = false
   /** True if the frame had an error that affects only the stream. */
-  isWrong = false
+  isMalformed = false
 
   constructor(limits: ConnectionLimits) {
     this.#limits = limits
   }
 
-  begin(stream: number, ended: boolean, isWrong: boolean): void {
+  begin(stream: number, ended: boolean, isMalformed: boolean): void {
     this.isOpen = true
     this.stream = stream
     this.ended = ended
-    this.isWrong = isWrong
+    this.isMalformed = isMalformed
   }
 
   /**
@@ -342,38 +342,38 @@ class HeaderBlocks {
    */
   add(complete: boolean, bytes: Buffer, from: number, to: number): Headers | undefined {
     const { sentHeaderBytes } = this.#limits
-    this.#bytes += to - from + PART_OVERHEAD
+    this.#bytes += to - from + FRAGMENT_OVERHEAD
     if (this.#bytes > sentHeaderBytes) {
       const message = `header block exceeds ${sentHeaderBytes} bytes`
       throw new ConnectionError(ErrorCode.EnhanceYourCalm, message)
     }
     if (!complete) {
-      this.#parts.push(Buffer.from(bytes.subarray(from, to)))
+      this.#fragments.push(Buffer.from(bytes.subarray(from, to)))
       return undefined
     }
     this.isOpen = false
     this.#bytes = 0
-    if (this.#parts.length === 0) return this.#headersOf(bytes, from, to)
-    const whole = Buffer.concat([...this.#parts, bytes.subarray(from, to)])
-    this.#parts = []
-    return this.#headersOf(whole, 0, whole.length)
+    if (this.#fragments.length === 0) return this.#headersOf(bytes, from, to)
+    const block = Buffer.concat([...this.#fragments, bytes.subarray(from, to)])
+    this.#fragments = []
+    return this.#headersOf(block, 0, block.length)
   }
 
   #headersOf(bytes: Buffer, from: number, to: number): Headers {
     const decoder = this.#decoder
     const { headerBytes } = this.#limits
-    if (to - from > MEMORABLE_BYTES) return new Headers(decoder.decode(bytes, from, to, headerBytes))
-    if (this.#knownSince !== decoder.changes) {
-      this.#known.clear()
-      this.#knownSince = decoder.changes
+    if (to - from > MAX_CACHED_BLOCK_BYTES) return new Headers(decoder.decode(bytes, from, to, headerBytes))
+    if (this.#cacheVersion !== decoder.changes) {
+      this.#cache.clear()
+      this.#cacheVersion = decoder.changes
     }
-    const name = bytes.toString('latin1', from, to)
-    const known = this.#known.get(name)
-    if (known !== undefined) return known
+    const cacheKey = bytes.toString('latin1', from, to)
+    const cached = this.#cache.get(cacheKey)
+    if (cached !== undefined) return cached
     const headers = new Headers(decoder.decode(bytes, from, to, headerBytes))
     // One-off blocks must not crowd out repeated ones.
-    if (this.#known.size === MOST_REMEMBERED) this.#known.clear()
-    if (this.#knownSince === decoder.changes) this.#known.set(name, headers)
+    if (this.#cache.size === MAX_CACHED_BLOCKS) this.#cache.clear()
+    if (this.#cacheVersion === decoder.changes) this.#cache.set(cacheKey, headers)
     return headers
   }
 }

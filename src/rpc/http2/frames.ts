@@ -43,7 +43,7 @@ export const Setting = Object.freeze({
 })
 
 /** Size of a frame header: length (3 bytes), type, flags, stream ID (4 bytes). */
-export const HEAD_BYTES = 9
+export const FRAME_HEADER_BYTES = 9
 
 /** Maximum frame payload, in bytes. A receiver may allow more, but Balsa never does. */
 export const MAX_FRAME_BYTES = 16_384

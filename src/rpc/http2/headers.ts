@@ -5,8 +5,8 @@ const FORBIDDEN: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade'],
 ])
 
-const REQUEST: ReadonlySet<string> = new Set([':method', ':scheme', ':path', ':authority'])
-const RESPONSE: ReadonlySet<string> = new Set([':status'])
+const REQUEST_PSEUDO_HEADERS: ReadonlySet<string> = new Set([':method', ':scheme', ':path', ':authority'])
+const RESPONSE_PSEUDO_HEADERS: ReadonlySet<string> = new Set([':status'])
 const NONE: ReadonlySet<string> = new Set()
 
 /**
@@ -16,19 +16,19 @@ const NONE: ReadonlySet<string> = new Set()
 export class Headers {
   readonly fields: readonly Field[]
   /** True if the fields exceeded the size limit. Any of them may be missing. */
-  readonly isCut: boolean
+  readonly isTruncated: boolean
   readonly #values = new Map<string, string>()
   #isRequest: boolean | undefined
   #isResponse: boolean | undefined
   #isTrailers: boolean | undefined
   memo: unknown = undefined
 
-  constructor({ fields, isCut }: DecodedBlock) {
+  constructor({ fields, isTruncated }: DecodedBlock) {
     this.fields = fields
-    this.isCut = isCut
+    this.isTruncated = isTruncated
     for (const [name, value] of fields) {
-      const before = this.#values.get(name)
-      this.#values.set(name, before === undefined ? value : `${before},${value}`)
+      const existing = this.#values.get(name)
+      this.#values.set(name, existing === undefined ? value : `${existing},${value}`)
     }
   }
 
@@ -40,13 +40,13 @@ export class Headers {
   /** True if these are valid request headers (section 8.3.1). */
   get isRequest(): boolean {
     this.#isRequest ??=
-      [':method', ':scheme', ':path'].every((name) => this.#values.get(name)) && this.#isWellFormed(REQUEST)
+      [':method', ':scheme', ':path'].every((name) => this.#values.get(name)) && this.#isWellFormed(REQUEST_PSEUDO_HEADERS)
     return this.#isRequest
   }
 
   /** True if these are valid response headers (section 8.3.2). */
   get isResponse(): boolean {
-    return (this.#isResponse ??= this.#values.has(':status') && this.#isWellFormed(RESPONSE))
+    return (this.#isResponse ??= this.#values.has(':status') && this.#isWellFormed(RESPONSE_PSEUDO_HEADERS))
   }
 
   /** True if these are valid trailers (section 8.1). */
@@ -57,13 +57,13 @@ export class Headers {
   /** @param pseudo the allowed pseudo-header fields, each at most once and before all regular fields */
   #isWellFormed(pseudo: ReadonlySet<string>): boolean {
     const seen = new Set<string>()
-    let isInFront = true
+    let allowsPseudo = true
     for (const [name, value] of this.fields) {
       if (name.startsWith(':')) {
-        if (!isInFront || !pseudo.has(name) || seen.has(name)) return false
+        if (!allowsPseudo || !pseudo.has(name) || seen.has(name)) return false
         seen.add(name)
       } else {
-        isInFront = false
+        allowsPseudo = false
         if (name === '' || /[^\x21-\x40\x5b-\x7e]/.test(name) || FORBIDDEN.has(name)) return false
         if (name === 'te' && value !== 'trailers') return false
       }

@@ -4,7 +4,7 @@ import { ConnectionError, ErrorCode } from './frames.ts'
 export type Field = readonly [name: string, value: string]
 
 /** The static table (RFC 7541, appendix A), starting at index 1. */
-const STATIC: readonly Field[] = Object.freeze([
+const STATIC_TABLE: readonly Field[] = Object.freeze([
   [':authority', ''],
   [':method', 'GET'],
   [':method', 'POST'],
@@ -69,8 +69,8 @@ const STATIC: readonly Field[] = Object.freeze([
 ])
 
 /** Static table indexes by name, and by name and value. */
-const NAMED = new Map(STATIC.map(([name], at): [string, number] => [name, at + 1]).reverse())
-const WHOLE = new Map(STATIC.map(([name, value], at): [string, number] => [`${name}\0${value}`, at + 1]))
+const INDEX_BY_NAME = new Map(STATIC_TABLE.map(([name], at): [string, number] => [name, at + 1]).reverse())
+const INDEX_BY_FIELD = new Map(STATIC_TABLE.map(([name, value], at): [string, number] => [`${name}\0${value}`, at + 1]))
 
 /** Per-field overhead counted in the dynamic table, in bytes (section 4.1). */
 const FIELD_OVERHEAD = 32
@@ -88,7 +88,7 @@ export const NO_TABLE: Uint8Array = Uint8Array.of(0x20)
 export interface DecodedBlock {
   readonly fields: readonly Field[]
   /** True if fields were dropped because they exceeded the size limit. */
-  readonly isCut: boolean
+  readonly isTruncated: boolean
 }
 
 /** Decodes one connection's header blocks, in order. Each block may change the meaning of later ones. */
@@ -115,43 +115,43 @@ export class HeaderDecoder {
     this.#end = to
     const fields: Field[] = []
     let bytes = 0
-    let isCut = false
+    let isTruncated = false
     while (this.#at < to) {
       const byte = block[this.#at]!
       if ((byte & 0xe0) === 0x20) {
-        if (fields.length > 0 || isCut) throw broken('table size update after a field')
+        if (fields.length > 0 || isTruncated) throw compressionError('table size update after a field')
         this.#resize(this.#integer(0x1f))
         continue
       }
       const field = this.#field(byte)
       const size = sizeOf(field)
-      if (bytes + size > maxBytes) isCut = true
+      if (bytes + size > maxBytes) isTruncated = true
       else {
         bytes += size
         fields.push(field)
       }
     }
-    return { fields, isCut }
+    return { fields, isTruncated }
   }
 
   #field(byte: number): Field {
     if (byte >= 0x80) return this.#lookUp(this.#integer(0x7f))
-    const isKept = byte >= 0x40
-    const index = this.#integer(isKept ? 0x3f : 0x0f)
+    const isIndexed = byte >= 0x40
+    const index = this.#integer(isIndexed ? 0x3f : 0x0f)
     const name = index === 0 ? this.#string() : this.#lookUp(index)[0]
     const field: Field = [name, this.#string()]
-    if (isKept) this.#keep(field)
+    if (isIndexed) this.#insert(field)
     return field
   }
 
   #lookUp(index: number): Field {
     const field =
-      index <= STATIC.length ? STATIC[index - 1] : this.#fields[this.#fields.length - (index - STATIC.length)]
-    if (field === undefined) throw broken(`invalid field index ${index}`)
+      index <= STATIC_TABLE.length ? STATIC_TABLE[index - 1] : this.#fields[this.#fields.length - (index - STATIC_TABLE.length)]
+    if (field === undefined) throw compressionError(`invalid field index ${index}`)
     return field
   }
 
-  #keep(field: Field): void {
+  #insert(field: Field): void {
     this.changes++
     this.#fields.push(field)
     this.#tableBytes += sizeOf(field)
@@ -159,16 +159,16 @@ export class HeaderDecoder {
   }
 
   #resize(bytes: number): void {
-    if (bytes > TABLE_BYTES) throw broken(`table size of ${bytes} bytes exceeds the limit`)
+    if (bytes > TABLE_BYTES) throw compressionError(`table size of ${bytes} bytes exceeds the limit`)
     this.changes++
     this.#maxTableBytes = bytes
     this.#evict()
   }
 
   #evict(): void {
-    let gone = 0
-    while (this.#tableBytes > this.#maxTableBytes) this.#tableBytes -= sizeOf(this.#fields[gone++]!)
-    if (gone > 0) this.#fields = this.#fields.slice(gone)
+    let evicted = 0
+    while (this.#tableBytes > this.#maxTableBytes) this.#tableBytes -= sizeOf(this.#fields[evicted++]!)
+    if (evicted > 0) this.#fields = this.#fields.slice(evicted)
   }
 
   /** Reads an integer whose prefix is the bits of the next byte selected by `mask` (section 5.1). */
@@ -179,25 +179,25 @@ export class HeaderDecoder {
       const byte = this.#byte()
       value += (byte & 0x7f) * factor
       // Limit zero digits too, or the factor would become Infinity and the value NaN.
-      if (value > 2 ** 31 || factor > 2 ** 31) throw broken('integer overflow')
+      if (value > 2 ** 31 || factor > 2 ** 31) throw compressionError('integer overflow')
       if (byte < 0x80) return value
     }
   }
 
   #string(): string {
-    const isCoded = (this.#block[this.#at] ?? 0) >= 0x80
+    const isHuffman = (this.#block[this.#at] ?? 0) >= 0x80
     const length = this.#integer(0x7f)
     const from = this.#at
     this.#at += length
-    if (this.#at > this.#end) throw broken('unexpected end of block')
-    if (!isCoded) return this.#block.toString('latin1', from, this.#at)
+    if (this.#at > this.#end) throw compressionError('unexpected end of block')
+    if (!isHuffman) return this.#block.toString('latin1', from, this.#at)
     const text = decodeHuffman(this.#block, from, this.#at)
-    if (text === undefined) throw broken('invalid Huffman encoding')
+    if (text === undefined) throw compressionError('invalid Huffman encoding')
     return text
   }
 
   #byte(): number {
-    if (this.#at >= this.#end) throw broken('unexpected end of block')
+    if (this.#at >= this.#end) throw compressionError('unexpected end of block')
     return this.#block[this.#at++]!
   }
 }
@@ -206,8 +206,8 @@ function sizeOf([name, value]: Field): number {
   return name.length + value.length + FIELD_OVERHEAD
 }
 
-function broken(why: string): ConnectionError {
-  return new ConnectionError(ErrorCode.CompressionError, `invalid header block: ${why}`)
+function compressionError(detail: string): ConnectionError {
+  return new ConnectionError(ErrorCode.CompressionError, `invalid header block: ${detail}`)
 }
 
 /**
@@ -218,23 +218,23 @@ export function encodeHeaders(fields: readonly Field[]): Buffer {
   // One character per byte.
   let block = ''
   for (const [name, value] of fields) {
-    const index = NAMED.get(name) ?? 0
-    const whole = index === 0 ? undefined : WHOLE.get(`${name}\0${value}`)
-    if (whole !== undefined) block += integer(0x80, 0x7f, whole)
-    else block += integer(0, 0x0f, index) + (index === 0 ? text(name) : '') + text(value)
+    const index = INDEX_BY_NAME.get(name) ?? 0
+    const fieldIndex = index === 0 ? undefined : INDEX_BY_FIELD.get(`${name}\0${value}`)
+    if (fieldIndex !== undefined) block += encodeInteger(0x80, 0x7f, fieldIndex)
+    else block += encodeInteger(0, 0x0f, index) + (index === 0 ? encodeString(name) : '') + encodeString(value)
   }
   return Buffer.from(block, 'latin1')
 }
 
-function text(value: string): string {
-  return integer(0, 0x7f, value.length) + value
+function encodeString(value: string): string {
+  return encodeInteger(0, 0x7f, value.length) + value
 }
 
 /**
  * @param pattern the high bits of the first byte
  * @param mask the bits of the first byte that hold the integer's prefix
  */
-function integer(pattern: number, mask: number, value: number): string {
+function encodeInteger(pattern: number, mask: number, value: number): string {
   if (value < mask) return String.fromCharCode(pattern | value)
   const bytes = [pattern | mask]
   let rest = value - mask
@@ -246,7 +246,7 @@ function integer(pattern: number, mask: number, value: number): string {
  * The length of each byte's Huffman code, in bits (RFC 7541, appendix B). The code is canonical, so the lengths
  * determine it: codes of equal length are assigned in byte order.
  */
-const LENGTHS = Uint8Array.of(
+const CODE_LENGTHS = Uint8Array.of(
   ...[13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28],
   ...[28, 28, 28, 28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6],
   ...[
@@ -264,20 +264,20 @@ const LENGTHS = Uint8Array.of(
   ...[27, 26],
 )
 
-const LONGEST = 30
+const MAX_CODE_BITS = 30
 
 /** For each code length: the first code, and the index of its byte in `SYMBOLS`. */
-const FIRST = new Uint32Array(LONGEST + 2)
-const OFFSET = new Uint16Array(LONGEST + 2)
+const FIRST_CODE = new Uint32Array(MAX_CODE_BITS + 2)
+const SYMBOL_OFFSET = new Uint16Array(MAX_CODE_BITS + 2)
 /** All byte values, ordered by code. */
-const BYTES = Uint8Array.from(LENGTHS.keys()).sort(
-  (one, other) => LENGTHS[one]! - LENGTHS[other]! || one - other,
+const SYMBOLS = Uint8Array.from(CODE_LENGTHS.keys()).sort(
+  (a, b) => CODE_LENGTHS[a]! - CODE_LENGTHS[b]! || a - b,
 )
 
-for (let length = 1; length <= LONGEST; length++) {
-  const count = LENGTHS.reduce((sum, each) => sum + (each === length ? 1 : 0), 0)
-  FIRST[length + 1] = (FIRST[length]! + count) * 2
-  OFFSET[length + 1] = OFFSET[length]! + count
+for (let length = 1; length <= MAX_CODE_BITS; length++) {
+  const count = CODE_LENGTHS.reduce((sum, bits) => sum + (bits === length ? 1 : 0), 0)
+  FIRST_CODE[length + 1] = (FIRST_CODE[length]! + count) * 2
+  SYMBOL_OFFSET[length + 1] = SYMBOL_OFFSET[length]! + count
 }
 
 /**
@@ -285,20 +285,20 @@ for (let length = 1; length <= LONGEST; length++) {
  * in its high byte and the decoded byte in its low byte, or is 0 if the code is longer. Nearly all header characters
  * have short codes.
  */
-const SHORT = new Uint16Array(256)
+const SHORT_CODES = new Uint16Array(256)
 
-for (const [place, byte] of BYTES.entries()) {
-  const length = LENGTHS[byte]!
+for (const [symbolIndex, byte] of SYMBOLS.entries()) {
+  const length = CODE_LENGTHS[byte]!
   if (length > 8) break
-  const first = (FIRST[length]! + place - OFFSET[length]!) << (8 - length)
-  SHORT.fill((length << 8) | byte, first, first + 2 ** (8 - length))
+  const first = (FIRST_CODE[length]! + symbolIndex - SYMBOL_OFFSET[length]!) << (8 - length)
+  SHORT_CODES.fill((length << 8) | byte, first, first + 2 ** (8 - length))
 }
 
-const SHORTEST = 5
+const MIN_CODE_BITS = 5
 
 /** Decodes a string. Returns undefined if it is malformed. */
 export function decodeHuffman(bytes: Uint8Array, from: number, to: number): string | undefined {
-  const text = Buffer.allocUnsafe(Math.floor(((to - from) * 8) / SHORTEST))
+  const text = Buffer.allocUnsafe(Math.floor(((to - from) * 8) / MIN_CODE_BITS))
   let size = 0
   let at = from
   /** The bit buffer, which holds `count` bits, at most 15. */
@@ -311,7 +311,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
     }
     // If fewer than eight bits remain, pad with ones.
     const next = count >= 8 ? bits >> (count - 8) : (bits << (8 - count)) | (0xff >> count)
-    const short = SHORT[next]!
+    const short = SHORT_CODES[next]!
     if (short !== 0 && short >> 8 <= count) {
       text[size++] = short
       count -= short >> 8
@@ -323,7 +323,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
     let code = next
     let length = 8
     count -= 8
-    while (code - FIRST[length]! >= OFFSET[length + 1]! - OFFSET[length]!) {
+    while (code - FIRST_CODE[length]! >= SYMBOL_OFFSET[length + 1]! - SYMBOL_OFFSET[length]!) {
       if (count === 0) {
         if (at === to) return undefined
         bits = bytes[at++]!
@@ -332,9 +332,9 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
       count--
       code = code * 2 + ((bits >> count) & 1)
       length++
-      if (length > LONGEST) return undefined
+      if (length > MAX_CODE_BITS) return undefined
     }
-    text[size++] = BYTES[OFFSET[length]! + code - FIRST[length]!]!
+    text[size++] = SYMBOLS[SYMBOL_OFFSET[length]! + code - FIRST_CODE[length]!]!
     bits &= (1 << count) - 1
   }
   return text.toString('latin1', 0, size)

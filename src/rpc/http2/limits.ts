@@ -18,7 +18,7 @@ export interface ConnectionLimits {
    * Maximum number of overhead frames per `PERIOD_MS`: pings, settings, empty data, and streams that are reset
    * immediately.
    */
-  readonly uselessFrames: number
+  readonly overheadFrames: number
   /** Maximum size of unread frames that are exempt from flow control, such as ping acknowledgments, in bytes. */
   readonly unreadBytes: number
   /**
@@ -53,7 +53,7 @@ const PERIOD_MS = 10_000
  * Each DATA frame offsets this many overhead frames. gRPC for C and Python sends two WINDOW_UPDATE frames per
  * message.
  */
-const PER_DATA = 4
+const CREDIT_PER_DATA_FRAME = 4
 
 /**
  * Counts frames that cost time but make no progress. Some are necessary, so each request offsets one, and each DATA
@@ -65,8 +65,8 @@ export class FloodLimit {
   #count = 0
   #since: number
 
-  constructor({ uselessFrames }: ConnectionLimits, clock: Pick<Clock, 'now'>) {
-    this.#limit = uselessFrames
+  constructor({ overheadFrames }: ConnectionLimits, clock: Pick<Clock, 'now'>) {
+    this.#limit = overheadFrames
     this.#clock = clock
     this.#since = clock.now()
   }
@@ -84,7 +84,7 @@ export class FloodLimit {
   }
 
   /** Records a frame that made progress, which offsets `count` overhead frames. */
-  madeProgress(count = PER_DATA): void {
+  madeProgress(count = CREDIT_PER_DATA_FRAME): void {
     this.#count = Math.max(0, this.#count - count)
   }
 }

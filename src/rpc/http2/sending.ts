@@ -1,32 +1,32 @@
 import type { Duplex } from 'node:stream'
 import { queueMicrotask } from '../../clock.ts'
-import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, HEAD_BYTES } from './frames.ts'
+import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, FRAME_HEADER_BYTES } from './frames.ts'
 import { NO_TABLE, TABLE_BYTES } from './hpack.ts'
 import type { FloodLimit } from './limits.ts'
 
 /** Maximum number of open streams until the server announces its own limit. */
-const FIRST_STREAMS = 100
+const INITIAL_MAX_STREAMS = 100
 
 /**
  * The result of an attempt to send. `blocked`: the stream's or connection's window is exhausted. `done`: nothing is
  * queued.
  */
-export type Sent = 'sent' | 'stream blocked' | 'connection blocked' | 'done'
+export type SendResult = 'sent' | 'stream blocked' | 'connection blocked' | 'done'
 
 /** A stream that has something to send. */
 export interface Sender {
   /** True if this side opened the stream. */
-  readonly isOurs: boolean
+  readonly isLocallyOpened: boolean
   /** True if the stream is still waiting to be opened, so the peer does not know about it. */
   readonly isIdle: boolean
   /** True if anything is queued. */
-  readonly isWaiting: boolean
+  readonly hasQueued: boolean
   /** Sends the next frame. */
-  sendNext(): Sent
+  sendNext(): SendResult
 }
 
 /** The sending half of a connection. Data is queued until both the peer and the socket can accept it. */
-export class Sending {
+export class SendQueue {
   readonly #outbox = new Outbox()
   readonly #flood: FloodLimit
   /** Streams with queued data. */
@@ -34,12 +34,12 @@ export class Sending {
   /** Streams waiting to be opened, in ID order. */
   readonly #idle = new Set<Sender>()
   /** The number of open streams started by this side, and the maximum allowed. */
-  #begun = 0
-  #allowed = Infinity
-  #settled = false
-  #sendable = DEFAULT_WINDOW
+  #openStreams = 0
+  #maxStreams = Infinity
+  #hasSettings = false
+  #sendWindow = DEFAULT_WINDOW
   /** True if the next header block must start with `NO_TABLE`. */
-  #disclaimsTable = false
+  #needsTableUpdate = false
   #scheduled = false
 
   constructor(flood: FloodLimit) {
@@ -71,8 +71,8 @@ export class Sending {
   }
 
   /** The connection window: the number of data bytes that may be sent across all streams. */
-  get sendable(): number {
-    return this.#sendable
+  get sendWindow(): number {
+    return this.#sendWindow
   }
 
   /** True if data must wait because the socket's buffer is full. */
@@ -89,26 +89,26 @@ export class Sending {
    * Writes a frame, whose payload may be in two parts. DATA consumes the connection window, and is merged into the
    * previous frame if that is DATA for the same stream.
    */
-  write(type: number, flags: number, stream: number, one: Uint8Array, other?: Uint8Array): void {
-    const length = one.length + (other?.length ?? 0)
-    if (type === FrameType.Data) this.#sendable -= length
+  write(type: number, flags: number, stream: number, first: Uint8Array, second?: Uint8Array): void {
+    const length = first.length + (second?.length ?? 0)
+    if (type === FrameType.Data) this.#sendWindow -= length
     if (type !== FrameType.Data || !this.#outbox.extend(flags, stream, length))
       this.#outbox.head(type, flags, stream, length)
-    this.#outbox.bytes(one)
-    if (other !== undefined) this.#outbox.bytes(other)
+    this.#outbox.bytes(first)
+    if (second !== undefined) this.#outbox.bytes(second)
     if (type === FrameType.Data) this.#outbox.flushIfLarge()
   }
 
   /** Records that the peer limits the dynamic header table to `bytes`. */
   limitTable(bytes: number): void {
-    if (bytes < TABLE_BYTES) this.#disclaimsTable = true
+    if (bytes < TABLE_BYTES) this.#needsTableUpdate = true
   }
 
   /** Writes a header block, split across frames if necessary. */
   headers(stream: number, encoded: Uint8Array, last: boolean): void {
     let block = encoded
-    if (this.#disclaimsTable) {
-      this.#disclaimsTable = false
+    if (this.#needsTableUpdate) {
+      this.#needsTableUpdate = false
       block = Buffer.concat([NO_TABLE, encoded])
     }
     let type: number = FrameType.Headers
@@ -128,29 +128,29 @@ export class Sending {
   }
 
   /** Sets the maximum number of streams that this side may have open. */
-  allow(streams: number): void {
-    this.#allowed = streams
+  setMaxStreams(streams: number): void {
+    this.#maxStreams = streams
   }
 
   /** Called once the peer's settings have arrived. Unless they set a limit, any number of streams is allowed. */
-  settled(): void {
-    this.#settled = true
+  settingsDone(): void {
+    this.#hasSettings = true
     if (this.#idle.size > 0) this.#pumpSoon()
   }
 
-  get #mayBegin(): boolean {
-    return this.#begun < (this.#settled ? this.#allowed : FIRST_STREAMS) && !this.full
+  get #canOpenStream(): boolean {
+    return this.#openStreams < (this.#hasSettings ? this.#maxStreams : INITIAL_MAX_STREAMS) && !this.full
   }
 
   /** Claims a slot for a new stream. If this returns false, the caller must queue the stream instead. */
-  begin(): boolean {
-    if (this.#idle.size > 0 || !this.#mayBegin) return false
-    this.#begun++
+  tryOpenStream(): boolean {
+    if (this.#idle.size > 0 || !this.#canOpenStream) return false
+    this.#openStreams++
     return true
   }
 
   /** Queues a stream. */
-  wait(stream: Sender): void {
+  enqueue(stream: Sender): void {
     if (stream.isIdle) this.#idle.add(stream)
     else this.#waiting.add(stream)
     this.#pumpSoon()
@@ -159,16 +159,16 @@ export class Sending {
   /** Removes a closed stream. */
   forget(stream: Sender): void {
     this.#waiting.delete(stream)
-    if (!stream.isOurs || this.#idle.delete(stream)) return
-    this.#begun--
+    if (!stream.isLocallyOpened || this.#idle.delete(stream)) return
+    this.#openStreams--
     if (this.#idle.size > 0) this.#pumpSoon()
   }
 
   /** Grows the connection window. Returns false if it overflows. */
   enlargeWindow(bytes: number): boolean {
-    this.#sendable += bytes
+    this.#sendWindow += bytes
     if (this.#waiting.size > 0) this.#pumpSoon()
-    return this.#sendable <= MAX_WINDOW
+    return this.#sendWindow <= MAX_WINDOW
   }
 
   #pumpSoon(): void {
@@ -181,19 +181,19 @@ export class Sending {
   readonly #pump = (): void => {
     this.#scheduled = false
     for (const stream of this.#idle) {
-      if (!this.#mayBegin) break
+      if (!this.#canOpenStream) break
       this.#idle.delete(stream)
       this.#waiting.add(stream)
-      this.#begun++
+      this.#openStreams++
       stream.sendNext()
     }
     for (const stream of this.#waiting) {
       if (this.full) return
-      const went = stream.sendNext()
-      if (went === 'connection blocked') continue
+      const result = stream.sendNext()
+      if (result === 'connection blocked') continue
       this.#waiting.delete(stream)
       // Move the stream to the back of the queue, where this loop will reach it again.
-      if (went === 'sent' && stream.isWaiting) this.#waiting.add(stream)
+      if (result === 'sent' && stream.hasQueued) this.#waiting.add(stream)
     }
   }
 }
@@ -269,7 +269,7 @@ class Outbox {
 
   /** Writes a frame header. The payload must follow. */
   head(type: number, flags: number, stream: number, length: number): void {
-    this.#reserve(HEAD_BYTES)
+    this.#reserve(FRAME_HEADER_BYTES)
     const slab = this.#slab
     const at = this.#to
     slab[at] = length >> 16
@@ -285,15 +285,15 @@ class Outbox {
     this.#openLength = length
     this.#openSlab = slab
     this.#openAt = at
-    this.#wrote(HEAD_BYTES)
+    this.#wrote(FRAME_HEADER_BYTES)
   }
 
   /**
    * Extends the last DATA frame instead of starting a new one. The payload must follow. Returns false if that is not
    * possible.
    */
-  extend(flags: number, stream: number, more: number): boolean {
-    const length = this.#openLength + more
+  extend(flags: number, stream: number, extraBytes: number): boolean {
+    const length = this.#openLength + extraBytes
     if (stream !== this.#openStream || length > MAX_FRAME_BYTES) return false
     const slab = this.#openSlab
     const at = this.#openAt
@@ -315,7 +315,7 @@ class Outbox {
       this.#wrote(length)
       return
     }
-    this.#cut()
+    this.#sealChunk()
     this.#chunks.push(Buffer.from(bytes.buffer, bytes.byteOffset, length))
     this.#bytes += length
     this.#schedule()
@@ -334,7 +334,7 @@ class Outbox {
     this.#scheduled = false
     const socket = this.#socket
     if (socket === undefined || this.#bytes === 0) return
-    this.#cut()
+    this.#sealChunk()
     const chunks = this.#chunks
     const bytes = this.#bytes
     this.#chunks = []
@@ -355,7 +355,7 @@ class Outbox {
 
   #reserve(bytes: number): void {
     if (this.#slab.length - this.#to >= bytes) return
-    this.#cut()
+    this.#sealChunk()
     this.#slab = Buffer.allocUnsafe(Math.max(this.#slabBytes, bytes))
     this.#slabBytes = Math.min(2 * this.#slabBytes, MAX_SLAB_BYTES)
     this.#from = 0
@@ -368,7 +368,7 @@ class Outbox {
     this.#schedule()
   }
 
-  #cut(): void {
+  #sealChunk(): void {
     if (this.#from < this.#to) this.#chunks.push(this.#slab.subarray(this.#from, this.#to))
     this.#from = this.#to
   }

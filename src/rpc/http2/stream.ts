@@ -1,7 +1,7 @@
 import { queueMicrotask } from '../../clock.ts'
 import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts'
 import type { Headers } from './headers.ts'
-import type { Sender, Sending, Sent } from './sending.ts'
+import type { Sender, SendQueue, SendResult } from './sending.ts'
 
 /** Receives a stream's events. They are never delivered synchronously from the stream's own methods. */
 export interface StreamListener {
@@ -25,11 +25,11 @@ export interface StreamListener {
 
 /** The connection that a stream belongs to. */
 export interface StreamOwner {
-  readonly sending: Sending
+  readonly sendQueue: SendQueue
   /** Tracks the queued bytes of all streams that have no backlog of their own. */
   readonly backlog: { add(bytes: number): void } | undefined
   /** Adjusts the total received data buffered by paused streams. */
-  held(bytes: number): void
+  addHeldBytes(bytes: number): void
   /**
    * Removes a closed stream.
    *
@@ -42,11 +42,11 @@ export interface StreamOwner {
 type Stage = 'open' | 'localEnded' | 'remoteEnded' | 'closed'
 
 /** A queued header block or chunk of data. */
-interface Piece {
+interface QueuedChunk {
   readonly type: number
   bytes: Uint8Array
   /** The buffer that backs `bytes`, once more data has been appended. */
-  room?: Buffer
+  buffer?: Buffer
   /** Ends this side's half of the stream. */
   readonly last: boolean
 }
@@ -54,33 +54,33 @@ interface Piece {
 const NO_BYTES = new Uint8Array(0)
 
 /** A frame with only part of a message counts as progress if it has at least this many bytes. */
-const WORTHWHILE_BYTES = 1024
+const MIN_PROGRESS_BYTES = 1024
 
 /** Extra bytes counted per chunk in memory, for the objects that hold it. */
-const PIECE_OVERHEAD = 256
+const CHUNK_OVERHEAD = 256
 
 /** An HTTP/2 stream, from its first headers until it closes. */
 export class Http2Stream implements Sender {
   readonly id: number
   readonly #owner: StreamOwner
-  readonly #sending: Sending
+  readonly #sendQueue: SendQueue
   /** This side's full window size, in bytes. */
-  readonly #window: number
+  readonly #windowSize: number
   #listener: StreamListener | undefined
   #stage: Stage = 'open'
-  isOurs = false
+  isLocallyOpened = false
   isIdle = false
   /** Tracks the queued bytes. Can be replaced until something is sent. */
   backlog: StreamOwner['backlog']
   /** Queued chunks, oldest first. */
-  #queue: Piece[] = []
+  #queue: QueuedChunk[] = []
   /** The number of bytes of the first chunk already sent. */
   #sent = 0
   /** The number of queued data bytes. */
   #unsent = 0
   /** The number of data bytes that may currently be sent and received. */
-  #sendable: number
-  #receivable: number
+  #sendWindow: number
+  #receiveWindow: number
   /** The number of bytes processed since the last WINDOW_UPDATE. */
   #consumed = 0
   /** Data received while the stream is paused; undefined if it is not paused. */
@@ -96,14 +96,14 @@ export class Http2Stream implements Sender {
    * @param sendWindow the peer's initial window, in bytes
    * @param window this side's window, in bytes
    */
-  constructor(id: number, owner: StreamOwner, sendable: number, window: number) {
+  constructor(id: number, owner: StreamOwner, sendWindow: number, window: number) {
     this.id = id
     this.#owner = owner
-    this.#sending = owner.sending
+    this.#sendQueue = owner.sendQueue
     this.backlog = owner.backlog
-    this.#sendable = sendable
-    this.#receivable = window
-    this.#window = window
+    this.#sendWindow = sendWindow
+    this.#receiveWindow = window
+    this.#windowSize = window
   }
 
   /** The number of data bytes waiting to be sent. */
@@ -112,11 +112,11 @@ export class Http2Stream implements Sender {
   }
 
   /** Sets the listener. If it is undefined, events are dropped. */
-  hear(listener: StreamListener | undefined): void {
+  listen(listener: StreamListener | undefined): void {
     this.#listener = listener
   }
 
-  get isWaiting(): boolean {
+  get hasQueued(): boolean {
     return this.#queue.length > 0
   }
 
@@ -128,14 +128,14 @@ export class Http2Stream implements Sender {
    * @param last true if the request has no body
    */
   request(block: Uint8Array, last: boolean): void {
-    this.isOurs = true
-    if (this.#sending.begin()) {
-      this.#sending.headers(this.id, block, last)
+    this.isLocallyOpened = true
+    if (this.#sendQueue.tryOpenStream()) {
+      this.#sendQueue.headers(this.id, block, last)
       if (last) this.#endLocal()
       return
     }
     this.isIdle = true
-    this.#wait({ type: FrameType.Headers, bytes: block, last })
+    this.#enqueue({ type: FrameType.Headers, bytes: block, last })
   }
 
   /**
@@ -144,49 +144,49 @@ export class Http2Stream implements Sender {
    * @param last true to end this side's half of the stream
    */
   headers(block: Uint8Array, last: boolean): void {
-    if (!this.#maySpeak) return
-    if (this.#queue.length > 0 || this.#sending.full) {
-      this.#wait({ type: FrameType.Headers, bytes: block, last })
+    if (!this.#canSend) return
+    if (this.#queue.length > 0 || this.#sendQueue.full) {
+      this.#enqueue({ type: FrameType.Headers, bytes: block, last })
       return
     }
-    this.#sending.headers(this.id, block, last)
+    this.#sendQueue.headers(this.id, block, last)
     if (last) this.#endLocal()
   }
 
   /** Sends data in two parts. The second must not be modified afterward. */
-  data(one: Uint8Array, other: Uint8Array): void {
-    if (!this.#maySpeak) return
-    const length = one.length + other.length
+  data(first: Uint8Array, second: Uint8Array): void {
+    if (!this.#canSend) return
+    const length = first.length + second.length
     // Receivers count empty frames as a flood.
     if (length === 0) return
-    const sending = this.#sending
-    const fits = length <= MAX_FRAME_BYTES && length <= this.#sendable && length <= sending.sendable
-    if (fits && this.#queue.length === 0 && !sending.full) {
-      this.#sendable -= length
-      sending.write(FrameType.Data, 0, this.id, one, other)
-      sending.madeProgress()
+    const sendQueue = this.#sendQueue
+    const fits = length <= MAX_FRAME_BYTES && length <= this.#sendWindow && length <= sendQueue.sendWindow
+    if (fits && this.#queue.length === 0 && !sendQueue.full) {
+      this.#sendWindow -= length
+      sendQueue.write(FrameType.Data, 0, this.id, first, second)
+      sendQueue.madeProgress()
       return
     }
     // Copy the first part, because the caller reuses its memory.
-    if (!this.#join(one)) this.#wait({ type: FrameType.Data, bytes: Uint8Array.from(one), last: false })
-    if (!this.#join(other)) this.#wait({ type: FrameType.Data, bytes: other, last: false })
+    if (!this.#tryAppend(first)) this.#enqueue({ type: FrameType.Data, bytes: Uint8Array.from(first), last: false })
+    if (!this.#tryAppend(second)) this.#enqueue({ type: FrameType.Data, bytes: second, last: false })
   }
 
   /**
    * Writes the connection's frames to its socket now. Data that is waiting for a window or for its turn stays queued.
    */
   flush(): void {
-    this.#sending.flush()
+    this.#sendQueue.flush()
   }
 
   /** Ends this side's half of the stream. */
   end(): void {
-    if (!this.#maySpeak) return
-    if (this.#queue.length > 0 || this.#sending.full) {
-      this.#wait({ type: FrameType.Data, bytes: NO_BYTES, last: true })
+    if (!this.#canSend) return
+    if (this.#queue.length > 0 || this.#sendQueue.full) {
+      this.#enqueue({ type: FrameType.Data, bytes: NO_BYTES, last: true })
       return
     }
-    this.#sending.write(FrameType.Data, Flag.EndStream, this.id, NO_BYTES)
+    this.#sendQueue.write(FrameType.Data, Flag.EndStream, this.id, NO_BYTES)
     this.#endLocal()
   }
 
@@ -197,7 +197,7 @@ export class Http2Stream implements Sender {
    */
   reset(code: number): void {
     if (this.#stage === 'closed') return
-    if (!this.isIdle) this.#sending.write(FrameType.RstStream, 0, this.id, Uint8Array.of(0, 0, 0, code))
+    if (!this.isIdle) this.#sendQueue.write(FrameType.RstStream, 0, this.id, Uint8Array.of(0, 0, 0, code))
     this.#listener = undefined
     this.#close(code, { reset: !this.isIdle })
   }
@@ -211,32 +211,32 @@ export class Http2Stream implements Sender {
     if (this.#held !== undefined) queueMicrotask(this.#release)
   }
 
-  sendNext(): Sent {
-    const piece = this.#queue[0]
-    if (piece === undefined) return 'done'
-    const sending = this.#sending
-    if (piece.type === FrameType.Headers) {
-      this.#shift(piece)
+  sendNext(): SendResult {
+    const chunk = this.#queue[0]
+    if (chunk === undefined) return 'done'
+    const sendQueue = this.#sendQueue
+    if (chunk.type === FrameType.Headers) {
+      this.#shift(chunk)
       this.isIdle = false
-      sending.headers(this.id, piece.bytes, piece.last)
-      if (piece.last) this.#endLocal()
+      sendQueue.headers(this.id, chunk.bytes, chunk.last)
+      if (chunk.last) this.#endLocal()
       return 'sent'
     }
-    const rest = piece.bytes.length - this.#sent
+    const rest = chunk.bytes.length - this.#sent
     // New settings can make a window negative.
-    const length = Math.max(0, Math.min(rest, MAX_FRAME_BYTES, this.#sendable, sending.sendable))
-    if (length === 0 && rest > 0) return this.#sendable <= 0 ? 'stream blocked' : 'connection blocked'
-    const bytes = piece.bytes.subarray(this.#sent, this.#sent + length)
+    const length = Math.max(0, Math.min(rest, MAX_FRAME_BYTES, this.#sendWindow, sendQueue.sendWindow))
+    if (length === 0 && rest > 0) return this.#sendWindow <= 0 ? 'stream blocked' : 'connection blocked'
+    const bytes = chunk.bytes.subarray(this.#sent, this.#sent + length)
     this.#sent += length
     this.#unsent -= length
-    this.#sendable -= length
-    const isDone = this.#sent === piece.bytes.length
-    if (isDone) this.#shift(piece)
-    sending.write(FrameType.Data, isDone && piece.last ? Flag.EndStream : 0, this.id, bytes)
+    this.#sendWindow -= length
+    const isDone = this.#sent === chunk.bytes.length
+    if (isDone) this.#shift(chunk)
+    sendQueue.write(FrameType.Data, isDone && chunk.last ? Flag.EndStream : 0, this.id, bytes)
     // A client that opens the window by a few bytes at a time causes work without progress.
-    if (isDone || length >= WORTHWHILE_BYTES) sending.madeProgress()
+    if (isDone || length >= MIN_PROGRESS_BYTES) sendQueue.madeProgress()
     this.backlog?.add(-length)
-    if (isDone && piece.last) this.#endLocal()
+    if (isDone && chunk.last) this.#endLocal()
     this.#listener?.left?.(length)
     return 'sent'
   }
@@ -245,20 +245,20 @@ export class Http2Stream implements Sender {
 
   /** Grows the send window. Returns false if it overflows. */
   enlargeWindow(bytes: number): boolean {
-    this.#sendable += bytes
-    if (this.#sendable > 2 ** 31 - 1) return false
-    if (this.#queue.length > 0) this.#sending.wait(this)
+    this.#sendWindow += bytes
+    if (this.#sendWindow > 2 ** 31 - 1) return false
+    if (this.#queue.length > 0) this.#sendQueue.enqueue(this)
     return true
   }
 
   /** Records the request's content-length, if it has one. */
-  begun(length: string | undefined): void {
+  setContentLength(length: string | undefined): void {
     if (length !== undefined) this.#expected = Number(length)
   }
 
   /** Returns an `ErrorCode` if headers are not allowed in this state. */
   receiveHeaders(headers: Headers, ended: boolean): number | undefined {
-    if (!this.#mayListen) return ErrorCode.StreamClosed
+    if (!this.#canReceive) return ErrorCode.StreamClosed
     this.#listener?.headers(headers)
     return ended ? this.#endRemote() : undefined
   }
@@ -269,16 +269,16 @@ export class Http2Stream implements Sender {
    * @param length the payload length including padding
    */
   receiveData(bytes: Buffer, from: number, to: number, length: number, ended: boolean): number | undefined {
-    this.#receivable -= length
-    if (!this.#mayListen) return ErrorCode.StreamClosed
-    if (this.#receivable < 0) return ErrorCode.FlowControlError
+    this.#receiveWindow -= length
+    if (!this.#canReceive) return ErrorCode.StreamClosed
+    if (this.#receiveWindow < 0) return ErrorCode.FlowControlError
     if (this.#expected !== undefined) this.#expected -= to - from
     if (this.#held === undefined) {
       if (to > from) this.#listener?.data(bytes, from, to)
       this.#consume(length, ended)
     } else {
       this.#held.push(Buffer.from(bytes.subarray(from, to)))
-      this.#hold(to - from + PIECE_OVERHEAD)
+      this.#hold(to - from + CHUNK_OVERHEAD)
       this.#consumed += length - (to - from)
     }
     return ended ? this.#endRemote() : undefined
@@ -298,66 +298,66 @@ export class Http2Stream implements Sender {
    *
    * @param code an `ErrorCode`
    */
-  broken(code: number): void {
+  abort(code: number): void {
     this.#close(code)
   }
 
   // ---- state ----
 
-  get #maySpeak(): boolean {
+  get #canSend(): boolean {
     return this.#stage === 'open' || this.#stage === 'remoteEnded'
   }
 
-  get #mayListen(): boolean {
+  get #canReceive(): boolean {
     return (this.#stage === 'open' || this.#stage === 'localEnded') && !this.#heldEnd
   }
 
-  #wait(piece: Piece): void {
-    this.#queue.push(piece)
-    if (piece.type === FrameType.Data) this.#unsent += piece.bytes.length
-    this.backlog?.add(piece.bytes.length + PIECE_OVERHEAD)
-    this.#sending.wait(this)
+  #enqueue(chunk: QueuedChunk): void {
+    this.#queue.push(chunk)
+    if (chunk.type === FrameType.Data) this.#unsent += chunk.bytes.length
+    this.backlog?.add(chunk.bytes.length + CHUNK_OVERHEAD)
+    this.#sendQueue.enqueue(this)
   }
 
   /**
    * Appends data to the last queued chunk, if both fit in one frame. Otherwise a slow reader would get two frames for
    * each small message, and fall further behind. Returns false if the data needs its own chunk.
    */
-  #join(bytes: Uint8Array): boolean {
+  #tryAppend(bytes: Uint8Array): boolean {
     if (bytes.length === 0) return true
-    const piece = this.#queue.at(-1)
-    if (piece?.type !== FrameType.Data || piece.last) return false
-    const length = piece.bytes.length + bytes.length
+    const chunk = this.#queue.at(-1)
+    if (chunk?.type !== FrameType.Data || chunk.last) return false
+    const length = chunk.bytes.length + bytes.length
     if (length > MAX_FRAME_BYTES) return false
-    if (piece.room === undefined || piece.room.length < length) {
-      piece.room = Buffer.allocUnsafe(Math.min(2 * length, MAX_FRAME_BYTES))
-      piece.room.set(piece.bytes)
+    if (chunk.buffer === undefined || chunk.buffer.length < length) {
+      chunk.buffer = Buffer.allocUnsafe(Math.min(2 * length, MAX_FRAME_BYTES))
+      chunk.buffer.set(chunk.bytes)
     }
-    piece.room.set(bytes, piece.bytes.length)
-    piece.bytes = piece.room.subarray(0, length)
+    chunk.buffer.set(bytes, chunk.bytes.length)
+    chunk.bytes = chunk.buffer.subarray(0, length)
     this.#unsent += bytes.length
     this.backlog?.add(bytes.length)
     return true
   }
 
-  #shift({ type, bytes }: Piece): void {
+  #shift({ type, bytes }: QueuedChunk): void {
     this.#queue.shift()
     this.#sent = 0
-    this.backlog?.add(-PIECE_OVERHEAD - (type === FrameType.Headers ? bytes.length : 0))
+    this.backlog?.add(-CHUNK_OVERHEAD - (type === FrameType.Headers ? bytes.length : 0))
   }
 
   /** Returns consumed bytes to the peer's window. Sends a WINDOW_UPDATE only once half the window has been used. */
   #consume(length: number, ended: boolean): void {
     this.#consumed += length
-    if (ended || this.#consumed < this.#window / 2 || this.#stage === 'closed') return
-    this.#sending.write(FrameType.WindowUpdate, 0, this.id, uint32(this.#consumed))
-    this.#receivable += this.#consumed
+    if (ended || this.#consumed < this.#windowSize / 2 || this.#stage === 'closed') return
+    this.#sendQueue.write(FrameType.WindowUpdate, 0, this.id, uint32(this.#consumed))
+    this.#receiveWindow += this.#consumed
     this.#consumed = 0
   }
 
   #hold(bytes: number): void {
     this.heldBytes += bytes
-    this.#owner.held(bytes)
+    this.#owner.addHeldBytes(bytes)
   }
 
   readonly #release = (): void => {
@@ -365,7 +365,7 @@ export class Http2Stream implements Sender {
     this.#held = undefined
     while (held.length > 0 && !this.#isPaused && this.#stage !== 'closed') {
       const bytes = held.shift()!
-      this.#hold(-bytes.length - PIECE_OVERHEAD)
+      this.#hold(-bytes.length - CHUNK_OVERHEAD)
       this.#listener?.data(bytes, 0, bytes.length)
       this.#consume(bytes.length, this.#heldEnd)
     }
@@ -383,7 +383,7 @@ export class Http2Stream implements Sender {
     if (this.#stage === 'remoteEnded') this.#close(undefined, { later: true })
     else {
       this.#stage = 'localEnded'
-      if (!this.isOurs) queueMicrotask(() => this.#endRequest())
+      if (!this.isLocallyOpened) queueMicrotask(() => this.#endRequest())
     }
   }
 
@@ -393,7 +393,7 @@ export class Http2Stream implements Sender {
    */
   #endRequest(): void {
     if (this.#stage !== 'localEnded') return
-    this.#sending.write(FrameType.RstStream, 0, this.id, new Uint8Array(4))
+    this.#sendQueue.write(FrameType.RstStream, 0, this.id, new Uint8Array(4))
     this.#close(undefined, { reset: true })
   }
 
@@ -417,20 +417,20 @@ export class Http2Stream implements Sender {
     return undefined
   }
 
-  #close(code: number | undefined, { later = false, reset = false } = {}): void {
+  #close(code: number | undefined, { later: deferred = false, reset = false } = {}): void {
     if (this.#stage === 'closed') return
     this.#stage = 'closed'
-    let waits = 0
-    for (const { bytes } of this.#queue) waits += bytes.length + PIECE_OVERHEAD
-    this.backlog?.add(this.#sent - waits)
+    let queuedBytes = 0
+    for (const { bytes } of this.#queue) queuedBytes += bytes.length + CHUNK_OVERHEAD
+    this.backlog?.add(this.#sent - queuedBytes)
     this.#queue = []
     this.#sent = 0
     this.#unsent = 0
-    this.#sending.forget(this)
+    this.#sendQueue.forget(this)
     if (this.heldBytes > 0) this.#hold(-this.heldBytes)
     const listener = this.#listener
     this.#listener = undefined
-    if (later) queueMicrotask(() => listener?.closed(code))
+    if (deferred) queueMicrotask(() => listener?.closed(code))
     else listener?.closed(code)
     // Do this last: the connection may close with its last stream, and the listener must see whether it had been
     // lost.

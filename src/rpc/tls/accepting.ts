@@ -8,16 +8,16 @@ import type { Credentials } from './credentials.ts'
  * Maximum number of handshakes started per event loop turn. Each takes up to a millisecond of CPU time, and a leader
  * must send its heartbeats in between.
  */
-const MOST_PER_TURN = 4
+const MAX_HANDSHAKES_PER_TURN = 4
 
 /** The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1). */
 const HANDSHAKE = 0x16
 
 /** `optional`: clients may present a certificate. `nodes`: only node certificates are accepted. */
-export type Wanted = 'none' | 'optional' | 'required' | 'nodes'
+export type ClientAuthMode = 'none' | 'optional' | 'required' | 'nodes'
 
 /** A connection after its handshake. */
-export interface Arrival {
+export interface AcceptedSocket {
   readonly socket: Socket
   /** The peer's certificate, if it is valid. */
   readonly certificate?: Certificate | undefined
@@ -28,90 +28,90 @@ export interface Arrival {
 /** Performs the server side of the TLS handshake, for sockets accepted by another server. */
 export class TlsAcceptor {
   readonly #credentials: Credentials
-  readonly #wanted: Wanted
+  readonly #clientAuth: ClientAuthMode
   /** Never listens; connections are handed to it. */
   readonly #server: TlsServer
-  readonly #arrived = new Map<string, (arrival: Arrival) => void>()
+  readonly #callbacks = new Map<string, (incoming: AcceptedSocket) => void>()
   /** Handshakes waiting to start. */
   #waiting: (() => void)[] = []
 
-  constructor(credentials: Credentials, wanted: Wanted) {
+  constructor(credentials: Credentials, clientAuth: ClientAuthMode) {
     this.#credentials = credentials
-    this.#wanted = wanted
+    this.#clientAuth = clientAuth
     // With session tickets, a client could resume a session after its certificate has expired.
     const options = () => ({ ...credentials.options, secureOptions: constants.SSL_OP_NO_TICKET })
     this.#server = createServer({
       ...options(),
       // In order of preference. gRPC needs HTTP/2, even behind proxies that support both.
       ALPNProtocols: ['h2', 'http/1.1'],
-      requestCert: wanted !== 'none',
+      requestCert: clientAuth !== 'none',
       // Certificates are rejected after the handshake instead, so that the client learns the reason.
       rejectUnauthorized: false,
     })
     this.#server.on('secureConnection', (socket) => this.#secured(socket))
-    credentials.renewed = () => this.#server.setSecureContext(options())
+    credentials.onReload = () => this.#server.setSecureContext(options())
   }
 
   /** Calls `onAccepted` after the handshake, unless the connection closes first. */
-  accept(socket: Socket, arrived: (arrival: Arrival) => void): void {
+  accept(socket: Socket, onAccepted: (incoming: AcceptedSocket) => void): void {
     socket.once('data', (first: Buffer) => {
       socket.pause()
       socket.unshift(first)
-      if (first[0] !== HANDSHAKE) arrived({ socket, refusal: 'this port has TLS: use https://host:port' })
-      else this.#enqueue(() => this.#begin(socket, arrived))
+      if (first[0] !== HANDSHAKE) onAccepted({ socket, refusal: 'this port has TLS: use https://host:port' })
+      else this.#enqueue(() => this.#startHandshake(socket, onAccepted))
     })
   }
 
-  #enqueue(begin: () => void): void {
-    this.#waiting.push(begin)
+  #enqueue(start: () => void): void {
+    this.#waiting.push(start)
     if (this.#waiting.length === 1) setImmediate(this.#next)
   }
 
   readonly #next = (): void => {
-    for (const begin of this.#waiting.slice(0, MOST_PER_TURN)) begin()
-    this.#waiting = this.#waiting.slice(MOST_PER_TURN)
+    for (const start of this.#waiting.slice(0, MAX_HANDSHAKES_PER_TURN)) start()
+    this.#waiting = this.#waiting.slice(MAX_HANDSHAKES_PER_TURN)
     if (this.#waiting.length > 0) setImmediate(this.#next)
   }
 
-  #begin(socket: Socket, arrived: (arrival: Arrival) => void): void {
+  #startHandshake(socket: Socket, onAccepted: (incoming: AcceptedSocket) => void): void {
     if (socket.destroyed) return
-    const name = describe(socket)
-    this.#arrived.set(name, arrived)
+    const key = socketKey(socket)
+    this.#callbacks.set(key, onAccepted)
     socket.once('close', () => {
-      if (this.#arrived.get(name) === arrived) this.#arrived.delete(name)
+      if (this.#callbacks.get(key) === onAccepted) this.#callbacks.delete(key)
     })
     this.#server.emit('connection', socket)
   }
 
   #secured(socket: TLSSocket): void {
-    const name = describe(socket)
-    const arrived = this.#arrived.get(name)
-    this.#arrived.delete(name)
+    const key = socketKey(socket)
+    const onAccepted = this.#callbacks.get(key)
+    this.#callbacks.delete(key)
     const certificate = certificateOf(socket)
     const refusal = this.#refusalOf(socket, certificate)
     if (refusal === undefined && certificate !== undefined) this.#credentials.opened(socket)
-    arrived?.({ socket, refusal, certificate: refusal === undefined ? certificate : undefined })
+    onAccepted?.({ socket, refusal, certificate: refusal === undefined ? certificate : undefined })
   }
 
   #refusalOf(
     { authorized, authorizationError }: TLSSocket,
-    shown: Certificate | undefined,
+    presented: Certificate | undefined,
   ): string | undefined {
-    if (this.#wanted === 'none') return undefined
-    if (shown === undefined) {
-      if (this.#wanted === 'optional') return undefined
+    if (this.#clientAuth === 'none') return undefined
+    if (presented === undefined) {
+      if (this.#clientAuth === 'optional') return undefined
       return 'this port requires a client certificate, but none was presented'
     }
     if (!authorized) {
       const code = String(authorizationError)
       return `the client certificate was rejected: ${reasonOf(code) ?? 'it is not valid'} (${code})`
     }
-    if (this.#wanted !== 'nodes' || shown.isForServers) return undefined
+    if (this.#clientAuth !== 'nodes' || presented.isForServers) return undefined
     return 'this port requires a node certificate, but a client certificate was presented'
   }
 }
 
 /** Identifies a connection by its endpoints. A TLS socket has the same key as its underlying socket. */
-function describe({ localAddress, remoteAddress, remotePort }: Socket): string {
+function socketKey({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
 }

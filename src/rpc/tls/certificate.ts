@@ -3,7 +3,7 @@ import type { PeerCertificate, TLSSocket } from 'node:tls'
 /**
  * Extended key usages: the sides of a connection that a certificate can be valid for (RFC 5280, section 4.2.1.12).
  */
-export const USES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
+export const KEY_USAGES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
 
 /** What a certificate proves about the peer. */
 export interface Certificate {
@@ -17,14 +17,14 @@ export interface Certificate {
 
 /** Returns the peer's certificate without validating it; undefined if it presented none. */
 export function certificateOf(socket: TLSSocket): Certificate | undefined {
-  const shown = socket.getPeerCertificate() as Partial<PeerCertificate> | null
-  if (shown?.subject === undefined) return undefined
-  const { subject, subjectaltname = '', ext_key_usage: uses } = shown
+  const presented = socket.getPeerCertificate() as Partial<PeerCertificate> | null
+  if (presented?.subject === undefined) return undefined
+  const { subject, subjectaltname = '', ext_key_usage: uses } = presented
   const commonName = typeof subject.CN === 'string' ? subject.CN : undefined
   return {
     commonName,
     names: [...new Set([...(commonName === undefined ? [] : [commonName]), ...dnsNames(subjectaltname)])],
-    isForServers: uses === undefined || uses.includes(USES.server),
+    isForServers: uses === undefined || uses.includes(KEY_USAGES.server),
   }
 }
 
@@ -32,25 +32,25 @@ export function certificateOf(socket: TLSSocket): Certificate | undefined {
 function dnsNames(list: string): string[] {
   // Drop quoted names. They contain special characters, which no host name has, and could be crafted to look like a
   // list.
-  const plain = list.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
-  return plain
+  const unquoted = list.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
+  return unquoted
     .split(', ')
     .filter((entry) => entry.startsWith('DNS:') && entry.length > 4)
     .map((entry) => entry.slice(4))
 }
 
-const OTHER_AUTHORITY = 'it was issued by an authority that is not trusted'
+const UNTRUSTED_AUTHORITY = 'it was issued by an authority that is not trusted'
 
 /** Explanations for OpenSSL's certificate verification errors. */
 const REASONS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'it has expired',
   CERT_NOT_YET_VALID: 'it is not valid yet, or the clock is wrong',
   DEPTH_ZERO_SELF_SIGNED_CERT: 'it is self-signed and not trusted',
-  SELF_SIGNED_CERT_IN_CHAIN: OTHER_AUTHORITY,
-  UNABLE_TO_GET_ISSUER_CERT: OTHER_AUTHORITY,
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: OTHER_AUTHORITY,
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: OTHER_AUTHORITY,
-  CERT_SIGNATURE_FAILURE: OTHER_AUTHORITY,
+  SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_AUTHORITY,
+  UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED_AUTHORITY,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_AUTHORITY,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_AUTHORITY,
+  CERT_SIGNATURE_FAILURE: UNTRUSTED_AUTHORITY,
   INVALID_PURPOSE: 'it is not valid for this side of the connection',
   CERT_REVOKED: 'it was revoked',
   UNABLE_TO_GET_CRL: 'there is no revocation list for its authority',

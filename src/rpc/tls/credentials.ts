@@ -10,13 +10,13 @@ import {
 import type { Logger } from 'pino'
 import type { Clock, Timer } from '../../clock.ts'
 import { ConfigurationError } from '../../errors.ts'
-import { USES } from './certificate.ts'
-import { type DialTls, PROTOCOL } from './dialing.ts'
+import { KEY_USAGES } from './certificate.ts'
+import { type DialTls, PROTOCOL_OPTIONS } from './dialing.ts'
 import { certificatesIn, privateKeyIn, textOf } from './pem.ts'
 import { RevocationList } from './revocation-list.ts'
 
 /** How often the files are checked for changes, in milliseconds. */
-const CHECK_MS = 1000
+const POLL_INTERVAL_MS = 1000
 const DAY_MS = 24 * 3_600_000
 /** How long before a certificate or revocation list expires to start warning, in milliseconds. */
 const EXPIRES_SOON_MS = 14 * DAY_MS
@@ -24,7 +24,7 @@ const EXPIRES_SOON_MS = 14 * DAY_MS
  * Many authorities reissue their revocation list daily or weekly, so warn only when this fraction of its lifetime
  * remains.
  */
-const LAST_PART = 0.25
+const CRL_WARNING_FRACTION = 0.25
 
 /** A port's certificate files, in PEM format. */
 export interface CertificateFiles {
@@ -38,7 +38,7 @@ export interface CertificateFiles {
   /** The revocation list of each of those authorities. */
   readonly crl?: string | undefined
   /** The sides of a connection on which the certificate is presented. Default: server only. */
-  readonly uses?: readonly (keyof typeof USES)[]
+  readonly uses?: readonly (keyof typeof KEY_USAGES)[]
 }
 
 interface Loaded {
@@ -48,7 +48,7 @@ interface Loaded {
   readonly lists: readonly RevocationList[]
 }
 
-export interface CredentialsParts {
+export interface CredentialsDeps {
   readonly clock: Clock
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
@@ -60,33 +60,33 @@ export interface CredentialsParts {
  */
 export class Credentials implements DialTls {
   readonly #files: CertificateFiles
-  readonly #parts: CredentialsParts
+  readonly #deps: CredentialsDeps
   #loaded: Loaded
   /** The state of the files when they were last read, and when they were last checked. */
-  #read: string
-  #seen: string
+  #loadedState: string
+  #polledState: string
   #timer: Timer | undefined
   #warnedAt = -Infinity
   #isClosed = false
   /** Open connections whose peer presented a certificate. */
   readonly #open = new Set<TLSSocket>()
   /** Called after the certificates have been reloaded. */
-  renewed: () => void = () => {}
+  onReload: () => void = () => {}
 
-  private constructor(files: CertificateFiles, parts: CredentialsParts, state: string, loaded: Loaded) {
+  private constructor(files: CertificateFiles, deps: CredentialsDeps, state: string, loaded: Loaded) {
     this.#files = files
-    this.#parts = parts
+    this.#deps = deps
     this.#loaded = loaded
-    this.#read = state
-    this.#seen = state
+    this.#loadedState = state
+    this.#polledState = state
     this.#warn()
-    this.#checkSoon()
+    this.#schedulePoll()
   }
 
   /** Reads the files. Throws ConfigurationError if they are invalid. */
-  static async load(files: CertificateFiles, parts: CredentialsParts): Promise<Credentials> {
+  static async load(files: CertificateFiles, deps: CredentialsDeps): Promise<Credentials> {
     const state = await stateOf(files)
-    return new Credentials(files, parts, state, await load(files))
+    return new Credentials(files, deps, state, await load(files))
   }
 
   get options(): SecureContextOptions {
@@ -109,9 +109,9 @@ export class Credentials implements DialTls {
     const warnings = [
       expiryWarning(`the certificate in ${flags}-cert`, expiresAt, EXPIRES_SOON_MS),
       ...lists.map((list) => {
-        const lastMs = Math.min(EXPIRES_SOON_MS, (list.expiresAt - list.madeAt) * LAST_PART)
-        const what = `the revocation list in ${flags}-crl, without which all certificates are rejected,`
-        return expiryWarning(what, list.expiresAt, lastMs)
+        const warningMs = Math.min(EXPIRES_SOON_MS, (list.expiresAt - list.issuedAt) * CRL_WARNING_FRACTION)
+        const subject = `the revocation list in ${flags}-crl, without which all certificates are rejected,`
+        return expiryWarning(subject, list.expiresAt, warningMs)
       }),
     ]
     return warnings.filter((text) => text !== undefined).join('; ') || undefined
@@ -131,7 +131,7 @@ export class Credentials implements DialTls {
     // none.
     const { raw, subject } = (socket.getPeerCertificate() ?? {}) as Partial<PeerCertificate>
     if (raw === undefined || !this.#loaded.lists.some((list) => list.has({ raw }))) return
-    this.#parts.logger.info({ name: subject?.CN }, 'closed a connection: its certificate was revoked')
+    this.#deps.logger.info({ name: subject?.CN }, 'closed a connection: its certificate was revoked')
     socket.destroy()
   }
 
@@ -141,30 +141,30 @@ export class Credentials implements DialTls {
     this.#timer?.cancel()
   }
 
-  #checkSoon(): void {
+  #schedulePoll(): void {
     if (this.#isClosed) return
-    this.#timer = this.#parts.clock.after(CHECK_MS, () => void this.#check().then(() => this.#checkSoon()))
+    this.#timer = this.#deps.clock.after(POLL_INTERVAL_MS, () => void this.#poll().then(() => this.#schedulePoll()))
   }
 
-  async #check(): Promise<void> {
+  async #poll(): Promise<void> {
     const state = await stateOf(this.#files)
     // The files are written one at a time, so assume that they match only once they have stopped changing.
-    const isSettled = state === this.#seen
-    this.#seen = state
-    if (isSettled && state !== this.#read) {
-      this.#read = state
-      await this.#renew()
+    const isSettled = state === this.#polledState
+    this.#polledState = state
+    if (isSettled && state !== this.#loadedState) {
+      this.#loadedState = state
+      await this.#reload()
     }
     this.#warn()
   }
 
-  async #renew(): Promise<void> {
-    const { logger } = this.#parts
+  async #reload(): Promise<void> {
+    const { logger } = this.#deps
     const { flags } = this.#files
     const { cert } = this.options
     try {
       const loaded = await load(this.#files)
-      if (hasEnded(loaded) && !hasEnded(this.#loaded))
+      if (hasExpired(loaded) && !hasExpired(this.#loaded))
         throw new ConfigurationError('the new files have expired, but the old ones have not')
       this.#loaded = loaded
     } catch (error) {
@@ -176,18 +176,18 @@ export class Credentials implements DialTls {
       return
     }
     this.#warnedAt = -Infinity
-    const words =
+    const message =
       cert === this.options.cert
         ? `reloaded the files that accompany ${flags}-cert`
         : `loaded the new certificate in ${flags}-cert`
-    logger.info({ expires: new Date(this.expiresAt) }, words)
-    this.renewed()
+    logger.info({ expires: new Date(this.expiresAt) }, message)
+    this.onReload()
     for (const socket of this.#open) this.#closeIfRevoked(socket)
   }
 
   /** Logs the expiry warning, at most once a day. */
   #warn(): void {
-    const { clock, logger } = this.#parts
+    const { clock, logger } = this.#deps
     const { warning } = this
     if (warning === undefined || clock.now() < this.#warnedAt + DAY_MS) return
     this.#warnedAt = clock.now()
@@ -221,81 +221,81 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
   const key = await read(files.key, `${flags}-key`)
   const ca = files.ca === undefined ? undefined : await read(files.ca, `${flags}-ca`)
   const crl = files.crl === undefined ? undefined : await read(files.crl, `${flags}-crl`)
-  const chain = parsed(`${flags}-cert ${files.cert}`, 'a certificate', () => certificatesIn(cert))
-  const own = chain[0]!
-  const authorities = parsed(`${flags}-ca ${files.ca}`, 'a certificate', () =>
+  const chain = parseOrThrow(`${flags}-cert ${files.cert}`, 'a certificate', () => certificatesIn(cert))
+  const leaf = chain[0]!
+  const authorities = parseOrThrow(`${flags}-ca ${files.ca}`, 'a certificate', () =>
     ca === undefined ? [] : certificatesIn(ca),
   )
-  const privateKey = parsed(`${flags}-key ${files.key}`, 'a private key without a password', () =>
+  const privateKey = parseOrThrow(`${flags}-key ${files.key}`, 'a private key without a password', () =>
     privateKeyIn(key),
   )
-  checkUses(own, uses, `${flags}-cert ${files.cert}`)
-  if (!own.checkPrivateKey(createPrivateKey(privateKey))) {
+  checkUses(leaf, uses, `${flags}-cert ${files.cert}`)
+  if (!leaf.checkPrivateKey(createPrivateKey(privateKey))) {
     throw new ConfigurationError(
       `${flags}-key ${files.key} does not match the certificate in ${flags}-cert ${files.cert}`,
     )
   }
-  const lists = parsed(`${flags}-crl ${files.crl}`, 'a revocation list', () =>
-    crl === undefined ? [] : RevocationList.allIn(crl),
+  const lists = parseOrThrow(`${flags}-crl ${files.crl}`, 'a revocation list', () =>
+    crl === undefined ? [] : RevocationList.parseAll(crl),
   )
-  const unlisted = authorities.find((authority) => !lists.some((list) => list.isOf(authority)))
+  const unlisted = authorities.find((authority) => !lists.some((list) => list.isIssuedBy(authority)))
   if (crl !== undefined && unlisted !== undefined) {
     throw new ConfigurationError(
       `${flags}-crl ${files.crl} has no revocation list for the authority ${unlisted.subject}, which is in ${flags}-ca: add one, or ` + 'all certificates from this authority would be rejected',
     )
   }
   const options = {
-    ...PROTOCOL,
+    ...PROTOCOL_OPTIONS,
     cert: chain.join(''),
     key: privateKey,
     ca: ca === undefined ? undefined : authorities.map(String),
     ...(crl !== undefined && { crl: lists.map(({ pem }) => pem) }),
   }
-  const context = parsed(`${flags}-cert ${files.cert}`, 'a usable certificate', () => createSecureContext(options))
-  return { options, context, expiresAt: expiryOf(own, authorities), lists }
+  const context = parseOrThrow(`${flags}-cert ${files.cert}`, 'a usable certificate', () => createSecureContext(options))
+  return { options, context, expiresAt: expiryOf(leaf, authorities), lists }
 }
 
-function parsed<T>(file: string, what: string, parse: () => T): T {
+function parseOrThrow<T>(file: string, expected: string, parse: () => T): T {
   try {
     return parse()
   } catch (error) {
-    throw new ConfigurationError(`${file} is not ${what} in PEM format: ${(error as Error).message}`, {
+    throw new ConfigurationError(`${file} is not ${expected} in PEM format: ${(error as Error).message}`, {
       cause: error,
     })
   }
 }
 
 /** Peers reject a certificate that is not valid for its side of the connection. */
-function checkUses(own: X509Certificate, uses: readonly (keyof typeof USES)[], file: string): void {
+function checkUses(leaf: X509Certificate, uses: readonly (keyof typeof KEY_USAGES)[], file: string): void {
   // Node exposes the extended key usages as `keyUsage`. A certificate without any is valid for all uses.
-  const meant = own.keyUsage as readonly string[] | undefined
-  const lacking = uses.find((use) => meant?.includes(USES[use]) === false)
-  if (lacking === undefined) return
+  const usages = leaf.keyUsage as readonly string[] | undefined
+  const missing = uses.find((use) => usages?.includes(KEY_USAGES[use]) === false)
+  if (missing === undefined) return
   throw new ConfigurationError(
-    `${file} is not valid for ${lacking}s according to its extended key usage, so peers would reject it: ` + 'use the certificate that was issued for this node',
+    `${file} is not valid for ${missing}s according to its extended key usage, so peers would reject it: ` + 'use the certificate that was issued for this node',
   )
 }
 
 /** True if the certificate or a revocation list has expired, so that all connections would be rejected. */
-function hasEnded({ expiresAt, lists }: Loaded): boolean {
+function hasExpired({ expiresAt, lists }: Loaded): boolean {
   return Math.min(expiresAt, ...lists.map((list) => list.expiresAt)) < Date.now()
 }
 
 /**
  * A certificate expires no later than its authority. While an authority is being rotated, the latest expiry counts.
  */
-function expiryOf(own: X509Certificate, authorities: readonly X509Certificate[]): number {
-  const issuers = authorities.filter((authority) => own.checkIssued(authority))
-  const ends = issuers.map(({ validTo }) => Date.parse(validTo))
-  return Math.min(Date.parse(own.validTo), ends.length === 0 ? Infinity : Math.max(...ends))
+function expiryOf(leaf: X509Certificate, authorities: readonly X509Certificate[]): number {
+  const issuers = authorities.filter((authority) => leaf.checkIssued(authority))
+  const expiries = issuers.map(({ validTo }) => Date.parse(validTo))
+  return Math.min(Date.parse(leaf.validTo), expiries.length === 0 ? Infinity : Math.max(...expiries))
 }
 
 /** Returns a warning if something has expired or will within `soonMs`; otherwise undefined. */
-function expiryWarning(what: string, expiresAt: number, soonMs: number): string | undefined {
-  const leftMs = expiresAt - Date.now()
-  if (leftMs > soonMs) return undefined
+function expiryWarning(subject: string, expiresAt: number, soonMs: number): string | undefined {
+  const remainingMs = expiresAt - Date.now()
+  if (remainingMs > soonMs) return undefined
   const day = new Date(expiresAt).toISOString().slice(0, 10)
-  if (leftMs <= 0) return `${what} expired on ${day}: renew it`
-  const days = Math.floor(leftMs / DAY_MS)
-  return `${what} expires on ${day}, in ${days} ${days === 1 ? 'day' : 'days'}: renew it`
+  if (remainingMs <= 0) return `${subject} expired on ${day}: renew it`
+  const days = Math.floor(remainingMs / DAY_MS)
+  return `${subject} expires on ${day}, in ${days} ${days === 1 ? 'day' : 'days'}: renew it`
 }

@@ -20,7 +20,7 @@ export interface DialTls {
 interface HandshakeListener {
   secured(socket: TLSSocket): void
   /** The status is INVALID_ARGUMENT if a setting or a certificate has to be fixed. */
-  failed(why: StreamStatus): void
+  failed(failure: StreamStatus): void
 }
 
 /**
@@ -28,7 +28,7 @@ interface HandshakeListener {
  *
  * @param host the name or address that was dialed
  */
-export function secure(socket: Socket, host: string, tls: DialTls, listener: HandshakeListener): void {
+export function startTls(socket: Socket, host: string, tls: DialTls, listener: HandshakeListener): void {
   const { context, serverName = host, opened } = tls
   const secured = connect({
     socket,
@@ -39,8 +39,8 @@ export function secure(socket: Socket, host: string, tls: DialTls, listener: Han
     ...(isIP(serverName) === 0 && { servername: serverName }),
   })
   const failed = (error: NodeJS.ErrnoException): void => {
-    const { details, ...why } = statusOf(error, serverName)
-    listener.failed({ ...why, details: tls.problem === undefined ? details : `${details}; ${tls.problem}` })
+    const { details, ...failure } = statusOf(error, serverName)
+    listener.failed({ ...failure, details: tls.problem === undefined ? details : `${details}; ${tls.problem}` })
   }
   secured.once('error', failed)
   secured.once('secureConnect', () => {
@@ -51,8 +51,8 @@ export function secure(socket: Socket, host: string, tls: DialTls, listener: Han
 }
 
 function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
-  const mistake = mistakeOf(error, name)
-  if (mistake !== undefined) return { code: status.INVALID_ARGUMENT, details: mistake, unprocessed: true }
+  const configError = configErrorOf(error, name)
+  if (configError !== undefined) return { code: status.INVALID_ARGUMENT, details: configError, unprocessed: true }
   if (error.code === 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL')
     return { code: status.UNIMPLEMENTED, details: 'the server or proxy does not support HTTP/2: enable it' }
   const details =
@@ -62,7 +62,7 @@ function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
   return { code: status.UNAVAILABLE, details, unprocessed: true }
 }
 
-function mistakeOf(error: NodeJS.ErrnoException, name: string): string | undefined {
+function configErrorOf(error: NodeJS.ErrnoException, name: string): string | undefined {
   const { code } = error
   const reason = reasonOf(code)
   if (reason !== undefined) return `the server certificate was rejected: ${reason} (${code})`
@@ -78,7 +78,7 @@ function mistakeOf(error: NodeJS.ErrnoException, name: string): string | undefin
 }
 
 /** TLS options shared by clients and servers. */
-export const PROTOCOL: Readonly<SecureContextOptions> = Object.freeze({
+export const PROTOCOL_OPTIONS: Readonly<SecureContextOptions> = Object.freeze({
   minVersion: 'TLSv1.2',
   // With OpenSSL 3.0's default list, each side of a handshake spends an extra 3 ms on groups that are never used.
   ecdhCurve: 'X25519:P-256:P-384',

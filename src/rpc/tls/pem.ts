@@ -20,7 +20,7 @@ export function blocksIn(pem: string, label: string): readonly string[] {
   if (parts.length === 0) throw new Error(`it has no ${begin} line, so it is not in PEM format`)
   return parts.map((part, index) => {
     const [content = ''] = part.split('-----', 1)
-    if (!part.startsWith(end, content.length)) throw new Error(`${nth(index, parts)} has no ${end} line`)
+    if (!part.startsWith(end, content.length)) throw new Error(`${describeBlock(index, parts)} has no ${end} line`)
     const lines = content.replaceAll(/\s/g, '').match(/.{1,64}/g) ?? []
     return [begin, ...lines, end, ''].join('\n')
   })
@@ -29,16 +29,16 @@ export function blocksIn(pem: string, label: string): readonly string[] {
 /** Returns all certificates. Throws if there are none, or if one is invalid. */
 export function certificatesIn(pem: string): readonly X509Certificate[] {
   // OpenSSL also uses other labels for certificates.
-  const plain = pem.replaceAll(
+  const normalized = pem.replaceAll(
     /-----(BEGIN|END) (?:TRUSTED|X509) CERTIFICATE-----/g,
     '-----$1 CERTIFICATE-----',
   )
-  const blocks = blocksIn(plain, 'CERTIFICATE')
+  const blocks = blocksIn(normalized, 'CERTIFICATE')
   return blocks.map((block, index) => {
     try {
       return new X509Certificate(block)
     } catch (error) {
-      throw new Error(`${nth(index, blocks)} cannot be read: ${(error as Error).message}`, { cause: error })
+      throw new Error(`${describeBlock(index, blocks)} cannot be read: ${(error as Error).message}`, { cause: error })
     }
   })
 }
@@ -52,6 +52,6 @@ export function privateKeyIn(pem: string): string {
   return createPrivateKey(key).export({ type: 'pkcs8', format: 'pem' }).toString()
 }
 
-function nth(index: number, { length }: readonly unknown[]): string {
+function describeBlock(index: number, { length }: readonly unknown[]): string {
   return length === 1 ? 'its block' : `block ${index + 1} of ${length}`
 }

@@ -9,7 +9,7 @@ import { blocksIn } from './pem.ts'
 export class RevocationList {
   readonly pem: string
   /** When the list was issued and when it expires, in milliseconds since the epoch. */
-  readonly madeAt: number
+  readonly issuedAt: number
   readonly expiresAt: number
   readonly #issuer: Buffer
   readonly #serialNumbers: ReadonlySet<string>
@@ -18,14 +18,14 @@ export class RevocationList {
   constructor(pem: string) {
     this.pem = pem
     const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'), INTEGER)
-    const [issuer, madeAt, next, ...rest] = signed
-    if (issuer?.tag !== SEQUENCE || madeAt === undefined)
+    const [issuer, issuedAt, next, ...rest] = signed
+    if (issuer?.tag !== SEQUENCE || issuedAt === undefined)
       throw new Error('it is not a revocation list')
-    const hasEnd = next?.tag === UTC_TIME || next?.tag === GENERALIZED_TIME
-    const entries = hasEnd ? rest[0] : next
+    const hasExpiry = next?.tag === UTC_TIME || next?.tag === GENERALIZED_TIME
+    const entries = hasExpiry ? rest[0] : next
     this.#issuer = issuer.whole
-    this.madeAt = timeOf(madeAt)
-    this.expiresAt = hasEnd ? timeOf(next) : Infinity
+    this.issuedAt = timeOf(issuedAt)
+    this.expiresAt = hasExpiry ? timeOf(next) : Infinity
     this.#serialNumbers = new Set(
       entries?.tag === SEQUENCE
         ? valuesIn(entries.content).map(({ content }) => valuesIn(content)[0]!.content.toString('hex'))
@@ -34,12 +34,12 @@ export class RevocationList {
   }
 
   /** Parses all lists in a file. Throws if there are none, or if one is invalid. */
-  static allIn(pem: string): readonly RevocationList[] {
+  static parseAll(pem: string): readonly RevocationList[] {
     return blocksIn(pem, 'X509 CRL').map((block) => new RevocationList(block))
   }
 
   /** True if the list was issued by this authority. */
-  isOf({ raw }: Pick<X509Certificate, 'raw'>): boolean {
+  isIssuedBy({ raw }: Pick<X509Certificate, 'raw'>): boolean {
     const [, , , , subject] = fieldsOf(raw, VERSION)
     return subject!.whole.equals(this.#issuer)
   }
@@ -61,7 +61,7 @@ const GENERALIZED_TIME = 0x18
 const VERSION = 0xa0
 
 /** A DER value (ITU-T X.690). */
-interface Value {
+interface DerValue {
   readonly tag: number
   readonly content: Buffer
   /** The value including its tag and length. */
@@ -69,15 +69,15 @@ interface Value {
 }
 
 /** The signed fields of a certificate or revocation list, excluding the version, which older formats omit. */
-function fieldsOf(der: Buffer, version: number): readonly Value[] {
-  const [whole] = valuesIn(der)
-  const [signed] = valuesIn(whole?.content ?? der)
+function fieldsOf(der: Buffer, version: number): readonly DerValue[] {
+  const [outer] = valuesIn(der)
+  const [signed] = valuesIn(outer?.content ?? der)
   const fields = valuesIn(signed?.content ?? der)
   return fields[0]?.tag === version ? fields.slice(1) : fields
 }
 
-function valuesIn(der: Buffer): readonly Value[] {
-  const values: Value[] = []
+function valuesIn(der: Buffer): readonly DerValue[] {
+  const values: DerValue[] = []
   for (let at = 0; at < der.length;) {
     let start = at + 2
     let length = der.readUInt8(at + 1)
@@ -95,7 +95,7 @@ function valuesIn(der: Buffer): readonly Value[] {
 }
 
 /** Parses `YYMMDDhhmmssZ`, or the same with a four-digit year (RFC 5280, section 4.1.2.5). */
-function timeOf({ tag, content }: Value): number {
+function timeOf({ tag, content }: DerValue): number {
   const text = content.toString('latin1')
   const full = tag === UTC_TIME ? `${Number(text.slice(0, 2)) < 50 ? 20 : 19}${text}` : text
   const time = Date.parse(full.replace(/^(....)(..)(..)(..)(..)(..)Z$/, '$1-$2-$3T$4:$5:$6Z'))

@@ -1,12 +1,12 @@
 import type { BackupHead } from '../../wire/cluster.ts'
-import { nowhere, StateBuilder, type Destination, type RowChecker } from '../snapshot/builder.ts'
+import { nullDestination, StateBuilder, type Destination, type RowChecker } from '../snapshot/builder.ts'
 import { decodeSnapshotMeta, type SnapshotRow } from '../snapshot/chunk.ts'
 import {
   BackupEncoder,
   type BackupFileHead,
   BACKUP_WITH_PACKS,
   damagedBackup,
-  partsOf,
+  readParts,
   type BackupTally,
 } from './format.ts'
 import { DamagedDataError } from '../../errors.ts'
@@ -15,7 +15,7 @@ import { SnapshotError, type SnapshotMeta } from '../snapshot/snapshot.ts'
 import type { StateChange } from '../../kv/types.ts'
 import { OldStateHasher } from '../migration/state-with-packs.ts'
 
-export interface BackupWriting {
+export interface WriteBackupOptions {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
   readonly createdAt: Date
@@ -32,43 +32,43 @@ export interface BackupWriting {
  * intact. Throws SnapshotError if the data does not match its metadata, and rethrows errors from `write` and
  * `chunks`.
  */
-export async function writeBackup(writing: BackupWriting): Promise<BackupSummary> {
-  const pieces: AsyncIterator<Uint8Array, BackupSummary> = encodeBackup(writing)
+export async function writeBackup(options: WriteBackupOptions): Promise<BackupSummary> {
+  const output: AsyncIterator<Uint8Array, BackupSummary> = encodeBackup(options)
   try {
     for (;;) {
-      const piece = await pieces.next()
-      if (piece.done) return piece.value
-      await writing.write(piece.value)
+      const next = await output.next()
+      if (next.done) return next.value
+      await options.write(next.value)
     }
   } finally {
-    await pieces.return?.()
+    await output.return?.()
   }
 }
 
 /** Like `writeBackup`, but the consumer pulls the bytes. */
 export async function* encodeBackup(
-  writing: Omit<BackupWriting, 'write'>,
+  options: Omit<WriteBackupOptions, 'write'>,
 ): AsyncGenerator<Uint8Array, BackupSummary> {
-  const { head: given, chunks, createdAt } = writing
-  const meta = decodeSnapshotMeta(given.meta)
+  const { head: sourceHead, chunks, createdAt } = options
+  const meta = decodeSnapshotMeta(sourceHead.meta)
   const head: BackupFileHead = {
-    clusterName: given.clusterName,
-    clusterId: Buffer.from(given.clusterId).toString('hex'),
-    nodeId: given.nodeId,
-    version: given.version,
+    clusterName: sourceHead.clusterName,
+    clusterId: Buffer.from(sourceHead.clusterId).toString('hex'),
+    nodeId: sourceHead.nodeId,
+    version: sourceHead.version,
     createdAt: createdAt.toISOString(),
     revision: meta.revision,
     index: meta.position.index,
     term: meta.position.term,
-    meta: Buffer.from(given.meta).toString('base64'),
+    meta: Buffer.from(sourceHead.meta).toString('base64'),
   }
   const encoder = new BackupEncoder()
-  const builder = new StateBuilder(meta, writing.destination ?? nowhere())
+  const builder = new StateBuilder(meta, options.destination ?? nullDestination())
   yield encoder.begin(head)
   for await (const chunk of chunks) {
     await builder.add(chunk)
     yield encoder.chunk(chunk)
-    writing.progress?.(builder.cursor!.bytes, builder.keys)
+    options.progress?.(builder.cursor!.bytes, builder.keys)
   }
   await builder.finish()
   const tally = tallyOf(builder)
@@ -83,13 +83,13 @@ export interface BackupSummary {
   readonly tally: BackupTally
 }
 
-export interface BackupReading {
+export interface ReadBackupOptions {
   /** The file name, for error messages. */
   readonly name: string
   /** Where to build the state. To only verify a backup, use `nullDestination`. */
   readonly destination: Destination
   /** Called as soon as the head has been read. */
-  readonly begun?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
+  readonly onHead?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
 }
 
 /**
@@ -100,25 +100,25 @@ export interface BackupReading {
  */
 export async function readBackup(
   source: AsyncIterable<Uint8Array>,
-  { name, destination, begun }: BackupReading,
+  { name, destination, onHead }: ReadBackupOptions,
 ): Promise<BackupSummary> {
-  let found: { head: BackupFileHead; meta: SnapshotMeta; builder: StateBuilder } | undefined
+  let reading: { head: BackupFileHead; meta: SnapshotMeta; builder: StateBuilder } | undefined
   let tally: BackupTally | undefined
   try {
-    for await (const part of partsOf(source, name)) {
+    for await (const part of readParts(source, name)) {
       if (part.type === 'head') {
-        const isOld = part.format === BACKUP_WITH_PACKS
-        const meta = metaOf(part.head, name, isOld ? FORMAT_WITH_PACKS : undefined)
-        const rows = isOld ? new RowsWithPacks(meta.encoded) : undefined
-        found = { head: part.head, meta, builder: new StateBuilder(meta, destination, rows) }
-        begun?.(part.head, part.format, meta)
+        const isLegacy = part.format === BACKUP_WITH_PACKS
+        const meta = metaOf(part.head, name, isLegacy ? FORMAT_WITH_PACKS : undefined)
+        const rows = isLegacy ? new LegacyRowChecker(meta.encoded) : undefined
+        reading = { head: part.head, meta, builder: new StateBuilder(meta, destination, rows) }
+        onHead?.(part.head, part.format, meta)
       } else if (part.type === 'chunk') {
-        await found!.builder.add(part.chunk)
+        await reading!.builder.add(part.chunk)
       } else {
         tally = part.tally
       }
     }
-    const { head, meta, builder } = found!
+    const { head, meta, builder } = reading!
     await builder.finish()
     const counted = tallyOf(builder)
     if (!sameTally(counted, tally!))
@@ -137,7 +137,7 @@ function tallyOf(builder: StateBuilder): BackupTally {
 }
 
 function metaOf(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
-  const meta = decoded(head, name, format)
+  const meta = decodeHeadMeta(head, name, format)
   const { revision, position } = meta
   if (head.revision !== revision || head.index !== position.index || head.term !== position.term) {
     throw damagedBackup(name, 'its header is inconsistent')
@@ -145,7 +145,7 @@ function metaOf(head: BackupFileHead, name: string, format: number | undefined):
   return meta
 }
 
-function decoded(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
+function decodeHeadMeta(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
   try {
     return decodeSnapshotMeta(Buffer.from(head.meta, 'base64'), format)
   } catch (error) {
@@ -154,12 +154,12 @@ function decoded(head: BackupFileHead, name: string, format: number | undefined)
   }
 }
 
-function sameTally(one: BackupTally, other: BackupTally): boolean {
+function sameTally(a: BackupTally, b: BackupTally): boolean {
   return (
-    one.chunks === other.chunks &&
-    one.rows === other.rows &&
-    one.keys === other.keys &&
-    one.sessions === other.sessions
+    a.chunks === b.chunks &&
+    a.rows === b.rows &&
+    a.keys === b.keys &&
+    a.sessions === b.sessions
   )
 }
 
@@ -168,7 +168,7 @@ function sameTally(one: BackupTally, other: BackupTally): boolean {
  * the history separately in packs. The rows are stored unchanged; `convertState` then converts them to the current
  * format.
  */
-export class RowsWithPacks implements RowChecker {
+export class LegacyRowChecker implements RowChecker {
   readonly #encodedMeta: Uint8Array
   readonly #meta: Meta
   readonly #hasher = new OldStateHasher()

@@ -43,13 +43,13 @@ export const BACKUP_WITH_PACKS = 1
 
 const FIRST_LINE = /^balsa backup (\d+)\n/
 /** An upper bound on the length of the first line. */
-const FIRST_LINE_BYTES = 32
+const MAX_FIRST_LINE_BYTES = 32
 
 /** Each part consists of its type, the content length (four bytes, big-endian) and the content. */
 const PartType = { Head: 0x48, Chunk: 0x43, Trailer: 0x54 } as const
-const PART_HEAD = 5
+const PART_HEADER_BYTES = 5
 /** Chunks are at most about 512 KiB. A part above this limit indicates corruption and is not read into memory. */
-const LONGEST_PART = 4 * 1024 * 1024
+const MAX_PART_BYTES = 4 * 1024 * 1024
 
 /** Encodes a backup file: the line `balsa backup 2`, the head, a snapshot's chunks (unmodified) and the trailer. */
 export class BackupEncoder {
@@ -57,16 +57,16 @@ export class BackupEncoder {
 
   begin(head: BackupFileHead): Uint8Array {
     const line = Buffer.from(`balsa backup ${FORMAT}\n`)
-    return this.#hashed(Buffer.concat([line, part(PartType.Head, encodeChecked(head))]))
+    return this.#hashed(Buffer.concat([line, encodePart(PartType.Head, encodeChecked(head))]))
   }
 
   chunk(bytes: Uint8Array): Uint8Array {
-    return this.#hashed(part(PartType.Chunk, bytes))
+    return this.#hashed(encodePart(PartType.Chunk, bytes))
   }
 
   end(tally: BackupTally): Uint8Array {
     const trailer: Trailer = { ...tally, sha256: this.#hash.digest('hex') }
-    return part(PartType.Trailer, encodeChecked(trailer))
+    return encodePart(PartType.Trailer, encodeChecked(trailer))
   }
 
   #hashed(bytes: Buffer): Buffer {
@@ -75,11 +75,11 @@ export class BackupEncoder {
   }
 }
 
-function part(type: number, content: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafe(PART_HEAD + content.length)
+function encodePart(type: number, content: Uint8Array): Buffer {
+  const bytes = Buffer.allocUnsafe(PART_HEADER_BYTES + content.length)
   bytes[0] = type
   bytes.writeUInt32BE(content.length, 1)
-  bytes.set(content, PART_HEAD)
+  bytes.set(content, PART_HEADER_BYTES)
   return bytes
 }
 
@@ -99,20 +99,20 @@ export type BackupPart =
  *
  * @param name the file name, for error messages
  */
-export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<BackupPart> {
+export async function* readParts(source: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<BackupPart> {
   const bytes = new ByteQueue(source)
   const hash = createHash('sha256')
-  const { line, format } = await firstLine(bytes, name)
+  const { line, format } = await readFirstLine(bytes, name)
   hash.update(line)
   let expected: 'head' | 'more' = 'head'
   for (;;) {
-    const start = await bytes.take(PART_HEAD)
+    const start = await bytes.take(PART_HEADER_BYTES)
     if (start === undefined) throw damagedBackup(name, 'it is truncated')
     const length = start.readUInt32BE(1)
-    const content = length <= LONGEST_PART ? await bytes.take(length) : undefined
+    const content = length <= MAX_PART_BYTES ? await bytes.take(length) : undefined
     if (content === undefined) throw damagedBackup(name, 'one of its parts is truncated')
     if (start[0] === PartType.Trailer && expected === 'more') {
-      yield { type: 'trailer', tally: tallyOfTrailer(content, hash.digest('hex'), name) }
+      yield { type: 'trailer', tally: verifyTrailer(content, hash.digest('hex'), name) }
       if ((await bytes.take(1)) !== undefined) throw damagedBackup(name, 'it has extra data after its trailer')
       return
     }
@@ -126,15 +126,15 @@ export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string):
 }
 
 /** Creates the error for a damaged backup. */
-export function damagedBackup(name: string, what: string, cause?: unknown): DamagedDataError {
+export function damagedBackup(name: string, problem: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
-    `${name} is not an intact backup: ${what}. Nothing was restored; use another backup.`,
+    `${name} is not an intact backup: ${problem}. Nothing was restored; use another backup.`,
     { cause },
   )
 }
 
-async function firstLine(bytes: ByteQueue, name: string): Promise<{ line: Uint8Array; format: number }> {
-  const start = await bytes.peek(FIRST_LINE_BYTES)
+async function readFirstLine(bytes: ByteQueue, name: string): Promise<{ line: Uint8Array; format: number }> {
+  const start = await bytes.peek(MAX_FIRST_LINE_BYTES)
   const match = FIRST_LINE.exec(start.toString('latin1'))
   if (match === null) throw damagedBackup(name, 'it does not start with a backup header')
   const format = Number(match[1])
@@ -153,7 +153,7 @@ function headOf(content: Uint8Array, name: string): BackupFileHead {
   return head as BackupFileHead
 }
 
-function tallyOfTrailer(content: Uint8Array, sha256: string, name: string): BackupTally {
+function verifyTrailer(content: Uint8Array, sha256: string, name: string): BackupTally {
   const trailer = decodeChecked(content)
   if (typeof trailer !== 'object' || trailer === null) throw damagedBackup(name, 'its trailer is damaged')
   const { sha256: expected, ...tally } = trailer as Trailer
@@ -164,7 +164,7 @@ function tallyOfTrailer(content: Uint8Array, sha256: string, name: string): Back
 /** Buffers a byte stream so that it can be read in slices of any length. */
 class ByteQueue {
   readonly #source: AsyncIterator<Uint8Array>
-  #pieces: Uint8Array[] = []
+  #chunks: Uint8Array[] = []
   #length = 0
 
   constructor(source: AsyncIterable<Uint8Array>) {
@@ -176,7 +176,7 @@ class ByteQueue {
     await this.#fill(count)
     if (this.#length < count) return undefined
     const all = this.#joined()
-    this.#pieces = all.length > count ? [all.subarray(count)] : []
+    this.#chunks = all.length > count ? [all.subarray(count)] : []
     this.#length -= count
     return all.subarray(0, count)
   }
@@ -185,7 +185,7 @@ class ByteQueue {
   async peek(count: number): Promise<Buffer> {
     await this.#fill(count)
     const all = this.#joined()
-    this.#pieces = [all]
+    this.#chunks = [all]
     return all.subarray(0, count)
   }
 
@@ -193,14 +193,14 @@ class ByteQueue {
     while (this.#length < count) {
       const next = await this.#source.next()
       if (next.done === true) return
-      this.#pieces.push(next.value)
+      this.#chunks.push(next.value)
       this.#length += next.value.length
     }
   }
 
   #joined(): Buffer {
-    const [first] = this.#pieces
-    if (first === undefined || this.#pieces.length > 1) return Buffer.concat(this.#pieces)
+    const [first] = this.#chunks
+    if (first === undefined || this.#chunks.length > 1) return Buffer.concat(this.#chunks)
     return Buffer.from(first.buffer, first.byteOffset, first.length)
   }
 }

@@ -87,11 +87,11 @@ function eventFilter({ featureLevel, mirroring }: KvStateMachine): (record: Revi
 }
 
 function replay(machine: KvStateMachine, records: readonly RevisionRecord[]): void {
-  const described = new Set<bigint>()
-  const known = { find: (id: bigint) => (described.has(id) ? id : machine.leases.find(id)) }
+  const seenLeases = new Set<bigint>()
+  const knownLeases = { find: (id: bigint) => (seenLeases.has(id) ? id : machine.leases.find(id)) }
   const completed = records.map((record) => {
-    const leases = [...record.leases, ...missingLeases(record.changes, record.leases, known)]
-    for (const { id } of leases) described.add(id)
+    const leases = [...record.leases, ...missingLeases(record.changes, record.leases, knownLeases)]
+    for (const { id } of leases) seenLeases.add(id)
     return { ...record, leases }
   })
   apply(machine, { type: 'replay', records: completed })

@@ -2,42 +2,42 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../../errors.ts'
-import type { Rights } from '../../kv/rights.ts'
+import type { AccessControl } from '../../kv/rights.ts'
 import { MAX_FIRST_REVISION, revisionOfNow } from '../../kv/succession.ts'
 import type { LogPosition, NodeId } from '../../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { writeFailure } from '../disk-failure.ts'
 import type { Disk } from '../disk.ts'
 import { importSnapshot } from '../etcd-snapshot/importing.ts'
-import type { EtcdSnapshot, Report } from '../etcd-snapshot/reading.ts'
+import type { EtcdSnapshot, ProgressCallback } from '../etcd-snapshot/reading.ts'
 import {
   clusterIdOf,
-  drawIncarnation,
+  randomIncarnation,
   IDENTITY_FILE,
   newIdentity,
   writeIdentity,
   writeUnfinished,
 } from '../identity.ts'
-import { type Beginning, inheritState } from '../state/inherited-state.ts'
+import { type InheritedState, inheritState } from '../state/inherited-state.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { Mark, MARK_FILE } from '../log/mark.ts'
-import { convertState, READING, sortingFor } from '../migration/conversion.ts'
-import { NodeDisk, TEMPORARY } from '../node-disk.ts'
+import { convertState, READ_OPTIONS, sortDatabaseName } from '../migration/conversion.ts'
+import { NodeDisk, TEMP_SUFFIX } from '../node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../peers-file.ts'
 import { countsAsData } from '../private-directory.ts'
 import type { SnapshotMeta } from '../snapshot/snapshot.ts'
-import { STATE } from '../state/state-directories.ts'
+import { STATE_PREFIX } from '../state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
 import { type LaterChanges, replayChanges } from './replaying.ts'
 
 /** The backup's summary, and the revision at which the new cluster starts. */
-export interface Restored extends BackupSummary {
+export interface RestoreResult extends BackupSummary {
   readonly revision: number
 }
 
-export interface Restoring extends NewCluster {
+export interface RestoreOptions extends NewCluster {
   /** The bytes of the backup, from the start of the file. */
   readonly source: AsyncIterable<Uint8Array>
   /** The backup's name, for error messages. */
@@ -65,7 +65,7 @@ export interface NewCluster {
   /** The members to restore on this machine, and their directories. */
   readonly nodes: readonly { readonly id: NodeId; readonly directory: string }[]
   /** Called once a directory is known to be empty, before anything is written to it. */
-  readonly began?: (directory: string) => void
+  readonly onDirectoryClaimed?: (directory: string) => void
   /** Aborts the restore between steps. It does not abort `source`. */
   readonly signal?: AbortSignal | undefined
   /** For simulations, which restore one node at a time from a backup in the current format. */
@@ -82,77 +82,77 @@ export interface NewCluster {
  * id as the old one, and DamagedDataError if the backup is damaged. Also throws DiskError, DiskFullError and the
  * signal's abort reason. An error leaves the unfinished directories behind; see `discardRestored`.
  */
-export async function restoreBackup(restoring: Restoring): Promise<Restored> {
-  const { source, name, changes, clock, nameOf, members } = restoring
-  const disks = await beginNodes(restoring)
+export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
+  const { source, name, changes, clock, nameOf, members } = options
+  const disks = await prepareNodes(options)
   const [first] = disks
   const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
   await store.open()
   const destination = { store, sync: async () => {}, remove: () => first.removeDatabase(FIRST_STATE) }
   let clusterName = ''
-  let isOld = false
-  const begun = (head: BackupFileHead, format: number, meta: SnapshotMeta): void => {
-    restoring.check?.(meta)
-    isOld = format === BACKUP_WITH_PACKS
+  let isLegacy = false
+  const onHead = (head: BackupFileHead, format: number, meta: SnapshotMeta): void => {
+    options.check?.(meta)
+    isLegacy = format === BACKUP_WITH_PACKS
     clusterName = nameOf(head.clusterName)
-    assertOtherCluster(head, clusterName, members)
-    if (restoring.firstRevision !== undefined)
-      assertPossible(restoring.firstRevision, (changes ?? head).revision)
+    assertDistinctCluster(head, clusterName, members)
+    if (options.firstRevision !== undefined)
+      assertValidFirstRevision(options.firstRevision, (changes ?? head).revision)
   }
-  const summary = await closing(store, () => readBackup(source, { name, destination, begun }))
-  if (isOld) await convertInPlace(await NodeDisk.open(first.path), clock)
+  const summary = await runAndClose(store, () => readBackup(source, { name, destination, onHead }))
+  if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), clock)
   let { mirroring } = summary.meta
   if (changes !== undefined) {
     const state = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: false })
     await state.open()
-    const replayed = await closing(state, () => replayChanges(state, changes))
+    const replayed = await runAndClose(state, () => replayChanges(state, changes))
     // The changes may include a promotion.
     mirroring = { ...mirroring, following: replayed.mirroring.following }
   }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
-  const { boundary, revision } = await inherit(restoring, first, clusterId, changes?.reached)
-  await finishNodes(restoring, disks, clusterName, boundary)
+  const { boundary, revision } = await inherit(options, first, clusterId, changes?.reached)
+  await finishNodes(options, disks, clusterName, boundary)
   return { ...summary, meta: { ...summary.meta, mirroring }, revision }
 }
 
-export interface EtcdRestoring extends NewCluster {
+export interface EtcdRestoreOptions extends NewCluster {
   readonly snapshot: EtcdSnapshot
-  readonly rights: Rights
+  readonly rights: AccessControl
   /** True if etcd accepted no writes after the snapshot, so revisions can continue without a gap. */
   readonly isFinal: boolean
-  readonly report: Report
+  readonly report: ProgressCallback
 }
 
 /** Like `restoreBackup`, but from an etcd snapshot. Returns the revision at which the new cluster starts. */
-export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<number> {
-  const { snapshot, rights, isFinal, report, clock, firstRevision } = restoring
-  if (firstRevision !== undefined) assertPossible(firstRevision, snapshot.revision)
-  const disks = await beginNodes(restoring)
+export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<number> {
+  const { snapshot, rights, isFinal, report, clock, firstRevision } = options
+  if (firstRevision !== undefined) assertValidFirstRevision(firstRevision, snapshot.revision)
+  const disks = await prepareNodes(options)
   const [first] = disks
   const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
   await store.open()
-  const applied = await closing(store, () => importSnapshot(snapshot, rights, store, report))
+  const applied = await runAndClose(store, () => importSnapshot(snapshot, rights, store, report))
   await first.syncDatabase(FIRST_STATE)
   // A snapshot does not identify its cluster, so its hash is used as the id.
   const { boundary, revision } = isFinal
     ? { boundary: applied, revision: snapshot.revision }
-    : await inherit(restoring, first, snapshot.sha256.subarray(0, 16))
-  await finishNodes(restoring, disks, restoring.nameOf('etcd'), boundary)
+    : await inherit(options, first, snapshot.sha256.subarray(0, 16))
+  await finishNodes(options, disks, options.nameOf('etcd'), boundary)
   return revision
 }
 
 /** The directories of `NewCluster.nodes`. The state is built in the first one. */
 type Disks = [Disk, ...Disk[]]
 
-async function beginNodes({
+async function prepareNodes({
   nodes,
-  began,
+  onDirectoryClaimed,
   openDisk = (path) => NodeDisk.open(path),
 }: NewCluster): Promise<Disks> {
   const disks: Disk[] = []
-  for (const { directory } of nodes) disks.push(await emptyDisk(await openDisk(directory)))
+  for (const { directory } of nodes) disks.push(await requireEmpty(await openDisk(directory)))
   for (const disk of disks) {
-    began?.(disk.path)
+    onDirectoryClaimed?.(disk.path)
     await writeUnfinished(disk)
   }
   return disks as Disks
@@ -163,17 +163,17 @@ function inherit(
   disk: Disk,
   clusterId: Uint8Array,
   reached?: number,
-): Promise<Beginning> {
+): Promise<InheritedState> {
   const { nodes, members, clock } = cluster
   const { firstRevision = nodes.length === members.length ? revisionOfNow(timeOfDay(clock)) : undefined } =
     cluster
   // A revision that the operator chose explicitly only has to exceed the state's.
-  const known = cluster.firstRevision === undefined ? reached : undefined
-  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision, reached: known })
+  const knownRevision = cluster.firstRevision === undefined ? reached : undefined
+  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision, reached: knownRevision })
 }
 
 async function finishNodes(
-  { nodes, members, signal, drawIncarnation: draw = drawIncarnation }: NewCluster,
+  { nodes, members, signal, drawIncarnation: draw = randomIncarnation }: NewCluster,
   disks: Disks,
   clusterName: string,
   boundary: LogPosition,
@@ -183,7 +183,7 @@ async function finishNodes(
     signal?.throwIfAborted()
     await duplicateState(first, disk)
   }
-  for (const disk of disks) await makeLog(disk, boundary)
+  for (const disk of disks) await createLog(disk, boundary)
   signal?.throwIfAborted()
   for (const [i, { id }] of nodes.entries()) {
     await writeIdentity(disks[i]!, newIdentity({ nodeId: id, clusterName, members }, draw()))
@@ -191,11 +191,11 @@ async function finishNodes(
 }
 
 /** Holds the state from a legacy backup while it is converted to the current format. */
-const OLD_STATE = `${STATE}old`
+const OLD_STATE = `${STATE_PREFIX}old`
 
 async function convertInPlace(disk: NodeDisk, clock: Clock): Promise<void> {
   await disk.renameDatabase(FIRST_STATE, OLD_STATE)
-  const database = await disk.openDatabase(OLD_STATE, READING)
+  const database = await disk.openDatabase(OLD_STATE, READ_OPTIONS)
   try {
     const from = { database, bytes: await disk.databaseBytes(OLD_STATE) }
     await convertState({ disk, clock, from, to: FIRST_STATE })
@@ -206,19 +206,19 @@ async function convertInPlace(disk: NodeDisk, clock: Clock): Promise<void> {
 }
 
 /** The files and databases that a restore creates in a node's directory. */
-const MADE = Object.freeze([
-  ...[LOG, FIRST_STATE, OLD_STATE, sortingFor(FIRST_STATE)],
+const CREATED_NAMES = Object.freeze([
+  ...[LOG, FIRST_STATE, OLD_STATE, sortDatabaseName(FIRST_STATE)],
   ...[MARK_FILE, PEERS_FILE, IDENTITY_FILE],
 ])
 
 /** Removes the files that an unfinished restore created in a directory, and nothing else. */
 export async function discardRestored(directory: string): Promise<void> {
-  for (const name of MADE.flatMap((made) => [made, made + TEMPORARY])) {
+  for (const name of CREATED_NAMES.flatMap((created) => [created, created + TEMP_SUFFIX])) {
     await rm(join(directory, name), { recursive: true, force: true })
   }
 }
 
-async function emptyDisk(disk: Disk): Promise<Disk> {
+async function requireEmpty(disk: Disk): Promise<Disk> {
   const found = (await disk.list()).find(countsAsData)
   if (found === undefined) return disk
   throw new WrongDirectoryError(
@@ -229,7 +229,7 @@ async function emptyDisk(disk: Disk): Promise<Disk> {
 /**
  * Throws if the new cluster would have the same id as the old one, which would let their nodes connect to each other.
  */
-function assertOtherCluster(head: BackupFileHead, clusterName: string, members: readonly NodeId[]): void {
+function assertDistinctCluster(head: BackupFileHead, clusterName: string, members: readonly NodeId[]): void {
   if (Buffer.from(clusterIdOf(clusterName, members)).toString('hex') !== head.clusterId) return
   throw new ConfigurationError(
     `The restored cluster would have the same name and members as the original ("${clusterName}"), ` + 'so their nodes could connect to each other. Choose a different name with --cluster-name.',
@@ -237,7 +237,7 @@ function assertOtherCluster(head: BackupFileHead, clusterName: string, members: 
 }
 
 /** Throws if a cluster cannot start at this revision. */
-function assertPossible(firstRevision: number, revision: number): void {
+function assertValidFirstRevision(firstRevision: number, revision: number): void {
   if (firstRevision > revision && firstRevision <= MAX_FIRST_REVISION) return
   throw new ConfigurationError(
     `The restored cluster cannot start at revision ${firstRevision}: the backup is at revision ${revision}, ` + `and the maximum is ${MAX_FIRST_REVISION}. Choose a different --first-revision.`,
@@ -245,7 +245,7 @@ function assertPossible(firstRevision: number, revision: number): void {
 }
 
 /** Runs `work` and closes the store even if it fails, so that the store can be removed. */
-async function closing<T>(store: LevelStateStore, work: () => Promise<T>): Promise<T> {
+async function runAndClose<T>(store: LevelStateStore, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } finally {
@@ -264,7 +264,7 @@ async function duplicateState(from: Disk, to: Disk): Promise<void> {
 }
 
 /** Creates an empty log that starts after the state's last entry. */
-async function makeLog(disk: Disk, boundary: LogPosition): Promise<void> {
+async function createLog(disk: Disk, boundary: LogPosition): Promise<void> {
   const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: true })
   const mark = await Mark.open(disk)
   const log = new LevelLogStore({ database, mark, path: disk.path })

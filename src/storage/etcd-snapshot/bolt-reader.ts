@@ -12,11 +12,11 @@ import {
 } from './format.ts'
 
 /** The number of bytes that `isBolt` needs. */
-export const BOLT_START = MetaField.Magic + 4
+export const BOLT_PREFIX_BYTES = MetaField.Magic + 4
 
 /** True if a file starts with the bbolt magic number, in either byte order. */
 export function isBolt(start: Buffer): boolean {
-  if (start.length < BOLT_START) return false
+  if (start.length < BOLT_PREFIX_BYTES) return false
   return [start.readUInt32LE(MetaField.Magic), start.readUInt32BE(MetaField.Magic)].includes(BOLT_MAGIC)
 }
 
@@ -32,7 +32,7 @@ export interface BoltEntry {
 }
 
 const META_BYTES = MetaField.Checksum + 8
-const SMALLEST_PAGE = 1024
+const MIN_PAGE_BYTES = 1024
 
 /** Deeper than any balanced tree that fits on a disk. */
 const MAX_DEPTH = 64
@@ -58,7 +58,7 @@ export class BoltReader {
       .filter((page) => page.readUInt32LE(MetaField.Version) === BOLT_VERSION)
       .filter((page) => page.readBigUInt64LE(MetaField.Checksum) === metaChecksum(page))
       .sort((a, b) => Number(transaction(b) - transaction(a)))
-    if (meta === undefined || this.#pageSize < SMALLEST_PAGE)
+    if (meta === undefined || this.#pageSize < MIN_PAGE_BYTES)
       throw new MalformedError('it has no valid meta page')
     this.#pages = pageId(meta, MetaField.Pages)
     if (this.#pages * this.#pageSize > size)
@@ -109,14 +109,14 @@ export class BoltReader {
     }
   }
 
-  *#leaves(page: Buffer, depth: number, left: { pages: number }): Generator<Buffer> {
-    if (depth > MAX_DEPTH || left.pages-- === 0) throw new MalformedError('its pages do not form a tree')
+  *#leaves(page: Buffer, depth: number, budget: { pages: number }): Generator<Buffer> {
+    if (depth > MAX_DEPTH || budget.pages-- === 0) throw new MalformedError('its pages do not form a tree')
     const kind = page.length < PAGE_HEADER ? undefined : page.readUInt16LE(8)
     if (kind === PageKind.Leaf) yield page
     else if (kind !== PageKind.Branch) throw new MalformedError('a page is neither a branch nor a leaf')
     else
       for (const at of elementsOf(page))
-        yield* this.#leaves(this.#page(pageId(page, at + 8)), depth + 1, left)
+        yield* this.#leaves(this.#page(pageId(page, at + 8)), depth + 1, budget)
   }
 
   /** Reads a page with its overflow pages. */

@@ -18,7 +18,7 @@ const META_PAGES = 2
 const NO_FREE_LIST = 2n ** 64n - 1n
 
 /** Pages are written and read in chunks of about this many bytes. */
-const PIECE_BYTES = 256 * 1024
+const CHUNK_BYTES = 256 * 1024
 
 /** In a leaf, a key and its value. In a branch, a key and the id of the child page. */
 type Element = readonly [key: Uint8Array, value: Uint8Array | number]
@@ -48,7 +48,7 @@ export class BoltWriter {
   /** Within each bucket, keys must be added in ascending order. */
   async put(bucket: string, key: Uint8Array, value: Uint8Array): Promise<void> {
     this.#buckets.get(bucket)!.add([key, value])
-    if (this.#unwrittenBytes >= PIECE_BYTES) await this.#flush()
+    if (this.#unwrittenBytes >= CHUNK_BYTES) await this.#flush()
   }
 
   async finish(): Promise<void> {
@@ -63,11 +63,11 @@ export class BoltWriter {
   }
 
   /** Reads the finished database. */
-  async *pieces(): AsyncGenerator<Buffer> {
+  async *chunks(): AsyncGenerator<Buffer> {
     yield Buffer.concat([this.#metaPage(0), this.#metaPage(1)])
     const end = this.size - META_PAGES * PAGE_BYTES
-    for (let at = 0; at < end; at += PIECE_BYTES)
-      yield await this.#file.read(at, Math.min(PIECE_BYTES, end - at))
+    for (let at = 0; at < end; at += CHUNK_BYTES)
+      yield await this.#file.read(at, Math.min(CHUNK_BYTES, end - at))
   }
 
   #tree(flags: number): Tree {
@@ -109,7 +109,7 @@ class Tree {
   readonly #writePage: (elements: readonly Element[]) => number
   #elements: Element[] = []
   #bytes = PAGE_HEADER
-  #above: Tree | undefined
+  #parent: Tree | undefined
 
   constructor(writePage: (elements: readonly Element[]) => number) {
     this.#writePage = writePage
@@ -120,7 +120,7 @@ class Tree {
     // and leaves two for the next page.
     if (this.#bytes > PAGE_BYTES && this.#elements.length > 2) {
       const last = this.#elements.pop()!
-      this.#handUp()
+      this.#flushPage()
       this.#elements = [last]
       this.#bytes = PAGE_HEADER + sizeOf(last)
     }
@@ -130,15 +130,15 @@ class Tree {
 
   /** Returns the id of the root page. */
   finish(): number {
-    if (this.#above === undefined) return this.#writePage(this.#elements)
-    this.#handUp()
-    return this.#above.finish()
+    if (this.#parent === undefined) return this.#writePage(this.#elements)
+    this.#flushPage()
+    return this.#parent.finish()
   }
 
-  #handUp(): void {
-    this.#above ??= new Tree(this.#writePage)
+  #flushPage(): void {
+    this.#parent ??= new Tree(this.#writePage)
     // Copy the key, or it would keep its entire backing buffer in memory.
-    this.#above.add([new Uint8Array(this.#elements[0]![0]), this.#writePage(this.#elements)])
+    this.#parent.add([new Uint8Array(this.#elements[0]![0]), this.#writePage(this.#elements)])
   }
 }
 

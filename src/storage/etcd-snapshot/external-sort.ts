@@ -55,12 +55,12 @@ export class ExternalSort {
     await this.#spill()
     const { fanIn } = this.#limits
     while (this.#file.runs.length > fanIn) {
-      const longer = new RunFile(this.#scratch.file())
+      const mergedFile = new RunFile(this.#scratch.file())
       const { runs } = this.#file
       for (let i = 0; i < runs.length; i += fanIn)
-        for await (const block of this.#file.merged(runs.slice(i, i + fanIn))) await longer.write(block)
+        for await (const block of this.#file.merged(runs.slice(i, i + fanIn))) await mergedFile.write(block)
       await this.#file.close()
-      this.#file = longer
+      this.#file = mergedFile
     }
     yield* this.#file.merged(this.#file.runs)
     await this.#file.close()
@@ -93,7 +93,7 @@ class RunFile {
   /** Appends sorted entries. They extend the last run if possible, so presorted input needs no merging. */
   async write(entries: readonly Entry[]): Promise<void> {
     for (let i = 0; i < entries.length;) {
-      const continues = this.#lastKey !== undefined && Buffer.compare(this.#lastKey, entries[i]![0]) <= 0
+      const extendsRun = this.#lastKey !== undefined && Buffer.compare(this.#lastKey, entries[i]![0]) <= 0
       const writer = new Writer(2 * BLOCK_BYTES)
       writer.raw(new Uint8Array(LENGTH_BYTES))
       for (let bytes = 0; i < entries.length && bytes < BLOCK_BYTES; i++) {
@@ -108,7 +108,7 @@ class RunFile {
       const block = writer.finish()
       block.writeUInt32LE(block.length - LENGTH_BYTES)
       const start = await this.#file.append(block)
-      if (!continues) this.runs.push({ start, end: start })
+      if (!extendsRun) this.runs.push({ start, end: start })
       this.runs.at(-1)!.end += block.length
     }
   }
@@ -121,15 +121,15 @@ class RunFile {
     }
     let block: Entry[] = []
     let bytes = 0
-    for (let least = cursors.pop(); least !== undefined; least = cursors.pop()) {
-      const entry = least.block[least.at++]!
+    for (let smallest = cursors.pop(); smallest !== undefined; smallest = cursors.pop()) {
+      const entry = smallest.block[smallest.at++]!
       block.push(entry)
       bytes += sizeOf(entry)
-      if (least.at === least.block.length) {
-        least.block = (await least.blocks.next()).value ?? []
-        least.at = 0
+      if (smallest.at === smallest.block.length) {
+        smallest.block = (await smallest.blocks.next()).value ?? []
+        smallest.at = 0
       }
-      if (least.block.length > 0) insert(cursors, least)
+      if (smallest.block.length > 0) insert(cursors, smallest)
       if (bytes < BLOCK_BYTES && cursors.length > 0) continue
       yield block
       block = []

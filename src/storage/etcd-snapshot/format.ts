@@ -1,6 +1,6 @@
 import { bool, bytes, list, message, type MessageType, optional, string, uint } from '../../wire/codec.ts'
 import { leaseId } from '../../wire/leases.ts'
-import { anyNumber } from '../../wire/revision-record.ts'
+import { noItemLimit } from '../../wire/revision-record.ts'
 
 // An etcd snapshot is a bbolt database followed by its SHA-256. bbolt's numbers are little-endian; etcd's are
 // big-endian.
@@ -106,7 +106,7 @@ export interface StoredUser {
 export const storedUser: MessageType<StoredUser> = message<StoredUser>({
   name: [1, string],
   password: [2, bytes],
-  roles: [3, list(string, 'roles', anyNumber)],
+  roles: [3, list(string, 'roles', noItemLimit)],
   options: [4, optional(message<{ readonly noPassword: boolean }>({ noPassword: [1, bool] }))],
 })
 
@@ -135,5 +135,5 @@ const storedPermission = message<StoredPermission>({
 /** The codec for a role. */
 export const storedRole: MessageType<StoredRole> = message<StoredRole>({
   name: [1, string],
-  permissions: [2, list(storedPermission, 'permissions', anyNumber)],
+  permissions: [2, list(storedPermission, 'permissions', noItemLimit)],
 })

@@ -3,7 +3,7 @@ import type { FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
 import { DamagedDataError } from '../../errors.ts'
 import { MAX_FIRST_REVISION } from '../../kv/succession.ts'
-import type { ChangeNumbers } from '../../kv/rows/change.ts'
+import type { ChangeMetadata } from '../../kv/rows/change.ts'
 import { WireError } from '../../wire/protobuf.ts'
 import { keyString } from '../../wire/transaction.ts'
 import { type BoltEntry, BoltReader, MalformedError } from './bolt-reader.ts'
@@ -49,25 +49,25 @@ interface History {
    */
   readonly sparseUpTo: number
   /** For each existing key, the index of its latest change among all changes, in ascending order. */
-  readonly present: Float64Array
+  readonly liveChanges: Float64Array
   /** The total size of all keys and values. */
   readonly bytes: number
 }
 
-export interface EtcdChange extends ChangeNumbers {
+export interface EtcdChange extends ChangeMetadata {
   readonly key: Uint8Array
   /** Undefined if the key was deleted. */
   readonly value: Uint8Array | undefined
 }
 
 /** Called periodically with the number of bytes processed. Throw to abort. */
-export type Report = (bytes: number) => void
+export type ProgressCallback = (bytes: number) => void
 
 /** After this many bytes, report progress and yield to the event loop so that signals are handled. */
-const TURN_BYTES = 1024 * 1024
+const BYTES_PER_TURN = 1024 * 1024
 
 /** Every page size is a multiple of this, so the file size reveals whether a hash follows the pages. */
-const SECTOR = 512
+const SECTOR_BYTES = 512
 
 /**
  * Verifies a file from `etcdctl snapshot save`, or etcd's database file. Holds the key names in memory while doing
@@ -76,29 +76,29 @@ const SECTOR = 512
 export async function readEtcdSnapshot(
   file: FileHandle,
   name: string,
-  report: Report,
+  report: ProgressCallback,
 ): Promise<EtcdSnapshot> {
   try {
     const { size } = await file.stat()
-    const hasChecksum = size % SECTOR === HASH_BYTES
-    if (!hasChecksum && size % SECTOR !== 0)
+    const hasChecksum = size % SECTOR_BYTES === HASH_BYTES
+    if (!hasChecksum && size % SECTOR_BYTES !== 0)
       throw new MalformedError('it is truncated (it ends with neither a SHA-256 nor a complete page)')
     const end = hasChecksum ? size - HASH_BYTES : size
     // Each of the two passes counts as half of the file.
     const sha256 = await hashOf(file, end, (bytes) => report(bytes / 2))
-    const { buffer: stated } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
-    if (hasChecksum && !sha256.equals(stated)) throw new MalformedError('its SHA-256 does not match')
+    const { buffer: storedHash } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
+    if (hasChecksum && !sha256.equals(storedHash)) throw new MalformedError('its SHA-256 does not match')
     const bolt = new BoltReader(file.fd, end)
     if (!bolt.has('key') || !bolt.has('meta'))
       throw new MalformedError('the database belongs to another program')
     // etcd finishes an interrupted compaction when it starts.
     const compactedRevision = Math.max(
-      numberIn(bolt.get('meta', 'scheduledCompactRev')),
-      numberIn(bolt.get('meta', 'finishedCompactRev')),
+      readRevision(bolt.get('meta', 'scheduledCompactRev')),
+      readRevision(bolt.get('meta', 'finishedCompactRev')),
     )
     const leases = Array.from(bolt.entries('lease'), leaseOf)
     return {
-      ...(await checkedHistory(bolt, compactedRevision, (bytes) => report((size + bytes) / 2))),
+      ...(await verifyHistory(bolt, compactedRevision, (bytes) => report((size + bytes) / 2))),
       name,
       sha256,
       hasChecksum,
@@ -107,7 +107,7 @@ export async function readEtcdSnapshot(
       users: Array.from(bolt.entries('authUsers'), ({ value }) => storedUser.decode(value)),
       roles: Array.from(bolt.entries('authRoles'), ({ value }) => storedRole.decode(value)),
       authEnabled: bolt.get('auth', 'authEnabled')?.[0] === 1,
-      authRevision: numberIn(bolt.get('auth', 'authRevision')),
+      authRevision: readRevision(bolt.get('auth', 'authRevision')),
       *changes() {
         for (const entry of bolt.entries('key')) {
           const change = changeOf(entry)
@@ -124,26 +124,26 @@ export async function readEtcdSnapshot(
   }
 }
 
-async function hashOf(file: FileHandle, end: number, report: Report): Promise<Buffer> {
+async function hashOf(file: FileHandle, end: number, report: ProgressCallback): Promise<Buffer> {
   const hash = createHash('sha256')
-  const piece = Buffer.allocUnsafe(TURN_BYTES)
+  const chunk = Buffer.allocUnsafe(BYTES_PER_TURN)
   for (let at = 0; at < end;) {
-    const { bytesRead } = await file.read(piece, 0, Math.min(piece.length, end - at), at)
+    const { bytesRead } = await file.read(chunk, 0, Math.min(chunk.length, end - at), at)
     if (bytesRead === 0) throw new MalformedError('it is truncated')
-    hash.update(piece.subarray(0, bytesRead))
+    hash.update(chunk.subarray(0, bytesRead))
     report((at += bytesRead))
   }
   return hash.digest()
 }
 
-async function checkedHistory(bolt: BoltReader, compactedRevision: number, report: Report): Promise<History> {
+async function verifyHistory(bolt: BoltReader, compactedRevision: number, report: ProgressCallback): Promise<History> {
   const newest = new Map<string, number>()
   const changed = new Set<string>()
   let revision = Math.max(1, compactedRevision)
-  let [sparseUpTo, place, bytes, reported] = [0, 0, 0, 0]
+  let [sparseUpTo, changeIndex, bytes, reported] = [0, 0, 0, 0]
   for (const entry of bolt.entries('key')) {
     const change = changeOf(entry)
-    const next = change?.revision ?? numberIn(entry.key)
+    const next = change?.revision ?? readRevision(entry.key)
     if (next > revision) {
       if (next > revision + 1 || change === undefined) sparseUpTo = next
       revision = next
@@ -159,14 +159,14 @@ async function checkedHistory(bolt: BoltReader, compactedRevision: number, repor
       changed.add(key)
     }
     if (change.value === undefined) newest.delete(key)
-    else newest.set(key, place)
-    place++
+    else newest.set(key, changeIndex)
+    changeIndex++
     bytes += key.length + (change.value?.length ?? 0)
-    if (bytes - reported < TURN_BYTES) continue
+    if (bytes - reported < BYTES_PER_TURN) continue
     report((reported = bytes))
     await setImmediate()
   }
-  return { revision, sparseUpTo, bytes, present: Float64Array.from(newest.values()).sort() }
+  return { revision, sparseUpTo, bytes, liveChanges: Float64Array.from(newest.values()).sort() }
 }
 
 /**
@@ -177,10 +177,10 @@ function changeOf(entry: BoltEntry): EtcdChange | undefined {
   if (entry.key.length !== REVISION_BYTES + Number(isDeletion) || entry.key[8] !== REVISION_SEPARATOR)
     throw new MalformedError('a change has no revision')
   if (entry.value.length === 0) return undefined
-  const revision = numberIn(entry.key)
+  const revision = readRevision(entry.key)
   const { key, value, createRevision, modRevision, version, lease } = storedKey.decode(entry.value)
-  const fits = modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
-  if (key.length === 0 || revision === 0 || !(isDeletion || fits))
+  const isConsistent = modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
+  if (key.length === 0 || revision === 0 || !(isDeletion || isConsistent))
     throw new MalformedError(`a change at revision ${revision} is invalid`)
   return isDeletion
     ? { key, value: undefined, revision, createRevision: 0, version: 0, lease: 0n }
@@ -204,7 +204,7 @@ function leaseOf({ key, value }: BoltEntry): StoredLease {
 }
 
 /** Reads the revision at the start of a key or value. Returns 0 if the entry is missing. */
-function numberIn(bytes: Buffer | undefined): number {
+function readRevision(bytes: Buffer | undefined): number {
   if (bytes === undefined) return 0
   const number = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())
   if (number > MAX_FIRST_REVISION) throw new MalformedError('a revision is out of range')

@@ -3,8 +3,8 @@ import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DiskError, DiskFullError } from '../../errors.ts'
 import { writeFailure } from '../disk-failure.ts'
-import { SpaceFinder } from '../disk-space.ts'
-import { PRIVATE_FILE } from '../private-directory.ts'
+import { SpaceProbe } from '../disk-space.ts'
+import { PRIVATE_FILE_MODE } from '../private-directory.ts'
 
 /**
  * Files are synced after this many bytes, because a large backlog would delay the syncs of a log on the same disk.
@@ -30,13 +30,13 @@ export interface ScratchFile {
 /** Temporary files. They are unlinked while still empty, so that their space is freed even if the process is killed. */
 export class Scratch implements AsyncDisposable {
   readonly #options: ScratchOptions
-  readonly #space: SpaceFinder
+  readonly #space: SpaceProbe
   readonly #handles: Promise<FileHandle>[] = []
   #isClosed = false
 
   constructor(options: ScratchOptions) {
     this.#options = options
-    this.#space = new SpaceFinder(options.directory)
+    this.#space = new SpaceProbe(options.directory)
   }
 
   /** Returns a new file, which is created on first use. */
@@ -55,7 +55,7 @@ export class Scratch implements AsyncDisposable {
     return {
       append: (bytes) =>
         use(async (file) => {
-          await this.#checkRoom(bytes.length)
+          await this.#checkFreeSpace(bytes.length)
           await file.appendFile(bytes)
           size += bytes.length
           if (size - synced >= SYNC_BYTES) {
@@ -81,7 +81,7 @@ export class Scratch implements AsyncDisposable {
 
   async #create(): Promise<FileHandle> {
     const path = join(this.#options.directory, `.balsa-${randomUUID()}`)
-    const handle = await open(path, 'ax+', PRIVATE_FILE)
+    const handle = await open(path, 'ax+', PRIVATE_FILE_MODE)
     try {
       await unlink(path)
     } catch (error) {
@@ -91,7 +91,7 @@ export class Scratch implements AsyncDisposable {
     return handle
   }
 
-  async #checkRoom(bytes: number): Promise<void> {
+  async #checkFreeSpace(bytes: number): Promise<void> {
     const { directory, reserveBytes } = this.#options
     const { freeBytes } = await this.#space.space()
     if (freeBytes - bytes < reserveBytes)

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { decodeMeta, EMPTY, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
+import { decodeMeta, EMPTY_META, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
 import { decodeLease } from '../../kv/leases.ts'
 import { ROOT } from '../../kv/rights.ts'
 import { entryOf, RowReader } from '../../kv/rows/change.ts'
@@ -7,7 +7,7 @@ import type { StateChange } from '../../kv/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { keyAfter } from '../../wire/range.ts'
 import type { Permission, RightsTable } from '../../wire/rights.ts'
-import { type Destination, nowhere, StateBuilder } from '../snapshot/builder.ts'
+import { type Destination, nullDestination, StateBuilder } from '../snapshot/builder.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { BoltWriter } from './bolt-writer.ts'
 import { type Entry, ExternalSort } from './external-sort.ts'
@@ -41,7 +41,7 @@ const BUCKETS = Object.freeze([
 const STORAGE_VERSION = '3.6.0'
 
 /** The offset of a change's index within its revision, in a key of the `key` bucket. */
-const SUB_REVISION = 9
+const SUB_REVISION_OFFSET = 9
 const KEY_LENGTH_BYTES = 4
 
 export interface EtcdSnapshotOptions extends ScratchOptions {
@@ -59,16 +59,16 @@ export interface EtcdSnapshotOptions extends ScratchOptions {
  */
 export class EtcdSnapshotWriter implements AsyncDisposable {
   readonly destination: Destination = {
-    ...nowhere(),
-    store: { write: (records) => this.#take(records), close: async () => {} },
+    ...nullDestination(),
+    store: { write: (records) => this.#addRecords(records), close: async () => {} },
   }
   readonly #disableAuth: boolean
   readonly #scratch: Scratch
   readonly #bolt: BoltWriter
   readonly #byKey: ExternalSort
   readonly #byRevision: ExternalSort
-  #meta: Meta = EMPTY
-  #changes = 0
+  #meta: Meta = EMPTY_META
+  #changeCount = 0
 
   constructor({ disableAuth = false, ...scratch }: EtcdSnapshotOptions) {
     this.#disableAuth = disableAuth
@@ -116,11 +116,11 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
   }
 
   /** Reads the finished file. The last chunk is the hash of the preceding ones. */
-  async *pieces(): AsyncGenerator<Uint8Array> {
+  async *chunks(): AsyncGenerator<Uint8Array> {
     const hash = createHash('sha256')
-    for await (const piece of this.#bolt.pieces()) {
-      hash.update(piece)
-      yield piece
+    for await (const chunk of this.#bolt.chunks()) {
+      hash.update(chunk)
+      yield chunk
     }
     yield hash.digest()
   }
@@ -129,9 +129,9 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     return this.#scratch[Symbol.asyncDispose]()
   }
 
-  async #take(records: Iterable<StateChange>): Promise<void> {
+  async #addRecords(records: Iterable<StateChange>): Promise<void> {
     for (const [key, record] of records) {
-      if (key[0] === Prefix.Row) await this.#takeRow(record!)
+      if (key[0] === Prefix.Row) await this.#addRow(record!)
       else if (key[0] === Prefix.Lease) {
         const { id, ttlMs } = decodeLease(key, record!)
         await this.#bolt.put(
@@ -143,15 +143,15 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     }
   }
 
-  async #takeRow(row: Uint8Array): Promise<void> {
+  async #addRow(row: Uint8Array): Promise<void> {
     for (const change = new RowReader(row); change.next();) {
       const { key, revision, isDeletion } = change
       // Until they are sorted, changes are numbered globally, which preserves their order within a revision.
-      const place = revisionKey(revision, this.#changes++, isDeletion)
+      const revKey = revisionKey(revision, this.#changeCount++, isDeletion)
       const entry = entryOf(change)
       const value = storedKey.encode(isDeletion ? { ...entry, modRevision: 0 } : entry)
-      if (revision > this.#meta.compactedRevision) await this.#byRevision.add([place, value])
-      else await this.#byKey.add([joinKey(key, place), value])
+      if (revision > this.#meta.compactedRevision) await this.#byRevision.add([revKey, value])
+      else await this.#byKey.add([joinKey(key, revKey), value])
     }
   }
 
@@ -163,7 +163,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     const last = await this.#putChanges()
     // A restored cluster starts above its last change. `etcdutl --bump-revision` records that the same way.
     if (revision > Math.max(1, last, compacted)) await this.#bolt.put('key', revisionKey(revision), NO_BYTES)
-    await this.#putRights(rights.table)
+    await this.#putAccessControl(rights.table)
     const compaction = compacted === 0 ? [] : ['finishedCompactRev', 'scheduledCompactRev']
     await this.#putNamed('meta', [
       ...compaction.map((name) => [name, revisionKey(compacted)] as const),
@@ -180,17 +180,17 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
    * watched.
    */
   async #keepNewest(compacted: number): Promise<void> {
-    const keep = async ([place, value]: Entry): Promise<void> => {
-      if (place[REVISION_BYTES] === TOMBSTONE && revisionIn(place) < compacted) return
+    const keep = async ([revKey, value]: Entry): Promise<void> => {
+      if (revKey[REVISION_BYTES] === TOMBSTONE && readRevision(revKey) < compacted) return
       // Copy them, or a few surviving entries would keep many blocks in memory.
-      await this.#byRevision.add([Buffer.from(place), Buffer.from(value)])
+      await this.#byRevision.add([Buffer.from(revKey), Buffer.from(value)])
     }
     let newest: { key: Buffer; change: Entry } | undefined
     for await (const block of this.#byKey.sorted()) {
       for (const [joined, value] of block) {
-        const [key, place] = splitKey(joined)
+        const [key, revKey] = splitKey(joined)
         if (newest !== undefined && !newest.key.equals(key)) await keep(newest.change)
-        newest = { key, change: [place, value] }
+        newest = { key, change: [revKey, value] }
       }
     }
     if (newest !== undefined) await keep(newest.change)
@@ -201,18 +201,18 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     let last = 0
     let sub = 0
     for await (const block of this.#byRevision.sorted()) {
-      for (const [place, value] of block) {
-        const revision = revisionIn(place)
+      for (const [revKey, value] of block) {
+        const revision = readRevision(revKey)
         sub = revision === last ? sub + 1 : 0
         last = revision
-        place.writeBigUInt64BE(BigInt(sub), SUB_REVISION)
-        await this.#bolt.put('key', place, value)
+        revKey.writeBigUInt64BE(BigInt(sub), SUB_REVISION_OFFSET)
+        await this.#bolt.put('key', revKey, value)
       }
     }
     return last
   }
 
-  async #putRights({ changes, users, roles }: RightsTable): Promise<void> {
+  async #putAccessControl({ changes, users, roles }: RightsTable): Promise<void> {
     await this.#putNamed('auth', [
       ['authEnabled', Buffer.of(Number(this.authEnabled))],
       ['authRevision', uint64(changes + 1)],
@@ -262,20 +262,20 @@ function permissionOf({ from, to, read, write }: Permission): StoredPermission {
 function revisionKey(revision: number, sub = 0, isDeletion = false): Buffer {
   const key = Buffer.allocUnsafe(REVISION_BYTES + Number(isDeletion))
   key[key.writeBigUInt64BE(BigInt(revision))] = REVISION_SEPARATOR
-  key.writeBigUInt64BE(BigInt(sub), SUB_REVISION)
+  key.writeBigUInt64BE(BigInt(sub), SUB_REVISION_OFFSET)
   if (isDeletion) key[REVISION_BYTES] = TOMBSTONE
   return key
 }
 
-function revisionIn(place: Buffer): number {
-  return Number(place.readBigUInt64BE())
+function readRevision(revKey: Buffer): number {
+  return Number(revKey.readBigUInt64BE())
 }
 
 /** A sort key that groups the changes to each key, oldest first. */
-function joinKey(key: Buffer, place: Buffer): Buffer {
-  const joined = Buffer.allocUnsafe(KEY_LENGTH_BYTES + key.length + place.length)
+function joinKey(key: Buffer, revKey: Buffer): Buffer {
+  const joined = Buffer.allocUnsafe(KEY_LENGTH_BYTES + key.length + revKey.length)
   joined.set(key, joined.writeUInt32BE(key.length))
-  joined.set(place, KEY_LENGTH_BYTES + key.length)
+  joined.set(revKey, KEY_LENGTH_BYTES + key.length)
   return joined
 }
 

@@ -6,24 +6,24 @@
 
 /** Reversed polynomial. */
 const POLYNOMIAL = 0x82f6_3b78
-const ROUND = 16
+const BYTES_PER_ROUND = 16
 
 /** 16 tables of 256 entries. Table `k` holds the contribution of a byte that is followed by `k` more bytes. */
-const TABLES = tables()
+const TABLES = buildTables()
 
 const NO_WORDS = new Int32Array(0)
 
-function tables(): Int32Array {
-  const table = new Int32Array(256 * ROUND)
+function buildTables(): Int32Array {
+  const table = new Int32Array(256 * BYTES_PER_ROUND)
   for (let byte = 0; byte < 256; byte++) {
     let value = byte
     for (let bit = 0; bit < 8; bit++) value = value & 1 ? (value >>> 1) ^ POLYNOMIAL : value >>> 1
     table[byte] = value
   }
-  for (let k = 1; k < ROUND; k++) {
+  for (let k = 1; k < BYTES_PER_ROUND; k++) {
     for (let byte = 0; byte < 256; byte++) {
-      const before = table[(k - 1) * 256 + byte]!
-      table[k * 256 + byte] = (before >>> 8) ^ table[before & 0xff]!
+      const previous = table[(k - 1) * 256 + byte]!
+      table[k * 256 + byte] = (previous >>> 8) ^ table[previous & 0xff]!
     }
   }
   return table
@@ -37,9 +37,9 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
   // Process single bytes up to the first aligned word.
   while (i < end && ((bytes.byteOffset + i) & 3) !== 0) crc = (crc >>> 8) ^ t[(crc ^ bytes[i++]!) & 0xff]!
   // Without a full round, `i` may not be aligned, and Int32Array would throw.
-  const rounds = ((end - i) >> 2) & ~3
-  const words = rounds === 0 ? NO_WORDS : new Int32Array(bytes.buffer, bytes.byteOffset + i, rounds)
-  for (let w = 0; w < rounds; w += 4) {
+  const wordCount = ((end - i) >> 2) & ~3
+  const words = wordCount === 0 ? NO_WORDS : new Int32Array(bytes.buffer, bytes.byteOffset + i, wordCount)
+  for (let w = 0; w < wordCount; w += 4) {
     const a = crc ^ words[w]!
     const b = words[w + 1]!
     const c = words[w + 2]!
@@ -62,7 +62,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
       t[256 + ((d >>> 16) & 0xff)]! ^
       t[d >>> 24]!
   }
-  for (i += rounds * 4; i < end; i++) crc = (crc >>> 8) ^ t[(crc ^ bytes[i]!) & 0xff]!
+  for (i += wordCount * 4; i < end; i++) crc = (crc >>> 8) ^ t[(crc ^ bytes[i]!) & 0xff]!
   return ~crc >>> 0
 }
 

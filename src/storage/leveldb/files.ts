@@ -7,7 +7,7 @@ import { BLOCK_SIZE, RecordLogReader, type RecordLog } from './record-log.ts'
 export type Pace = (bytes: number) => Promise<void> | void
 
 /** A database file is missing or corrupt. The message includes its path. */
-export class FileDamage extends Error {
+export class CorruptFileError extends Error {
   override readonly name = 'CorruptFileError'
 }
 
@@ -31,8 +31,8 @@ export async function readLiveFiles(directory: string, pace: Pace): Promise<Live
   const manifest = await readCurrent(directory)
   const location = path.join(directory, manifest)
   const log = await readRecordLog(location, Infinity, pace)
-  if (log.damage !== undefined) throw flawed(location, log.damage)
-  const { tables, logNumber, lastSequence } = named(location, () => replayManifest(log.records))
+  if (log.damage !== undefined) throw corruptionError(location, log.damage)
+  const { tables, logNumber, lastSequence } = withFileName(location, () => replayManifest(log.records))
   const files = await readdir(directory)
   const writeAhead = files
     .flatMap((file) => /^(\d+)\.log$/.exec(file)?.[1] ?? [])
@@ -40,7 +40,7 @@ export async function readLiveFiles(directory: string, pace: Pace): Promise<Live
     .filter((number) => number >= logNumber)
     .sort((a, b) => a - b)
   if (logNumber > 0 && writeAhead[0] !== logNumber) {
-    throw new FileDamage(
+    throw new CorruptFileError(
       `${writeAheadPath(directory, logNumber)} is missing: ${manifest} lists it as the current write-ahead file`,
     )
   }
@@ -58,9 +58,9 @@ export function writeAheadPath(directory: string, number: number): string {
 export async function readRecordLog(location: string, keep: number, pace: Pace): Promise<RecordLog> {
   return withFile(location, async (file, size) => {
     const reader = new RecordLogReader(keep)
-    const memory = Buffer.allocUnsafe(Math.min(READ_BYTES, size))
-    for (let offset = 0; offset < size; offset += memory.length) {
-      const bytes = memory.subarray(0, Math.min(memory.length, size - offset))
+    const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size))
+    for (let offset = 0; offset < size; offset += buffer.length) {
+      const bytes = buffer.subarray(0, Math.min(buffer.length, size - offset))
       await pace(bytes.length)
       await readFully(file, bytes, offset)
       for (let block = 0; block < bytes.length; block += BLOCK_SIZE) {
@@ -82,13 +82,13 @@ export async function withFile<T>(
   try {
     file = await open(location, 'r')
   } catch (error) {
-    throw isMissing(error) ? new FileDamage(`${location} is missing`, { cause: error }) : error
+    throw isMissing(error) ? new CorruptFileError(`${location} is missing`, { cause: error }) : error
   }
   try {
     return await use(file, (await file.stat()).size)
   } catch (error) {
     throw error instanceof FormatError
-      ? new FileDamage(`${location}: ${error.message}`, { cause: error })
+      ? new CorruptFileError(`${location}: ${error.message}`, { cause: error })
       : error
   } finally {
     await file.close()
@@ -105,11 +105,11 @@ export async function readFully(file: FileHandle, bytes: Buffer, offset: number)
 }
 
 /** Creates the error for a defect that a crash cannot explain. */
-export function flawed(
+export function corruptionError(
   location: string,
-  flaw: { readonly offset: number; readonly what: string },
-): FileDamage {
-  return new FileDamage(`${location}: ${flaw.what}, at byte ${flaw.offset}`)
+  defect: { readonly offset: number; readonly what: string },
+): CorruptFileError {
+  return new CorruptFileError(`${location}: ${defect.what}, at byte ${defect.offset}`)
 }
 
 async function readCurrent(directory: string): Promise<string> {
@@ -118,19 +118,19 @@ async function readCurrent(directory: string): Promise<string> {
   try {
     text = await readFile(location, 'latin1')
   } catch (error) {
-    throw isMissing(error) ? new FileDamage(`${location} is missing`, { cause: error }) : error
+    throw isMissing(error) ? new CorruptFileError(`${location} is missing`, { cause: error }) : error
   }
   const name = /^(MANIFEST-\d{6,})\n$/.exec(text)?.[1]
-  if (name === undefined) throw new FileDamage(`${location} does not name a MANIFEST file`)
+  if (name === undefined) throw new CorruptFileError(`${location} does not name a MANIFEST file`)
   return name
 }
 
-function named<T>(location: string, run: () => T): T {
+function withFileName<T>(location: string, run: () => T): T {
   try {
     return run()
   } catch (error) {
     throw error instanceof FormatError
-      ? new FileDamage(`${location}: ${error.message}`, { cause: error })
+      ? new CorruptFileError(`${location}: ${error.message}`, { cause: error })
       : error
   }
 }
@@ -179,7 +179,7 @@ export function replayManifest(edits: readonly Buffer[]): Manifest {
   for (const edit of edits) {
     const cursor = new Cursor(edit)
     // When a table moves to another level, the same edit deletes and adds it.
-    const gone: number[] = []
+    const deleted: number[] = []
     const added: TableEntry[] = []
     while (!cursor.done) {
       const tag = cursor.uint()
@@ -195,7 +195,7 @@ export function replayManifest(edits: readonly Buffer[]): Manifest {
         cursor.bytes()
       } else if (tag === Tag.DeletedFile) {
         cursor.uint()
-        gone.push(cursor.uint())
+        deleted.push(cursor.uint())
       } else if (tag === Tag.NewFile) {
         cursor.uint()
         added.push({
@@ -206,7 +206,7 @@ export function replayManifest(edits: readonly Buffer[]): Manifest {
         })
       } else throw new FormatError(`it has an edit with unknown tag ${tag}`)
     }
-    for (const number of gone) tables.delete(number)
+    for (const number of deleted) tables.delete(number)
     for (const table of added) tables.set(table.number, table)
   }
   if (logNumber === undefined || lastSequence === undefined || nextFile === undefined) {

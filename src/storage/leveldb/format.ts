@@ -41,9 +41,9 @@ export class Cursor {
   take(length: number): Buffer {
     const end = this.#position + length
     if (end > this.#bytes.length) throw new FormatError('a string is truncated')
-    const taken = this.#bytes.subarray(this.#position, end)
+    const view = this.#bytes.subarray(this.#position, end)
     this.#position = end
-    return taken
+    return view
   }
 
   /** Returns a view of the next length-prefixed byte string. */

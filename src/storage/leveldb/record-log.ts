@@ -9,7 +9,7 @@ const HEADER_SIZE = 7
 const Fragment = { Zero: 0, Full: 1, First: 2, Middle: 3, Last: 4 } as const
 
 /** A defect in a file, and its offset. */
-export interface Flaw {
+export interface Defect {
   readonly offset: number
   readonly what: string
 }
@@ -19,9 +19,9 @@ export interface RecordLog {
   /** The records in order, each truncated to the requested length. */
   readonly records: readonly Buffer[]
   /** The start of a torn write, which a crash can leave at the end of a file. No complete record follows it. */
-  readonly torn: Flaw | undefined
+  readonly torn: Defect | undefined
   /** A defect that a crash cannot explain, because complete records follow it. */
-  readonly damage: Flaw | undefined
+  readonly damage: Defect | undefined
 }
 
 /**
@@ -35,11 +35,11 @@ export class RecordLogReader {
   readonly #keep: number
   readonly #records: Buffer[] = []
   #offset = 0
-  #flaw: Flaw | undefined
-  #damage: Flaw | undefined
+  #defect: Defect | undefined
+  #damage: Defect | undefined
   /** The fragments of the current record. */
-  #parts: Buffer[] | undefined
-  #partBytes = 0
+  #fragments: Buffer[] | undefined
+  #fragmentBytes = 0
   #recordOffset = 0
 
   /** @param keep the number of bytes to keep from the start of each record */
@@ -51,77 +51,77 @@ export class RecordLogReader {
   block(bytes: Buffer): void {
     let position = 0
     while (position + HEADER_SIZE <= bytes.length) {
-      const length = this.#fragment(bytes, position)
+      const length = this.#readFragment(bytes, position)
       // After a defect, the rest of the block cannot be trusted, because record content could look like a fragment.
       if (length === undefined) break
       position += length
     }
-    if (position + HEADER_SIZE > bytes.length) this.#trailer(bytes, position)
+    if (position + HEADER_SIZE > bytes.length) this.#checkTrailer(bytes, position)
     this.#offset += bytes.length
   }
 
   /** Call this after the last block. */
   finish(): RecordLog {
-    if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record is missing its last fragment')
-    return { records: this.#records, torn: this.#flaw, damage: this.#damage }
+    if (this.#fragments !== undefined) this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
+    return { records: this.#records, torn: this.#defect, damage: this.#damage }
   }
 
   /** Processes the fragment at `position`. Returns its length including the header, or undefined if it is invalid. */
-  #fragment(bytes: Buffer, position: number): number | undefined {
+  #readFragment(bytes: Buffer, position: number): number | undefined {
     const at = this.#offset + position
     const length = bytes.readUInt16LE(position + 4)
     const type = bytes[position + 6]!
     const start = position + HEADER_SIZE
     const end = start + length
-    if (type === Fragment.Zero && length === 0) return this.#flawAt(at, 'zeros where a record should be')
-    if (end > bytes.length) return this.#flawAt(at, 'a record is truncated')
+    if (type === Fragment.Zero && length === 0) return this.#noteDefect(at, 'zeros where a record should be')
+    if (end > bytes.length) return this.#noteDefect(at, 'a record is truncated')
     if (maskedCrc32c(bytes, position + 6, end) !== bytes.readUInt32LE(position)) {
-      return this.#flawAt(at, 'a record has a checksum mismatch')
+      return this.#noteDefect(at, 'a record has a checksum mismatch')
     }
     if (type === Fragment.Full || type === Fragment.First) {
-      if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record is missing its last fragment')
-      if (this.#flaw !== undefined) this.#damage ??= this.#flaw
-      this.#parts = []
-      this.#partBytes = 0
+      if (this.#fragments !== undefined) this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
+      if (this.#defect !== undefined) this.#damage ??= this.#defect
+      this.#fragments = []
+      this.#fragmentBytes = 0
       this.#recordOffset = at
     } else if (type !== Fragment.Middle && type !== Fragment.Last) {
       this.#damage ??= { offset: at, what: `a record has unknown type ${type}` }
       return end - position
     }
-    if (this.#parts === undefined) {
+    if (this.#fragments === undefined) {
       // After a defect, this is the remainder of a record in the torn tail. Otherwise, its first fragment is missing.
-      if (this.#flaw === undefined) this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
+      if (this.#defect === undefined) this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
     } else {
-      this.#append(this.#parts, bytes.subarray(start, end))
-      if (type === Fragment.Full || type === Fragment.Last) this.#complete(this.#parts)
+      this.#append(this.#fragments, bytes.subarray(start, end))
+      if (type === Fragment.Full || type === Fragment.Last) this.#complete(this.#fragments)
     }
     return end - position
   }
 
-  #append(parts: Buffer[], content: Buffer): void {
-    const wanted = content.subarray(0, this.#keep - this.#partBytes)
-    this.#partBytes += wanted.length
+  #append(fragments: Buffer[], content: Buffer): void {
+    const kept = content.subarray(0, this.#keep - this.#fragmentBytes)
+    this.#fragmentBytes += kept.length
     // Copy the bytes, because the block's buffer is reused.
-    parts.push(Buffer.from(wanted))
+    fragments.push(Buffer.from(kept))
   }
 
-  #complete(parts: Buffer[]): void {
-    this.#records.push(Buffer.concat(parts))
-    this.#parts = undefined
+  #complete(fragments: Buffer[]): void {
+    this.#records.push(Buffer.concat(fragments))
+    this.#fragments = undefined
   }
 
   /**
    * Checks a remainder shorter than a header: either zero padding at the end of a full block, or a header truncated
    * by the end of the file.
    */
-  #trailer(bytes: Buffer, position: number): void {
+  #checkTrailer(bytes: Buffer, position: number): void {
     if (position === bytes.length) return
     const isZero = bytes.subarray(position).every((byte) => byte === 0)
-    if (bytes.length < BLOCK_SIZE || !isZero) this.#flawAt(this.#offset + position, 'a record is truncated')
+    if (bytes.length < BLOCK_SIZE || !isZero) this.#noteDefect(this.#offset + position, 'a record is truncated')
   }
 
-  #flawAt(offset: number, what: string): undefined {
-    this.#flaw ??= { offset, what }
-    this.#parts = undefined
+  #noteDefect(offset: number, what: string): undefined {
+    this.#defect ??= { offset, what }
+    this.#fragments = undefined
   }
 }

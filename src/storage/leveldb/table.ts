@@ -14,7 +14,7 @@ const BlockType = { Plain: 0, Snappy: 1 } as const
 const READ_BYTES = 1024 * 1024
 
 /** The position of a block. The size does not include the trailer. */
-interface Handle {
+interface BlockHandle {
   readonly offset: number
   readonly size: number
 }
@@ -22,14 +22,14 @@ interface Handle {
 /**
  * Reads a range of the file. The bytes are valid until the next call. Throws FormatError if the file is too short.
  */
-export type ReadPart = (offset: number, length: number) => Promise<Buffer>
+export type ReadRange = (offset: number, length: number) => Promise<Buffer>
 
 /**
  * Verifies an entire table: its size, its footer and every block's checksum. Also checks that there are no gaps
  * between blocks, and that the first and last keys (including their sequence numbers) match the MANIFEST. Throws
  * FormatError.
  */
-export async function verifyTable(read: ReadPart, size: number, entry: TableEntry): Promise<void> {
+export async function verifyTable(read: ReadRange, size: number, entry: TableEntry): Promise<void> {
   if (size !== entry.size) throw new FormatError(`it is ${size} bytes long instead of ${entry.size}`)
   if (size < FOOTER_SIZE) throw new FormatError('it is too short to be a table')
   const { metaindex, index } = footerOf(await read(size - FOOTER_SIZE, FOOTER_SIZE))
@@ -56,7 +56,7 @@ export async function verifyTable(read: ReadPart, size: number, entry: TableEntr
   }
 }
 
-function footerOf(footer: Buffer): { metaindex: Handle; index: Handle } {
+function footerOf(footer: Buffer): { metaindex: BlockHandle; index: BlockHandle } {
   if (footer.readBigUInt64LE(FOOTER_SIZE - 8) !== MAGIC)
     throw new FormatError('its footer is invalid')
   const cursor = new Cursor(footer.subarray(0, FOOTER_SIZE - 8))
@@ -68,19 +68,19 @@ function footerOf(footer: Buffer): { metaindex: Handle; index: Handle } {
   return { metaindex, index }
 }
 
-function handleOf(cursor: Cursor): Handle {
+function handleOf(cursor: Cursor): BlockHandle {
   return { offset: cursor.uint(), size: cursor.uint() }
 }
 
-function endOf(block: Handle): number {
+function endOf(block: BlockHandle): number {
   return block.offset + block.size + TRAILER_SIZE
 }
 
-function assertEnd(block: Handle, end: number, name: string): void {
+function assertEnd(block: BlockHandle, end: number, name: string): void {
   if (endOf(block) !== end) throw new FormatError(`its ${name} block is at the wrong offset`)
 }
 
-async function readBlock(read: ReadPart, block: Handle): Promise<Buffer> {
+async function readBlock(read: ReadRange, block: BlockHandle): Promise<Buffer> {
   const raw = await read(block.offset, block.size + TRAILER_SIZE)
   checkBlock(raw, block.offset)
   return raw
@@ -100,11 +100,11 @@ function checkBlock(raw: Buffer, offset: number): void {
 
 function contentOf(raw: Buffer): Buffer {
   const content = raw.subarray(0, raw.length - TRAILER_SIZE)
-  return raw[content.length] === BlockType.Snappy ? expandSnappy(content) : content
+  return raw[content.length] === BlockType.Snappy ? decompressSnappy(content) : content
 }
 
 /** Decodes an index or metaindex block, whose values are the positions of other blocks. */
-function handlesOf(content: Buffer): Handle[] {
+function handlesOf(content: Buffer): BlockHandle[] {
   return [...entriesOf(content)].map(({ value }) => handleOf(new Cursor(value)))
 }
 
@@ -135,35 +135,35 @@ function lastKey(content: Buffer): Buffer {
   return key
 }
 
-function assertKey(found: Buffer, named: Buffer, which: string): void {
-  if (!found.equals(named)) throw new FormatError(`its ${which} key does not match MANIFEST`)
+function assertKey(found: Buffer, expected: Buffer, which: string): void {
+  if (!found.equals(expected)) throw new FormatError(`its ${which} key does not match MANIFEST`)
 }
 
 /** Groups consecutive blocks so that each group takes a single read. */
-function* runsOf(blocks: readonly Handle[]): Generator<[Handle, ...Handle[]]> {
-  let run: Handle[] = []
+function* runsOf(blocks: readonly BlockHandle[]): Generator<[BlockHandle, ...BlockHandle[]]> {
+  let run: BlockHandle[] = []
   for (const block of blocks) {
     const [first] = run
     if (first !== undefined && endOf(block) - first.offset > READ_BYTES) {
-      yield run as [Handle, ...Handle[]]
+      yield run as [BlockHandle, ...BlockHandle[]]
       run = []
     }
     run.push(block)
   }
-  if (run.length > 0) yield run as [Handle, ...Handle[]]
+  if (run.length > 0) yield run as [BlockHandle, ...BlockHandle[]]
 }
 
 /** The maximum compression ratio: a three-byte element can copy up to 64 bytes. */
-const LARGEST_RATIO = 22
+const MAX_COMPRESSION_RATIO = 22
 
 /**
  * Decompresses a Snappy block (google/snappy, format_description.txt). Throws FormatError if it is invalid. Speed
  * does not matter, because only the indexes and the first and last block of each table are decompressed here.
  */
-export function expandSnappy(compressed: Buffer): Buffer {
+export function decompressSnappy(compressed: Buffer): Buffer {
   const cursor = new Cursor(compressed)
   const length = cursor.uint()
-  if (length > compressed.length * LARGEST_RATIO)
+  if (length > compressed.length * MAX_COMPRESSION_RATIO)
     throw new FormatError(`a block has an implausible declared length of ${length} bytes`)
   const output = Buffer.allocUnsafe(length)
   let position = 0
@@ -192,13 +192,13 @@ function elementOf(tag: number, cursor: Cursor): { length: number; offset: numbe
   const high = tag >>> 2
   switch (tag & 3) {
     case 0:
-      return { length: 1 + (high < 60 ? high : little(cursor.take(high - 59))), offset: 0 }
+      return { length: 1 + (high < 60 ? high : readLittleEndian(cursor.take(high - 59))), offset: 0 }
     case 1:
       return copyOf(4 + (high & 7), ((tag >>> 5) << 8) | cursor.take(1)[0]!)
     case 2:
-      return copyOf(1 + high, little(cursor.take(2)))
+      return copyOf(1 + high, readLittleEndian(cursor.take(2)))
     default:
-      return copyOf(1 + high, little(cursor.take(4)))
+      return copyOf(1 + high, readLittleEndian(cursor.take(4)))
   }
 }
 
@@ -207,6 +207,6 @@ function copyOf(length: number, offset: number): { length: number; offset: numbe
   return { length, offset }
 }
 
-function little(bytes: Buffer): number {
+function readLittleEndian(bytes: Buffer): number {
   return bytes.readUIntLE(0, bytes.length)
 }

@@ -1,7 +1,7 @@
 import * as path from 'node:path'
 import {
-  FileDamage,
-  flawed,
+  CorruptFileError,
+  corruptionError,
   readFully,
   readLiveFiles,
   readRecordLog,
@@ -17,20 +17,20 @@ export interface VerifyOptions {
   /** Throttles reading. Default: full speed. */
   readonly pace?: Pace
   /** Called periodically with the number of bytes verified so far, and the total. */
-  readonly progress?: (bytes: number, ofBytes: number) => void
+  readonly progress?: (bytes: number, totalBytes: number) => void
 }
 
 /** The number of files and bytes that were verified. */
-export interface Verified {
+export interface VerifyResult {
   readonly files: number
   readonly bytes: number
 }
 
 /** A batch starts with its sequence number (8 bytes) and its change count (4). */
-const BATCH_HEAD = 12
+const BATCH_HEADER_BYTES = 12
 
 /** The maximum number of attempts to read files that are being modified concurrently. */
-const ATTEMPTS = 5
+const MAX_ATTEMPTS = 5
 
 /**
  * Verifies every file of a LevelDB database: CURRENT, MANIFEST, every block of every table, and the write-ahead
@@ -40,21 +40,21 @@ const ATTEMPTS = 5
  * LevelDB may have the database open concurrently, so a corrupt file only counts if it is still part of the database
  * afterward. Throws CorruptFileError, naming the file, and rethrows read errors.
  */
-export async function verifyDatabase(directory: string, options: VerifyOptions = {}): Promise<Verified> {
-  const check = new Check(directory, options)
-  const live = await check.live()
-  await check.tables([...live.tables.values()])
-  await check.writeAhead()
-  return check.done
+export async function verifyDatabase(directory: string, options: VerifyOptions = {}): Promise<VerifyResult> {
+  const verifier = new DatabaseVerifier(directory, options)
+  const live = await verifier.live()
+  await verifier.tables([...live.tables.values()])
+  await verifier.writeAhead()
+  return verifier.done
 }
 
-class Check {
+class DatabaseVerifier {
   readonly #directory: string
   readonly #progress: NonNullable<VerifyOptions['progress']>
   readonly #pace: Pace
   #files = 0
   #bytes = 0
-  #ofBytes = 0
+  #totalBytes = 0
 
   constructor(directory: string, options: VerifyOptions) {
     this.#directory = directory
@@ -62,30 +62,30 @@ class Check {
     this.#pace = async (bytes) => {
       await options.pace?.(bytes)
       this.#bytes += bytes
-      this.#progress(Math.min(this.#bytes, this.#ofBytes), this.#ofBytes)
+      this.#progress(Math.min(this.#bytes, this.#totalBytes), this.#totalBytes)
     }
   }
 
-  get done(): Verified {
+  get done(): VerifyResult {
     return { files: this.#files, bytes: this.#bytes }
   }
 
   /** The files in use. */
   async live(): Promise<LiveFiles> {
-    return this.#settled(() => readLiveFiles(this.#directory, this.#pace))
+    return this.#retryUntilStable(() => readLiveFiles(this.#directory, this.#pace))
   }
 
   async tables(tables: readonly TableEntry[]): Promise<void> {
     this.#files += 2 // CURRENT and MANIFEST
-    this.#ofBytes = tables.reduce((sum, { size }) => sum + size, this.#bytes)
-    let memory = Buffer.allocUnsafe(0)
+    this.#totalBytes = tables.reduce((sum, { size }) => sum + size, this.#bytes)
+    let buffer = Buffer.allocUnsafe(0)
     for (const entry of tables) {
       try {
         await withFile(this.#tablePath(entry), (file, size) =>
           verifyTable(
             async (offset, length) => {
-              if (memory.length < length) memory = Buffer.allocUnsafe(length)
-              const part = memory.subarray(0, length)
+              if (buffer.length < length) buffer = Buffer.allocUnsafe(length)
+              const part = buffer.subarray(0, length)
               await this.#pace(length)
               await readFully(file, part, offset)
               return part
@@ -96,37 +96,37 @@ class Check {
         )
         this.#files++
       } catch (error) {
-        if (!(error instanceof FileDamage)) throw error
-        const now = await this.live()
-        if (now.tables.has(entry.number)) throw error
+        if (!(error instanceof CorruptFileError)) throw error
+        const current = await this.live()
+        if (current.tables.has(entry.number)) throw error
         // A compaction has replaced this table. The next check reads the new ones.
       }
     }
   }
 
   async writeAhead(): Promise<void> {
-    await this.#settled(async () => {
+    await this.#retryUntilStable(async () => {
       const { writeAhead, lastSequence } = await this.live()
       // The first batch may start before the end of the tables, but not after it. The remaining batches must be
       // contiguous.
       let next: number | undefined
-      let torn: FileDamage | undefined
+      let torn: CorruptFileError | undefined
       for (const number of writeAhead) {
         const location = writeAheadPath(this.#directory, number)
-        const log = await readRecordLog(location, BATCH_HEAD, this.#pace)
-        if (log.damage !== undefined) throw flawed(location, log.damage)
+        const log = await readRecordLog(location, BATCH_HEADER_BYTES, this.#pace)
+        if (log.damage !== undefined) throw corruptionError(location, log.damage)
         for (const record of log.records) {
           if (torn !== undefined) throw torn
-          if (record.length < BATCH_HEAD) throw new FileDamage(`${location}: a batch is too short`)
+          if (record.length < BATCH_HEADER_BYTES) throw new CorruptFileError(`${location}: a batch is too short`)
           const sequence = Number(record.readBigUInt64LE(0))
           if (next === undefined ? sequence > lastSequence + 1 : sequence !== next) {
-            throw new FileDamage(
+            throw new CorruptFileError(
               `${location}: expected sequence number ${next ?? lastSequence + 1}, but found ${sequence}`,
             )
           }
           next = sequence + record.readUInt32LE(8)
         }
-        if (log.torn !== undefined) torn = flawed(location, log.torn)
+        if (log.torn !== undefined) torn = corruptionError(location, log.torn)
         this.#files++
       }
     })
@@ -139,15 +139,15 @@ class Check {
   /**
    * Retries `read` while it finds corruption, until it fails the same way twice in a row or reaches `MAX_ATTEMPTS`.
    */
-  async #settled<T>(look: () => Promise<T>): Promise<T> {
-    let before: string | undefined
+  async #retryUntilStable<T>(read: () => Promise<T>): Promise<T> {
+    let previousMessage: string | undefined
     for (let attempt = 1; ; attempt++) {
       try {
-        return await look()
+        return await read()
       } catch (error) {
-        if (!(error instanceof FileDamage)) throw error
-        if (error.message === before || attempt === ATTEMPTS) throw error
-        before = error.message
+        if (!(error instanceof CorruptFileError)) throw error
+        if (error.message === previousMessage || attempt === MAX_ATTEMPTS) throw error
+        previousMessage = error.message
       }
     }
   }

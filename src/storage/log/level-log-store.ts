@@ -18,7 +18,7 @@ import {
 import type { LogState } from '../../wire/log-state.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch } from '../disk.ts'
-import { CutPoints, keysBetween, nextPiece, type CutPiece } from './log-cutting.ts'
+import { TrimPoints, keysBetween, nextTrimBatch, type TrimBatch } from './log-cutting.ts'
 import { readEntries, firstRows } from './log-reading.ts'
 import {
   ENTRY_KEYS,
@@ -27,12 +27,12 @@ import {
   readState,
   recordsBackFrom,
   stateRecord,
-  opened,
-  sealed,
+  stripChecksum,
+  addChecksum,
 } from './log-records.ts'
 import { scanLog } from './log-recovery.ts'
 import type { LogStore, OpenLogOptions, RecoveredLog } from './log-store.ts'
-import { contradiction, sameHardState, type Mark } from './mark.ts'
+import { describeMismatch, sameHardState, type Mark } from './mark.ts'
 import { assertChained, mergeWrites } from './merge-writes.ts'
 
 /**
@@ -68,16 +68,16 @@ export class LevelLogStore implements LogStore {
   /** The indexes of the configuration entries, in order. */
   #configurations: LogIndex[] = []
   #appending = false
-  #underWay = Promise.resolve()
+  #pendingAppend = Promise.resolve()
   #failure: Error | undefined
-  #cutPoints = new CutPoints()
+  #trimPoints = new TrimPoints()
   /** The position to trim the log to, or undefined if there is nothing left to trim. */
-  #cutTarget: LogPosition | undefined
+  #trimTarget: LogPosition | undefined
   /** The records that the next append deletes. */
-  #piece: CutPiece | undefined
-  #preparing = false
+  #trimBatch: TrimBatch | undefined
+  #preparingTrim = false
   /** Bytes trimmed since LevelDB was last told to reclaim space. */
-  #goneBytes = 0
+  #trimmedBytes = 0
   #reclaiming = false
   /**
    * Incremented before and after each truncation. If it is even and unchanged across a read, no truncation
@@ -124,12 +124,12 @@ export class LevelLogStore implements LogStore {
     if (this.#mark.newest === undefined) {
       throw damaged(`The mark in ${this.#path} is missing, or corrupt in both slots`)
     }
-    const wrong = contradiction(state, this.#mark.newest)
-    if (wrong !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${wrong}`)
-    this.#cutPoints = new CutPoints(options.cutStepBytes)
+    const mismatch = describeMismatch(state, this.#mark.newest)
+    if (mismatch !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${mismatch}`)
+    this.#trimPoints = new TrimPoints(options.cutStepBytes)
     const found = await scanLog(this.#database, this.#path, state, {
       ...options,
-      recordRead: (last, bytes) => this.#cutPoints.added(last, bytes),
+      onRecord: (last, bytes) => this.#trimPoints.added(last, bytes),
     })
     this.#state = state
     this.#configurations = found.configurations.map(({ index }) => index)
@@ -143,18 +143,18 @@ export class LevelLogStore implements LogStore {
   }
 
   async append(writes: readonly Write[], held?: HeldChanges): Promise<void> {
-    const state = this.#openState()
+    const state = this.#requireState()
     if (this.#appending) throw new BrokenInvariantError('Only one append may be in progress at a time')
     if (this.#failure !== undefined) throw this.#failure
     const { hardState, reset, entries } = mergeWrites(writes, state.boundary.index, state.lastIndex)
-    const nothing = entries.length === 0 && hardState === undefined && reset === undefined
-    if (nothing && this.#piece === undefined && held === undefined) return
+    const isEmpty = entries.length === 0 && hardState === undefined && reset === undefined
+    if (isEmpty && this.#trimBatch === undefined && held === undefined) return
     this.#appending = true
     const work =
       reset === undefined
         ? this.#write(state, hardState ?? state, entries, held)
         : this.#reset(state, hardState ?? state, reset)
-    this.#underWay = work.catch(() => {})
+    this.#pendingAppend = work.catch(() => {})
     try {
       await work
     } catch (error) {
@@ -171,7 +171,7 @@ export class LevelLogStore implements LogStore {
     upTo: LogIndex,
     maxBytes: number,
   ): Promise<{ previous: LogPosition; entries: LogEntry[] }> {
-    const { boundary, lastIndex } = this.#openState()
+    const { boundary, lastIndex } = this.#requireState()
     if (from < 1) throw new BrokenInvariantError(`Entry ${from} was requested, but log indexes start at 1`)
     const truncations = this.#truncations
     const last = Math.min(upTo, lastIndex)
@@ -181,9 +181,9 @@ export class LevelLogStore implements LogStore {
       } catch (error) {
         if (truncations === this.#truncations && truncations % 2 === 0) {
           // The entry before `from` may have just been trimmed.
-          if (boundary === this.#openState().boundary && (this.#piece === undefined || !this.#appending))
+          if (boundary === this.#requireState().boundary && (this.#trimBatch === undefined || !this.#appending))
             throw error
-          await this.#underWay
+          await this.#pendingAppend
           return this.read(from, upTo, maxBytes)
         }
       }
@@ -192,25 +192,25 @@ export class LevelLogStore implements LogStore {
   }
 
   get batchNumber(): number {
-    return this.#openState().batchNumber
+    return this.#requireState().batchNumber
   }
 
   get bytes(): number {
-    return this.#cutPoints.bytes
+    return this.#trimPoints.bytes
   }
 
-  cutPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined {
-    return this.#cutPoints.find(upTo, keepBytes)
+  trimPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined {
+    return this.#trimPoints.find(upTo, keepBytes)
   }
 
-  cut(upTo: LogPosition): void {
-    if (upTo.index <= (this.#cutTarget?.index ?? this.#openState().boundary.index)) return
-    this.#cutTarget = upTo
-    this.#prepareCut()
+  trim(upTo: LogPosition): void {
+    if (upTo.index <= (this.#trimTarget?.index ?? this.#requireState().boundary.index)) return
+    this.#trimTarget = upTo
+    this.#prepareTrim()
   }
 
-  get cutReady(): boolean {
-    return this.#piece !== undefined
+  get trimReady(): boolean {
+    return this.#trimBatch !== undefined
   }
 
   async close(): Promise<void> {
@@ -219,22 +219,22 @@ export class LevelLogStore implements LogStore {
   }
 
   /** Finds the next batch to trim, in the background. */
-  #prepareCut(): void {
-    const { boundary } = this.#openState()
-    const target = this.#cutTarget
-    if (this.#preparing || this.#piece !== undefined || target === undefined) return
-    const places = this.#cutPoints.next(target.index)
-    if (places.length === 0) {
-      this.#cutTarget = undefined
+  #prepareTrim(): void {
+    const { boundary } = this.#requireState()
+    const target = this.#trimTarget
+    if (this.#preparingTrim || this.#trimBatch !== undefined || target === undefined) return
+    const candidates = this.#trimPoints.next(target.index)
+    if (candidates.length === 0) {
+      this.#trimTarget = undefined
       return
     }
-    this.#preparing = true
-    nextPiece(this.#database, boundary.index + 1, places).then(
-      (piece) => {
-        this.#preparing = false
+    this.#preparingTrim = true
+    nextTrimBatch(this.#database, boundary.index + 1, candidates).then(
+      (trimBatch) => {
+        this.#preparingTrim = false
         // The log may have been reset in the meantime.
-        if (boundary === this.#openState().boundary) this.#piece = piece
-        else this.#prepareCut()
+        if (boundary === this.#requireState().boundary) this.#trimBatch = trimBatch
+        else this.#prepareTrim()
       },
       (error: unknown) => {
         this.#failure = error instanceof Error ? error : new Error(String(error))
@@ -249,17 +249,17 @@ export class LevelLogStore implements LogStore {
     held: HeldChanges | undefined,
   ): Promise<void> {
     const [first] = entries
-    const piece = this.#piece
-    const boundary = piece?.boundary ?? state.boundary
+    const trimBatch = this.#trimBatch
+    const boundary = trimBatch?.boundary ?? state.boundary
     const truncates = first !== undefined && first.index <= state.lastIndex
     const batch = this.#database.batch()
-    let before = state.lastChecksum
+    let previousChecksum = state.lastChecksum
     if (truncates) {
       this.#truncations++
-      before = await this.#truncate(batch, first.index, state.boundary)
+      previousChecksum = await this.#truncate(batch, first.index, state.boundary)
     }
-    if (first !== undefined) assertChained(first, before)
-    for (const key of piece?.keys ?? []) batch.del(key)
+    if (first !== undefined) assertChained(first, previousChecksum)
+    for (const key of trimBatch?.keys ?? []) batch.del(key)
     const bytes = putEntries(batch, entries)
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
@@ -280,24 +280,24 @@ export class LevelLogStore implements LogStore {
     await this.#commit(batch, state, next)
     this.#configurations = configurations
     if (truncates) {
-      this.#cutPoints.truncated(first.index)
+      this.#trimPoints.truncated(first.index)
       this.#truncations++
     }
-    if (last !== undefined) this.#cutPoints.added(last, bytes)
-    if (piece !== undefined) {
-      this.#piece = undefined
-      this.#cutOff(boundary.index)
-      this.#prepareCut()
+    if (last !== undefined) this.#trimPoints.added(last, bytes)
+    if (trimBatch !== undefined) {
+      this.#trimBatch = undefined
+      this.#recordTrim(boundary.index)
+      this.#prepareTrim()
     }
   }
 
   /** Records that the entries up to `upTo` have been trimmed. */
-  #cutOff(upTo: LogIndex): void {
-    const before = this.#cutPoints.bytes
-    this.#cutPoints.cut(upTo)
-    this.#goneBytes += before - this.#cutPoints.bytes
-    if (this.#goneBytes < RECLAIM_BYTES || this.#reclaiming) return
-    this.#goneBytes = 0
+  #recordTrim(upTo: LogIndex): void {
+    const bytesBefore = this.#trimPoints.bytes
+    this.#trimPoints.trimmed(upTo)
+    this.#trimmedBytes += bytesBefore - this.#trimPoints.bytes
+    if (this.#trimmedBytes < RECLAIM_BYTES || this.#reclaiming) return
+    this.#trimmedBytes = 0
     this.#reclaiming = true
     const done = (): void => {
       this.#reclaiming = false
@@ -325,9 +325,9 @@ export class LevelLogStore implements LogStore {
     }
     this.#truncations++
     const batch = this.#database.batch()
-    const gone = await keysBetween(this.#database, 1, keepSuffix ? boundary.index : Number.MAX_SAFE_INTEGER)
-    for (const key of gone) batch.del(key)
-    if (keepSuffix) await this.#keepRest(batch, boundary)
+    const obsoleteKeys = await keysBetween(this.#database, 1, keepSuffix ? boundary.index : Number.MAX_SAFE_INTEGER)
+    for (const key of obsoleteKeys) batch.del(key)
+    if (keepSuffix) await this.#keepSuffix(batch, boundary)
     const kept = this.#configurations.filter((index) => index <= boundary.index || keepSuffix)
     await this.#commit(batch, state, {
       ...state,
@@ -343,19 +343,19 @@ export class LevelLogStore implements LogStore {
       boundary,
     })
     this.#configurations = kept
-    this.#piece = this.#cutTarget = undefined
-    this.#cutOff(boundary.index)
-    if (!keepSuffix) this.#cutPoints.truncated(0)
+    this.#trimBatch = this.#trimTarget = undefined
+    this.#recordTrim(boundary.index)
+    if (!keepSuffix) this.#trimPoints.truncated(0)
     this.#truncations++
   }
 
   /** Splits the record that contains the boundary, moving the entries after the boundary into their own record. */
-  async #keepRest(batch: DatabaseBatch, boundary: LogPosition): Promise<void> {
+  async #keepSuffix(batch: DatabaseBatch, boundary: LogPosition): Promise<void> {
     const [record] = await firstRows(this.#database, recordsBackFrom(boundary.index), 1)
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
     const at = entries.findIndex(({ index }) => index === boundary.index)
-    const held = entries[at]
-    if (held === undefined || held.term !== boundary.term || held.checksum !== boundary.checksum) {
+    const boundaryEntry = entries[at]
+    if (boundaryEntry === undefined || boundaryEntry.term !== boundary.term || boundaryEntry.checksum !== boundary.checksum) {
       throw damaged(`The log in ${this.#path}: entry ${boundary.index} does not match the snapshot`)
     }
     const rest = entries.slice(at + 1)
@@ -372,7 +372,7 @@ export class LevelLogStore implements LogStore {
       for (;;) {
         const records = await iterator.nextv(1000)
         if (records.length === 0) break
-        for (const [later] of records) batch.del(later)
+        for (const [laterKey] of records) batch.del(laterKey)
       }
     } finally {
       await iterator.close()
@@ -380,12 +380,12 @@ export class LevelLogStore implements LogStore {
     if (from - 1 === boundary.index) return boundary.checksum
     const [record] = await firstRows(this.#database, recordsBackFrom(from - 1), 1)
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
-    const staying = entries.filter((entry) => entry.index < from)
-    const last = staying[staying.length - 1]
+    const remaining = entries.filter((entry) => entry.index < from)
+    const last = remaining[remaining.length - 1]
     if (record === undefined || last?.index !== from - 1) {
       throw damaged(`The log in ${this.#path}: entry ${from - 1} is missing`)
     }
-    if (staying.length < entries.length) batch.put(record[0], concatEntries(staying))
+    if (remaining.length < entries.length) batch.put(record[0], concatEntries(remaining))
     return last.checksum
   }
 
@@ -398,7 +398,7 @@ export class LevelLogStore implements LogStore {
     return [...this.#configurations.filter((index) => index < first.index), ...added]
   }
 
-  #openState(): LogState {
+  #requireState(): LogState {
     if (this.#state === undefined) throw new BrokenInvariantError('The log is not open')
     return this.#state
   }
@@ -421,7 +421,7 @@ function writeHeld(batch: DatabaseBatch, held: HeldChanges | undefined, count: n
   const { added, removed } = held
   for (const id of removed) batch.del(heldKey(id))
   if (added === undefined) return count - removed.length
-  batch.put(heldKey(added.id), sealed(encodeHeldWrites(added.writes)))
+  batch.put(heldKey(added.id), addChecksum(encodeHeldWrites(added.writes)))
   return count + 1 - removed.length
 }
 
@@ -436,7 +436,7 @@ async function readHeld(database: Database, path: string, count: number): Promis
     for (;;) {
       const page = await iterator.nextv(1000)
       if (page.length === 0) break
-      for (const [key, value] of page) found.push(decoded(path, key, value))
+      for (const [key, value] of page) found.push(decodeHeldRecord(path, key, value))
     }
   } finally {
     await iterator.close()
@@ -447,8 +447,8 @@ async function readHeld(database: Database, path: string, count: number): Promis
   )
 }
 
-function decoded(path: string, key: Uint8Array, value: Uint8Array): HeldRecord {
-  const encoded = opened(value)
+function decodeHeldRecord(path: string, key: Uint8Array, value: Uint8Array): HeldRecord {
+  const encoded = stripChecksum(value)
   if (encoded === undefined)
     throw damaged(`The log in ${path}: a record of held writes has a checksum mismatch`)
   const id = Buffer.from(key).readUIntBE(HELD_KEYS.gte.length, ID_BYTES)

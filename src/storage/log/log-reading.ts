@@ -8,7 +8,7 @@ import { indexKey, indexOfKey, recordsBackFrom } from './log-records.ts'
 import { positionOf } from './merge-writes.ts'
 
 /** A range of entries to read: as many as fit in `maxBytes`, but at least one. */
-export interface Wanted {
+export interface EntryRange {
   readonly from: LogIndex
   readonly upTo: LogIndex
   readonly maxBytes: number
@@ -23,39 +23,39 @@ export async function readEntries(
   database: Database,
   path: string,
   boundary: LogPosition,
-  wanted: Wanted,
+  request: EntryRange,
 ): Promise<{ previous: LogPosition; entries: LogEntry[] }> {
-  if (wanted.from <= boundary.index) {
+  if (request.from <= boundary.index) {
     throw new BrokenInvariantError(
-      `Entry ${wanted.from} was requested, but the log starts after entry ${boundary.index}`,
+      `Entry ${request.from} was requested, but the log starts after entry ${boundary.index}`,
     )
   }
-  const reading = new Reading(path, wanted)
+  const collector = new EntryCollector(path, request)
   let previous = boundary
-  if (wanted.from - 1 > boundary.index) {
-    const first = await recordBefore(database, path, boundary, wanted.from)
-    reading.record(first.key, first.bytes, first.index, first.checksum)
-    previous = reading.before ?? reading.missing(wanted.from - 1)
+  if (request.from - 1 > boundary.index) {
+    const first = await recordBefore(database, path, boundary, request.from)
+    collector.addRecord(first.key, first.bytes, first.index, first.checksum)
+    previous = collector.before ?? collector.throwMissing(request.from - 1)
   } else {
-    reading.last = boundary
+    collector.last = boundary
   }
-  const iterator = database.iterator({ gte: indexKey(reading.last.index + 1), lte: indexKey(wanted.upTo) })
+  const iterator = database.iterator({ gte: indexKey(collector.last.index + 1), lte: indexKey(request.upTo) })
   try {
-    for (let count = 4; !reading.full; count = Math.min(count * 2, 256)) {
+    for (let count = 4; !collector.full; count = Math.min(count * 2, 256)) {
       const records = await iterator.nextv(count)
-      if (records.length === 0) return reading.missing(reading.last.index + 1)
+      if (records.length === 0) return collector.throwMissing(collector.last.index + 1)
       for (const [key, bytes] of records) {
-        if (reading.full) break
-        reading.record(key, bytes, reading.last.index + 1, reading.last.checksum)
+        if (collector.full) break
+        collector.addRecord(key, bytes, collector.last.index + 1, collector.last.checksum)
       }
     }
   } finally {
     await iterator.close()
   }
-  return { previous, entries: reading.entries }
+  return { previous, entries: collector.entries }
 }
 
-class Reading {
+class EntryCollector {
   readonly entries: LogEntry[] = []
   /** The entry before the first requested one, once it has been read. */
   before: LogPosition | undefined
@@ -63,20 +63,20 @@ class Reading {
   last: LogPosition = { index: 0, term: 0, checksum: 0 }
   full = false
   readonly #path: string
-  readonly #wanted: Wanted
+  readonly #request: EntryRange
   #bytes = 0
 
-  constructor(path: string, wanted: Wanted) {
+  constructor(path: string, request: EntryRange) {
     this.#path = path
-    this.#wanted = wanted
+    this.#request = request
   }
 
   /**
    * Collects the requested entries from the record that starts at entry `index`. `seed` is the previous entry's
    * checksum.
    */
-  record(key: Uint8Array, bytes: Uint8Array, index: LogIndex, seed: number): void {
-    if (indexOfKey(key) !== index) this.missing(index)
+  addRecord(key: Uint8Array, bytes: Uint8Array, index: LogIndex, seed: number): void {
+    if (indexOfKey(key) !== index) this.throwMissing(index)
     let entries
     try {
       entries = decodeEntries(bytes, seed)
@@ -87,17 +87,17 @@ class Reading {
         error,
       )
     }
-    if (entries[0]?.index !== index) this.missing(index)
-    for (const entry of entries) this.#take(entry)
+    if (entries[0]?.index !== index) this.throwMissing(index)
+    for (const entry of entries) this.#addEntry(entry)
     this.last = positionOf(entries[entries.length - 1]!)
   }
 
-  missing(index: LogIndex): never {
+  throwMissing(index: LogIndex): never {
     throw damaged(`The log in ${this.#path}: entry ${index} is missing`)
   }
 
-  #take(entry: LogEntry): void {
-    const { from, upTo, maxBytes } = this.#wanted
+  #addEntry(entry: LogEntry): void {
+    const { from, upTo, maxBytes } = this.#request
     if (entry.index === from - 1) this.before = positionOf(entry)
     if (this.full || entry.index < from) return
     if (this.entries.length > 0 && this.#bytes + entry.size > maxBytes) {

@@ -45,11 +45,11 @@ export function recordsBackFrom(index: LogIndex): DatabaseRange {
 
 /** Encodes the log's state record as a key and a value. */
 export function stateRecord(state: LogState): [Uint8Array, Uint8Array] {
-  return [STATE_KEY, sealed(encodeLogState(state))]
+  return [STATE_KEY, addChecksum(encodeLogState(state))]
 }
 
 /** Prefixes a record with its CRC32. */
-export function sealed(encoded: Uint8Array): Uint8Array {
+export function addChecksum(encoded: Uint8Array): Uint8Array {
   const value = Buffer.allocUnsafe(4 + encoded.length)
   value.writeUInt32LE(crc32(encoded), 0)
   value.set(encoded, 4)
@@ -57,7 +57,7 @@ export function sealed(encoded: Uint8Array): Uint8Array {
 }
 
 /** Verifies and strips a record's CRC32. Returns undefined on a mismatch. */
-export function opened(value: Uint8Array): Uint8Array | undefined {
+export function stripChecksum(value: Uint8Array): Uint8Array | undefined {
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.length)
   const encoded = bytes.subarray(4)
   return bytes.length < 4 || bytes.readUInt32LE(0) !== crc32(encoded) ? undefined : encoded
@@ -67,7 +67,7 @@ export function opened(value: Uint8Array): Uint8Array | undefined {
 export function readState(database: Database, path: string): LogState | undefined {
   const value = database.getSync(STATE_KEY)
   if (value === undefined) return undefined
-  const encoded = opened(value)
+  const encoded = stripChecksum(value)
   if (encoded === undefined) throw damaged(`The log in ${path}: the checksum of its state record does not match`)
   return decodeLogState(encoded)
 }

@@ -1,5 +1,5 @@
 import { WrongDirectoryError } from '../../errors.ts'
-import type { PlacedConfiguration } from '../../raft/configuration.ts'
+import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import { type LogEntry, type LogIndex, type LogPosition, type Term, EntryKind } from '../../raft/types.ts'
 import { decodeFeatureLevel } from '../../kv/feature-level.ts'
 import { configurationIn } from '../../wire/configuration.ts'
@@ -21,7 +21,7 @@ interface KeptRecord {
 
 export interface ScanOptions extends OpenLogOptions {
   /** Called for each record with its last entry and its length in bytes. */
-  readonly recordRead?: (last: LogPosition, bytes: number) => void
+  readonly onRecord?: (last: LogPosition, bytes: number) => void
 }
 
 /** The result of scanning the entire log. */
@@ -38,26 +38,26 @@ export async function scanLog(
   state: LogState,
   options: ScanOptions,
 ): Promise<LogScan> {
-  const scan = new Scan(path, state, options)
+  const scanner = new LogScanner(path, state, options)
   const iterator = database.iterator(ENTRY_KEYS)
   try {
     for (;;) {
       const records = await iterator.nextv(1000)
       if (records.length === 0) break
-      for (const [key, bytes] of records) scan.record(key, bytes)
-      options.progress?.(scan.last.index - state.boundary.index, state.lastIndex - state.boundary.index)
+      for (const [key, bytes] of records) scanner.addRecord(key, bytes)
+      options.progress?.(scanner.last.index - state.boundary.index, state.lastIndex - state.boundary.index)
     }
   } finally {
     await iterator.close()
   }
-  return scan.finish()
+  return scanner.finish()
 }
 
-class Scan {
+class LogScanner {
   readonly #path: string
   readonly #state: LogState
   readonly #options: ScanOptions
-  readonly #configurations: PlacedConfiguration[] = []
+  readonly #configurations: IndexedConfiguration[] = []
   readonly #termStarts: { term: Term; index: LogIndex }[] = []
   readonly #kept: KeptRecord[] = []
   #keptBytes = 0
@@ -72,29 +72,29 @@ class Scan {
     if (options.anchorIndex === state.boundary.index) this.#anchor = state.boundary
   }
 
-  record(key: Uint8Array, bytes: Uint8Array): void {
+  addRecord(key: Uint8Array, bytes: Uint8Array): void {
     const previous = this.last
     const index = indexOfKey(key)
-    const wanted = previous.index + 1
+    const expected = previous.index + 1
     if (Number.isNaN(index)) throw this.#damaged('it has a record whose key is not an index')
-    if (index !== wanted) {
+    if (index !== expected) {
       throw this.#damaged(
-        index > wanted
-          ? `entries ${wanted} to ${index - 1} are missing`
-          : `a record starts at entry ${index}, but entry ${wanted} was expected`,
+        index > expected
+          ? `entries ${expected} to ${index - 1} are missing`
+          : `a record starts at entry ${index}, but entry ${expected} was expected`,
       )
     }
     const entries = this.#decode(bytes, previous)
     const [first] = entries
-    if (first === undefined) throw this.#damaged(`the record for entry ${wanted} is empty`)
-    if (first.index !== wanted || first.term < previous.term) {
+    if (first === undefined) throw this.#damaged(`the record for entry ${expected} is empty`)
+    if (first.index !== expected || first.term < previous.term) {
       throw this.#damaged(
-        `the record for entry ${wanted} starts at entry ${first.index} of term ${first.term}, ` + `after term ${previous.term}`,
+        `the record for entry ${expected} starts at entry ${first.index} of term ${first.term}, ` + `after term ${previous.term}`,
       )
     }
-    this.#take(entries, previous.term)
+    this.#addEntries(entries, previous.term)
     this.last = positionOf(entries[entries.length - 1]!)
-    this.#options.recordRead?.(this.last, bytes.length)
+    this.#options.onRecord?.(this.last, bytes.length)
     this.#keep({ bytes, previous })
   }
 
@@ -124,8 +124,8 @@ class Scan {
     return { boundary, last, termStarts, tail, tailPrevious, anchor: this.#anchor, configurations }
   }
 
-  #take(entries: readonly LogEntry[], termBefore: Term): void {
-    let term = termBefore
+  #addEntries(entries: readonly LogEntry[], previousTerm: Term): void {
+    let term = previousTerm
     for (const entry of entries) {
       if (entry.term !== term || this.#termStarts.length === 0) {
         term = entry.term
@@ -137,11 +137,11 @@ class Scan {
     }
   }
 
-  #configurationOf(entry: LogEntry): PlacedConfiguration {
+  #configurationOf(entry: LogEntry): IndexedConfiguration {
     try {
       return configurationIn(entry)!
     } catch (error) {
-      throw this.#broken(error, entry.index)
+      throw this.#decodeError(error, entry.index)
     }
   }
 
@@ -150,7 +150,7 @@ class Scan {
     try {
       decodeFeatureLevel(entry.data)
     } catch (error) {
-      throw this.#broken(error, entry.index)
+      throw this.#decodeError(error, entry.index)
     }
   }
 
@@ -158,7 +158,7 @@ class Scan {
     try {
       return decodeEntries(bytes, previous.checksum)
     } catch (error) {
-      throw this.#broken(error, previous.index + 1)
+      throw this.#decodeError(error, previous.index + 1)
     }
   }
 
@@ -179,18 +179,18 @@ class Scan {
   /** Returns the newest entries that fit in `tailBytes`, decoded again from buffers that hold nothing else. */
   #tail(): { tail: LogEntry[]; tailPrevious: LogPosition } {
     const tail: LogEntry[] = []
-    for (const group of grouped(this.#kept)) {
+    for (const group of groupRecords(this.#kept)) {
       const bytes = group.length === 1 ? group[0]!.bytes : Buffer.concat(group.map((record) => record.bytes))
       for (const entry of this.#decode(bytes, group[0]!.previous)) tail.push(entry)
     }
     let start = tail.length
-    let room = this.#options.tailBytes
-    while (start > 0 && tail[start - 1]!.size <= room) room -= tail[--start]!.size
+    let remainingBytes = this.#options.tailBytes
+    while (start > 0 && tail[start - 1]!.size <= remainingBytes) remainingBytes -= tail[--start]!.size
     if (start > 0) return { tail: tail.slice(start), tailPrevious: positionOf(tail[start - 1]!) }
     return { tail, tailPrevious: this.#kept[0]?.previous ?? this.last }
   }
 
-  #broken(error: unknown, first: LogIndex): Error {
+  #decodeError(error: unknown, first: LogIndex): Error {
     if (error instanceof UnknownKindError)
       throw new WrongDirectoryError(`The log in ${this.#path} is not damaged, but ${error.message}`)
     if (!(error instanceof WireError)) throw error
@@ -206,7 +206,7 @@ class Scan {
  * Groups records into medium-sized buffers: many small ones waste memory, and a single huge one keeps every entry
  * alive.
  */
-function* grouped(records: readonly KeptRecord[]): Generator<KeptRecord[]> {
+function* groupRecords(records: readonly KeptRecord[]): Generator<KeptRecord[]> {
   const limit = 64 * 1024
   let group: KeptRecord[] = []
   let bytes = 0

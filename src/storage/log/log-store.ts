@@ -1,5 +1,5 @@
 import type { Write } from '../../raft/boundary.ts'
-import type { PlacedConfiguration } from '../../raft/configuration.ts'
+import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HardState, LogEntry, LogIndex, LogPosition, Term } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord } from '../../wire/fast-writes.ts'
 
@@ -12,7 +12,7 @@ export interface RecoveredLog {
   /** The first index of each term in the log, in order. */
   readonly termStarts: readonly { readonly term: Term; readonly index: LogIndex }[]
   /** The configurations in the log, in order. */
-  readonly configurations: readonly PlacedConfiguration[]
+  readonly configurations: readonly IndexedConfiguration[]
   /** The consecutive entries at the end of the log, about as many as fit in `tailBytes`. */
   readonly tail: readonly LogEntry[]
   /** The entry before the tail, or the log's last entry if the tail is empty. */
@@ -33,7 +33,7 @@ export interface OpenLogOptions {
   /** The approximate distance between trim points, in bytes. Default: 256 KiB. */
   readonly cutStepBytes?: number
   /** Called periodically while a long log is being read. */
-  readonly progress?: (entriesRead: number, ofEntries: number) => void
+  readonly progress?: (entriesRead: number, totalEntries: number) => void
 }
 
 /** The persistent log, along with the term and vote. Only one append may be in progress at a time. */
@@ -65,13 +65,13 @@ export interface LogStore {
   /** The approximate size of the log's entries, in bytes. */
   readonly bytes: number
   /** Returns the last trim point at or before `upTo` that leaves at least `keepBytes` of entries after it. */
-  cutPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined
+  trimPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined
   /**
    * Deletes everything up to a trim point (§5). The deletion is spread over the following appends, so nothing waits
    * for it. Until it finishes, or after a crash, some of the entries may still exist.
    */
-  cut(upTo: LogPosition): void
+  trim(upTo: LogPosition): void
   /** True if the next append will trim some entries, even if it writes nothing else. */
-  readonly cutReady: boolean
+  readonly trimReady: boolean
   close(): Promise<void>
 }

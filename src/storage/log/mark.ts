@@ -6,10 +6,10 @@ import type { Disk, SlotFile } from '../disk.ts'
 export const MARK_FILE = 'mark'
 
 /** The slots are in separate pages, so that a single device write never touches both. */
-const SLOT_DISTANCE = 4096
+const SLOT_STRIDE = 4096
 
 /** The checksum, batch number, term and vote length. The vote itself follows. */
-const HEAD_SIZE = 4 + 8 + 8 + 1
+const HEADER_SIZE = 4 + 8 + 8 + 1
 
 /** A point that the log is known to have reached. If the log is ever behind it, the log has lost data. */
 export interface MarkContent extends HardState {
@@ -24,14 +24,14 @@ export interface MarkContent extends HardState {
  */
 export class Mark {
   readonly #file: SlotFile
-  readonly #slot = Buffer.alloc(HEAD_SIZE + 255)
+  readonly #slot = Buffer.alloc(HEADER_SIZE + 255)
   #newest: MarkContent | undefined
-  #next: number
+  #nextSlot: number
 
-  private constructor(file: SlotFile, found: MarkContent | undefined, next: number) {
+  private constructor(file: SlotFile, found: MarkContent | undefined, nextSlot: number) {
     this.#file = file
     this.#newest = found
-    this.#next = next
+    this.#nextSlot = nextSlot
   }
 
   /** The latest intact content, or undefined if the file was missing, new, or corrupt in both slots. */
@@ -47,14 +47,14 @@ export class Mark {
   /** Reads the mark and opens it for writing. Creates it if it is missing. */
   static async open(disk: Disk): Promise<Mark> {
     const found = newestOf(slotsOf(await disk.readFile(MARK_FILE)))
-    const file = await disk.openSlotFile(MARK_FILE, 2 * SLOT_DISTANCE)
+    const file = await disk.openSlotFile(MARK_FILE, 2 * SLOT_STRIDE)
     return new Mark(file, found?.content, found === undefined ? 0 : 1 - found.slot)
   }
 
   /** Writes without syncing, so a power loss may undo it. Throws DiskError or DiskFullError. */
   write(content: MarkContent): void {
-    this.#file.write(this.#next * SLOT_DISTANCE, this.#encode(content))
-    this.#next = 1 - this.#next
+    this.#file.write(this.#nextSlot * SLOT_STRIDE, this.#encode(content))
+    this.#nextSlot = 1 - this.#nextSlot
     this.#newest = content
   }
 
@@ -71,11 +71,11 @@ export class Mark {
     const slot = this.#slot
     const vote = Buffer.from(content.votedFor ?? '', 'utf8')
     if (vote.length > 255) throw new BrokenInvariantError('A node id must be at most 255 bytes')
-    const end = HEAD_SIZE + vote.length
+    const end = HEADER_SIZE + vote.length
     slot.writeBigUInt64LE(BigInt(content.batchNumber), 4)
     slot.writeBigUInt64LE(BigInt(content.currentTerm), 12)
     slot[20] = vote.length
-    slot.set(vote, HEAD_SIZE)
+    slot.set(vote, HEADER_SIZE)
     slot.writeUInt32LE(crc32(slot.subarray(4, end)), 0)
     return slot.subarray(0, end)
   }
@@ -84,7 +84,7 @@ export class Mark {
 /**
  * Describes how the log contradicts the mark, or returns undefined if it does not. The log may be ahead of the mark.
  */
-export function contradiction(log: MarkContent, mark: MarkContent): string | undefined {
+export function describeMismatch(log: MarkContent, mark: MarkContent): string | undefined {
   if (log.batchNumber < mark.batchNumber) {
     return `the log ends at batch ${log.batchNumber}, but batch ${mark.batchNumber} had been written`
   }
@@ -92,11 +92,11 @@ export function contradiction(log: MarkContent, mark: MarkContent): string | und
     return `the log is at term ${log.currentTerm}, but term ${mark.currentTerm} had been written`
   }
   if (log.currentTerm === mark.currentTerm && mark.votedFor !== undefined && log.votedFor !== mark.votedFor) {
-    return `in term ${log.currentTerm} the log has ${voteOf(log.votedFor)}, but ${voteOf(mark.votedFor)} had been written`
+    return `in term ${log.currentTerm} the log has ${describeVote(log.votedFor)}, but ${describeVote(mark.votedFor)} had been written`
   }
   if (log.batchNumber === mark.batchNumber && !sameHardState(log, mark)) {
     return (
-      `at batch ${log.batchNumber} the log has term ${log.currentTerm} and ${voteOf(log.votedFor)}, ` + `but term ${mark.currentTerm} and ${voteOf(mark.votedFor)} had been written`
+      `at batch ${log.batchNumber} the log has term ${log.currentTerm} and ${describeVote(log.votedFor)}, ` + `but term ${mark.currentTerm} and ${describeVote(mark.votedFor)} had been written`
     )
   }
   return undefined
@@ -107,7 +107,7 @@ export function sameHardState(a: HardState, b: HardState): boolean {
   return a.currentTerm === b.currentTerm && a.votedFor === b.votedFor
 }
 
-function voteOf(votedFor: NodeId | undefined): string {
+function describeVote(votedFor: NodeId | undefined): string {
   return votedFor === undefined ? 'no vote' : `a vote for ${votedFor}`
 }
 
@@ -127,17 +127,17 @@ function slotsOf(file: Uint8Array | undefined): Slot[] {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length)
   const slots: Slot[] = []
   for (const slot of [0, 1]) {
-    const content = decode(bytes.subarray(slot * SLOT_DISTANCE, (slot + 1) * SLOT_DISTANCE))
+    const content = decode(bytes.subarray(slot * SLOT_STRIDE, (slot + 1) * SLOT_STRIDE))
     if (content !== undefined) slots.push({ slot, content })
   }
   return slots
 }
 
 function decode(slot: Buffer): MarkContent | undefined {
-  if (slot.length < HEAD_SIZE) return undefined
-  const end = HEAD_SIZE + slot[20]!
+  if (slot.length < HEADER_SIZE) return undefined
+  const end = HEADER_SIZE + slot[20]!
   if (slot.length < end || crc32(slot.subarray(4, end)) !== slot.readUInt32LE(0)) return undefined
   const currentTerm: Term = Number(slot.readBigUInt64LE(12))
-  const votedFor = end === HEAD_SIZE ? undefined : slot.toString('utf8', HEAD_SIZE, end)
+  const votedFor = end === HEADER_SIZE ? undefined : slot.toString('utf8', HEADER_SIZE, end)
   return { batchNumber: Number(slot.readBigUInt64LE(4)), currentTerm, votedFor }
 }

@@ -34,8 +34,8 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
       const entry = write.entries[position]!
       const end = entries.length > 0 ? entries[entries.length - 1]!.index : last
       // Only the first entry of a write may truncate earlier entries.
-      const fits = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
-      if (!fits) {
+      const isValidIndex = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
+      if (!isValidIndex) {
         throw new BrokenInvariantError(
           `Entry ${entry.index} cannot be written to a log with entries ${boundary + 1} to ${end}`,
         )
@@ -43,8 +43,8 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
       if (entry.index <= end && entries.length > 0) {
         entries.length = Math.max(0, entry.index - entries[0]!.index)
       }
-      const before = entries[entries.length - 1]
-      if (position === 0 && before !== undefined) assertChained(entry, before.checksum)
+      const previous = entries[entries.length - 1]
+      if (position === 0 && previous !== undefined) assertChained(entry, previous.checksum)
       entries.push(entry)
     }
   }

@@ -2,7 +2,7 @@ import type { Clock } from '../../clock.ts'
 import {
   damaged,
   decodeMeta,
-  EMPTY,
+  EMPTY_META,
   encodeMeta,
   FORMAT_WITH_PACKS,
   META_KEY,
@@ -32,14 +32,14 @@ import {
 } from './state-with-packs.ts'
 
 /** Options for a database that is only read. */
-export const READING = Object.freeze({
+export const READ_OPTIONS = Object.freeze({
   createIfMissing: false,
   writeBufferSize: 1024 * 1024,
   cacheSize: 4 * 1024 * 1024,
 })
 
 /** Rows arrive in random order, so a larger write buffer means less merging for LevelDB. */
-const SORTING = Object.freeze({
+const SORT_OPTIONS = Object.freeze({
   createIfMissing: true,
   writeBufferSize: 64 * 1024 * 1024,
   cacheSize: 1024 * 1024,
@@ -48,7 +48,7 @@ const SORTING = Object.freeze({
 /** The approximate size of a synced batch, in bytes. */
 const BATCH_BYTES = 4 * 1024 * 1024
 
-export interface Conversion {
+export interface ConversionOptions {
   readonly disk: Disk
   readonly clock: Clock
   /**
@@ -65,7 +65,7 @@ export interface Conversion {
 }
 
 /** The name of the temporary database that sorts a new state's history during conversion. */
-export function sortingFor(name: string): string {
+export function sortDatabaseName(name: string): string {
   return `${name}-sorting`
 }
 
@@ -77,14 +77,14 @@ export function sortingFor(name: string): string {
  * After a crash, the conversion has to start over. While it runs, it uses about three times the state's disk space.
  * Throws DamagedDataError, DiskError and DiskFullError.
  */
-export async function convertState(conversion: Conversion): Promise<void> {
-  const { disk, clock, from, to } = conversion
-  const sorting = sortingFor(to)
-  for (const name of [to, sorting]) await disk.removeDatabase(name)
+export async function convertState(options: ConversionOptions): Promise<void> {
+  const { disk, clock, from, to } = options
+  const sortName = sortDatabaseName(to)
+  for (const name of [to, sortName]) await disk.removeDatabase(name)
   await rollBackUnfinished(from.database)
   const opened: { close(): Promise<void> }[] = []
   try {
-    const sorted = await disk.openDatabase(sorting, SORTING)
+    const sorted = await disk.openDatabase(sortName, SORT_OPTIONS)
     opened.unshift(sorted)
     const store = new LevelStateStore({ disk, name: to, clock, createIfMissing: true })
     await store.open()
@@ -92,15 +92,15 @@ export async function convertState(conversion: Conversion): Promise<void> {
     // The history is read twice, and a key also counts twice because it is both read and written.
     const total = 2 * from.bytes
     let done = 0
-    const progress = (bytes: number): void => conversion.progress?.(Math.min((done += bytes), total), total)
-    await new Converter(from.database, new SortedRecords(sorted), store, conversion.start, progress).run()
+    const progress = (bytes: number): void => options.progress?.(Math.min((done += bytes), total), total)
+    await new Converter(from.database, new RecordSorter(sorted), store, options.start, progress).run()
     // Restoring reads and verifies every row.
     await KvStateMachine.restore(store)
   } finally {
-    for (const part of opened) await part.close()
+    for (const resource of opened) await resource.close()
   }
   await disk.syncDatabase(to)
-  await disk.removeDatabase(sorting)
+  await disk.removeDatabase(sortName)
 }
 
 /**
@@ -111,35 +111,35 @@ export async function convertState(conversion: Conversion): Promise<void> {
  */
 class Converter {
   readonly #old: Database
-  readonly #sorted: SortedRecords
+  readonly #sorter: RecordSorter
   readonly #rows: RowWriter
   readonly #meta: Meta
   readonly #progress: (bytes: number) => void
   readonly #oldHash = new OldStateHasher()
-  readonly #presentHash = new SetHash()
+  readonly #keysHash = new SetHash()
   readonly #sessionsHash = new SetHash()
 
   constructor(
     old: Database,
-    sorted: SortedRecords,
+    sorter: RecordSorter,
     store: StateStore,
     start: LogPosition | undefined,
     progress: (bytes: number) => void,
   ) {
     const encoded = old.getSync(META_KEY)
     this.#old = old
-    this.#sorted = sorted
+    this.#sorter = sorter
     this.#rows = new RowWriter(store)
     if (encoded !== undefined) this.#meta = decodeMeta(encoded, FORMAT_WITH_PACKS)
     else if (start === undefined) throw damaged(META_KEY, 'it is missing')
     // In format 4, an empty store was at revision 0.
-    else this.#meta = { ...EMPTY, applied: start, revision: 0 }
+    else this.#meta = { ...EMPTY_META, applied: start, revision: 0 }
     this.#progress = progress
   }
 
   async run(): Promise<void> {
-    await this.#takePresent()
-    await this.#takeReplaced()
+    await this.#addCurrentRecords()
+    await this.#addReplacedRecords()
     await this.#rows.endRow()
     await this.#writeHistory()
     await this.#rows.endRow()
@@ -147,30 +147,30 @@ class Converter {
     if (!this.#oldHash.matches(this.#meta))
       throw damaged(META_KEY, 'some keys or sessions are missing or unexpected')
     const { lastRow } = this.#rows
-    const hashes = { keysHash: this.#presentHash.value, sessionsHash: this.#sessionsHash.value }
+    const hashes = { keysHash: this.#keysHash.value, sessionsHash: this.#sessionsHash.value }
     const meta = { ...this.#meta, ...hashes, lastRow, rows: lastRow }
     await this.#rows.finish([META_KEY, encodeMeta(meta)])
   }
 
-  async #takePresent(): Promise<void> {
+  async #addCurrentRecords(): Promise<void> {
     for await (const [storeKey, value] of rowsOf(this.#old, OldPrefix.Present)) {
       const record = readOldRecord(storeKey, value)
       this.#oldHash.addRecord(record)
       if (record.value !== undefined) {
         const { key, revision, version, createRevision } = record
         const checksum = pairChecksum(key, record.value)
-        this.#presentHash.add(ElementKind.Key, checksum, revision, version, createRevision, 0)
+        this.#keysHash.add(ElementKind.Key, checksum, revision, version, createRevision, 0)
       }
-      await this.#take(record, storeKey, value)
+      await this.#addRecord(record, storeKey, value)
       this.#progress(2 * value.length)
     }
   }
 
-  async #takeReplaced(): Promise<void> {
+  async #addReplacedRecords(): Promise<void> {
     for await (const [storeKey, pack] of rowsOf(this.#old, OldPrefix.Pack)) {
       for (const { revision, replaced } of readPack(storeKey, pack)) {
         if (revision > this.#meta.compactedRevision && replaced !== undefined)
-          await this.#take(readOldRecord(...replaced), ...replaced)
+          await this.#addRecord(readOldRecord(...replaced), ...replaced)
       }
       this.#progress(pack.length)
     }
@@ -179,32 +179,32 @@ class Converter {
   /**
    * Up to the compacted revision, only the last change to each key gets here, so the order of those does not matter.
    */
-  async #take(record: OldRecord, storeKey: Uint8Array, value: Uint8Array): Promise<void> {
+  async #addRecord(record: OldRecord, storeKey: Uint8Array, value: Uint8Array): Promise<void> {
     if (record.revision > this.#meta.compactedRevision)
-      await this.#sorted.add(record.revision, storeKey, value)
+      await this.#sorter.add(record.revision, storeKey, value)
     else if (record.value !== undefined) await this.#rows.add(record)
   }
 
   async #writeHistory(): Promise<void> {
-    await this.#sorted.sort()
+    await this.#sorter.sort()
     for await (const [storeKey, pack] of rowsOf(this.#old, OldPrefix.Pack)) {
       for (const { revision, key } of readPack(storeKey, pack)) {
         if (revision <= this.#meta.compactedRevision) continue
-        const record = await this.#sorted.take(revision, key)
+        const record = await this.#sorter.take(revision, key)
         if (record === undefined)
           throw damaged(storeKey, `a change to a key at revision ${revision} is missing`)
         await this.#rows.add(record)
       }
       this.#progress(pack.length)
     }
-    if (!(await this.#sorted.end())) throw damaged(META_KEY, 'some history packs are missing')
+    if (!(await this.#sorter.end())) throw damaged(META_KEY, 'some history packs are missing')
   }
 
   async #writeSessions(): Promise<void> {
     for await (const [storeKey, value] of rowsOf(this.#old, OldPrefix.Session)) {
       const session = this.#oldHash.addSession(storeKey, value)
       session.addTo(this.#sessionsHash)
-      for (const answer of session.answers()) session.addAnswerTo(this.#sessionsHash, answer)
+      for (const response of session.responses()) session.addResponseTo(this.#sessionsHash, response)
       await this.#rows.write(encodeSession(session))
     }
   }
@@ -267,13 +267,13 @@ const SORTED_BATCH_BYTES = 1024 * 1024
 const PAGE_ROWS = 100
 
 /** The length of the prefix and revision that precede the key. */
-const HEAD_BYTES = 9
+const KEY_PREFIX_BYTES = 9
 
 /**
  * Sorts records by revision. They may be far too large for memory, so a database does the sorting. None of it needs
  * to survive a crash.
  */
-class SortedRecords {
+class RecordSorter {
   readonly #database: Database
   #batch
   #batchBytes = 0
@@ -329,9 +329,9 @@ class SortedRecords {
 
   /** Finishes reading. Returns true if every record was taken. */
   async end(): Promise<boolean> {
-    const nothingLeft = this.#group.size === 0 && (await this.#peek()) === undefined
+    const isExhausted = this.#group.size === 0 && (await this.#peek()) === undefined
     await this.#iterator?.close()
-    return nothingLeft
+    return isExhausted
   }
 
   async #load(revision: number): Promise<void> {
@@ -340,8 +340,8 @@ class SortedRecords {
       const next = await this.#peek()
       if (next === undefined) return
       const [key, record] = next
-      if (keyNumber(key.subarray(0, HEAD_BYTES)) !== revision) return
-      this.#group.set(Buffer.from(key.subarray(HEAD_BYTES)).toString('latin1'), record)
+      if (keyNumber(key.subarray(0, KEY_PREFIX_BYTES)) !== revision) return
+      this.#group.set(Buffer.from(key.subarray(KEY_PREFIX_BYTES)).toString('latin1'), record)
       this.#next++
     }
   }

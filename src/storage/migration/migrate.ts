@@ -13,17 +13,17 @@ import {
   FORMAT_VERSION,
   readIdentity,
   writeIdentity,
-  type IdentityExpected,
+  type ExpectedIdentity,
 } from '../identity.ts'
 import { indexKey, readState, stateRecord } from '../log/log-records.ts'
 import { positionOf } from '../log/merge-writes.ts'
-import { STATE, unusedStateName } from '../state/state-directories.ts'
-import { convertState, READING } from './conversion.ts'
+import { STATE_PREFIX, unusedStateName } from '../state/state-directories.ts'
+import { convertState, READ_OPTIONS } from './conversion.ts'
 
 /** The free space that a migration needs, as a multiple of the state's size. */
-const SPACE = 2
+const SPACE_FACTOR = 2
 
-export interface MigrationOptions extends IdentityExpected {
+export interface MigrationOptions extends ExpectedIdentity {
   readonly clock: Clock
   /** Called frequently with the number of bytes processed and the approximate total. */
   readonly progress?: (done: number, total: number) => void
@@ -51,7 +51,7 @@ export async function migrateDirectory(disk: Disk, options: MigrationOptions): P
     const identity = await readIdentity(disk, options, DIRECTORY_WITH_PACKS)
     const state = readState(log, disk.path)
     if (state === undefined) throw damaged(`The log in ${disk.path} has no state record`)
-    const old = await disk.openDatabase(state.stateDirectory, READING)
+    const old = await disk.openDatabase(state.stateDirectory, READ_OPTIONS)
     try {
       if (needsConversion(old, state)) await replaceState(disk, log, state, old, options)
     } finally {
@@ -84,12 +84,12 @@ async function replaceState(
 ): Promise<void> {
   // An interrupted migration may have left a partial new state behind.
   for (const name of await disk.list())
-    if (name.startsWith(STATE) && name !== state.stateDirectory) await disk.removeDatabase(name)
+    if (name.startsWith(STATE_PREFIX) && name !== state.stateDirectory) await disk.removeDatabase(name)
   const from = { database: old, bytes: await disk.databaseBytes(state.stateDirectory) }
   await assertSpace(disk, from.bytes)
   const { clock, progress } = options
   const batch = log.batch()
-  const first = state.boundary.index === 0 ? cutFirst(batch, log, disk.path) : undefined
+  const first = state.boundary.index === 0 ? trimFirstEntry(batch, log, disk.path) : undefined
   const boundary = first ?? state.boundary
   const name = await unusedStateName(disk)
   await convertState({ disk, clock, from, to: name, start: first, progress })
@@ -113,7 +113,7 @@ async function replaceState(
  * including it. If it was never committed, because another leader overwrote it, this node's log will not match and it
  * also receives a snapshot.
  */
-function cutFirst(batch: DatabaseBatch, log: Database, path: string): LogPosition {
+function trimFirstEntry(batch: DatabaseBatch, log: Database, path: string): LogPosition {
   const record = log.getSync(indexKey(1))
   const [first, ...rest] = record === undefined ? [] : decodeEntries(record, 0)
   if (first?.kind !== EntryKind.NoOp) throw damaged(`The log in ${path}: entry 1 is missing`)
@@ -124,7 +124,7 @@ function cutFirst(batch: DatabaseBatch, log: Database, path: string): LogPositio
 
 /** Fails early if the migration would fill the disk, rather than hours later. */
 async function assertSpace(disk: Disk, stateBytes: number): Promise<void> {
-  const needed = SPACE * stateBytes
+  const needed = SPACE_FACTOR * stateBytes
   const { freeBytes } = await disk.space()
   if (freeBytes >= needed) return
   const megabytes = (bytes: number): number => Math.ceil(bytes / 1e6)

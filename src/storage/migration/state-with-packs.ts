@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib'
 import { checkSeal, damaged, keyNumber, readRecord, type Meta } from '../../kv/layout.ts'
 import type { Change } from '../../kv/rows/change.ts'
-import { Session, type Answer } from '../../kv/sessions.ts'
+import { Session, type CachedResponse } from '../../kv/sessions.ts'
 import { ElementKind, SetHash } from '../../kv/set-hash.ts'
 import { Writer, type Reader } from '../../wire/protobuf.ts'
 
@@ -89,17 +89,17 @@ export function readPack(storeKey: Uint8Array, pack: Uint8Array): readonly Packe
 function readChange(storeKey: Uint8Array, reader: Reader): PackedChange {
   let revision = 0
   let keySize = 0
-  let both: Buffer | undefined
+  let keyAndRecord: Buffer | undefined
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) revision = reader.uint()
     else if (tag === 0x10) keySize = reader.uint()
-    else if (tag === 0x1a) both = reader.bytes()
+    else if (tag === 0x1a) keyAndRecord = reader.bytes()
     else reader.skip(tag)
   }
-  if (revision === 0 || keySize < 1 || both === undefined || both.length < keySize)
+  if (revision === 0 || keySize < 1 || keyAndRecord === undefined || keyAndRecord.length < keySize)
     throw damaged(storeKey, 'it contains an incomplete change')
-  const key = both.subarray(0, keySize)
-  const replaced = both.length === keySize ? undefined : ([key, both.subarray(keySize)] as const)
+  const key = keyAndRecord.subarray(0, keySize)
+  const replaced = keyAndRecord.length === keySize ? undefined : ([key, keyAndRecord.subarray(keySize)] as const)
   return { revision, key: key.subarray(1), replaced }
 }
 
@@ -107,17 +107,17 @@ function readChange(storeKey: Uint8Array, reader: Reader): PackedChange {
 function readOldSession(storeKey: Uint8Array, record: Uint8Array, hash: SetHash): Session {
   const session = readRecord(storeKey, record, (reader) => {
     let [ttlMs, lastActiveMs, firstUnacked] = [0, 0, 0]
-    const answers: Answer[] = []
+    const responses: CachedResponse[] = []
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
       if (tag === 0x08) ttlMs = reader.uint()
       else if (tag === 0x10) lastActiveMs = reader.uint()
       else if (tag === 0x18) firstUnacked = reader.uint()
-      else if (tag === 0x22) answers.push(readAnswer(reader.nested(), keyNumber(storeKey), hash))
+      else if (tag === 0x22) responses.push(readResponse(reader.nested(), keyNumber(storeKey), hash))
       else reader.skip(tag)
     }
     const found = new Session(keyNumber(storeKey), '', ttlMs, lastActiveMs)
     found.firstUnacked = firstUnacked
-    for (const answer of answers) found.keep(answer)
+    for (const response of responses) found.keep(response)
     return found
   })
   session.addTo(hash)
@@ -130,40 +130,40 @@ function readOldSession(storeKey: Uint8Array, record: Uint8Array, hash: SetHash)
  *       bytes key = 4; bytes record = 5;  // the existing entry, if a compare-and-swap failed
  *     }
  */
-function readAnswer(reader: Reader, session: number, hash: SetHash): Answer {
-  const numbers = { sequence: 0, revision: 0, succeeded: false }
+function readResponse(reader: Reader, session: number, hash: SetHash): CachedResponse {
+  const fields = { sequence: 0, revision: 0, succeeded: false }
   let key: Buffer | undefined
   let record: Buffer | undefined
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-    if (tag === 0x08) numbers.sequence = reader.uint()
-    else if (tag === 0x10) numbers.revision = reader.uint()
-    else if (tag === 0x18) numbers.succeeded = reader.bool()
+    if (tag === 0x08) fields.sequence = reader.uint()
+    else if (tag === 0x10) fields.revision = reader.uint()
+    else if (tag === 0x18) fields.succeeded = reader.bool()
     else if (tag === 0x22) key = reader.bytes()
     else if (tag === 0x2a) record = reader.bytes()
     else reader.skip(tag)
   }
   const found = key && record && readOldRecord(Buffer.concat([Buffer.of(OldPrefix.Present), key]), record)
-  const { sequence, revision, succeeded } = numbers
+  const { sequence, revision, succeeded } = fields
   const flags = (succeeded ? 1 : 0) + (found === undefined ? 0 : 2)
   hash.add(ElementKind.Response, found?.seal ?? 0, session, sequence, revision, flags)
-  if (found === undefined) return { ...numbers, current: undefined }
+  if (found === undefined) return { ...fields, current: undefined }
   const { createRevision, revision: modRevision, version, lease } = found
   const value = found.value ?? Buffer.alloc(0)
-  return { ...numbers, current: { key: found.key, value, createRevision, modRevision, version, lease } }
+  return { ...fields, current: { key: found.key, value, createRevision, modRevision, version, lease } }
 }
 
 /** The checksum of a key and its value that replicas now use to compare their states; see `writeChange`. */
 export function pairChecksum(key: Uint8Array, value: Uint8Array): number {
-  const heads = [new Writer(8), new Writer(8)] as const
-  heads[0].head(5, key.length)
-  heads[1].head(6, value.length)
-  return crc32(value, crc32(heads[1].finish(), crc32(key, crc32(heads[0].finish()))))
+  const fieldHeaders = [new Writer(8), new Writer(8)] as const
+  fieldHeaders[0].head(5, key.length)
+  fieldHeaders[1].head(6, value.length)
+  return crc32(value, crc32(fieldHeaders[1].finish(), crc32(key, crc32(fieldHeaders[0].finish()))))
 }
 
 /** Computes the hashes of a format 4 state from its rows, for comparison with its meta record. */
 export class OldStateHasher {
-  readonly #present = new SetHash()
-  readonly #sessions = new SetHash()
+  readonly #keysHash = new SetHash()
+  readonly #sessionsHash = new SetHash()
   keys = 0
   sessions = 0
 
@@ -171,13 +171,13 @@ export class OldStateHasher {
   addRecord({ value, seal, revision, version, createRevision }: OldRecord): void {
     if (value === undefined) return
     this.keys++
-    this.#present.add(ElementKind.Key, seal, revision, version, createRevision, 0)
+    this.#keysHash.add(ElementKind.Key, seal, revision, version, createRevision, 0)
   }
 
   /** Decodes a session and adds it. Throws DamagedDataError. */
   addSession(storeKey: Uint8Array, record: Uint8Array): Session {
     this.sessions++
-    return readOldSession(storeKey, record, this.#sessions)
+    return readOldSession(storeKey, record, this.#sessionsHash)
   }
 
   /** Adds a row of any kind. Throws DamagedDataError if it is not what was written under its key. */
@@ -189,6 +189,6 @@ export class OldStateHasher {
 
   /** True if the rows added so far are exactly this state's keys and sessions. */
   matches({ keysHash, sessionsHash }: Meta): boolean {
-    return this.#present.value === keysHash && this.#sessions.value === sessionsHash
+    return this.#keysHash.value === keysHash && this.#sessionsHash.value === sessionsHash
   }
 }

@@ -9,7 +9,7 @@ import type { NodeDisk } from '../node-disk.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { examine } from './examination.ts'
 import { unusedStateName } from '../state/state-directories.ts'
-import type { WholeLog } from './rebuild.ts'
+import type { IntactLog } from './rebuild.ts'
 
 /** The log is read and applied in pages of this many bytes. */
 const PAGE_BYTES = 1024 * 1024
@@ -40,8 +40,8 @@ export async function copyDirectory<T>(
   version: string,
   use: (copy: DirectoryCopy) => Promise<T>,
 ): Promise<T> {
-  const found = await examine(disk, clock)
-  const { identity, damage, log } = found
+  const examination = await examine(disk, clock)
+  const { identity, damage, log } = examination
   try {
     if (damage !== undefined) throw damage.error
     const { clusterId, clusterName, nodeId } = identity!
@@ -50,8 +50,8 @@ export async function copyDirectory<T>(
       const { store, machine } = await copyState(disk, clock, log!, name)
       try {
         const estimatedBytes = await disk.databaseBytes(name)
-        const about = { clusterId, clusterName, nodeId, version, estimatedBytes }
-        return await readCopy(store, machine, about, use)
+        const headFields = { clusterId, clusterName, nodeId, version, estimatedBytes }
+        return await readCopy(store, machine, headFields, use)
       } finally {
         await store.close()
       }
@@ -59,18 +59,18 @@ export async function copyDirectory<T>(
       await disk.removeDatabase(name)
     }
   } finally {
-    await found.close()
+    await examination.close()
   }
 }
 
 /** A disk that can copy a closed database. */
-export type CopyingDisk = Disk & Pick<NodeDisk, 'copyDatabase'>
+export type DiskWithCopy = Disk & Pick<NodeDisk, 'copyDatabase'>
 
 /** Copies the current state, opens the copy, and applies the entire log to it. */
 export async function copyState(
-  disk: CopyingDisk,
+  disk: DiskWithCopy,
   clock: Clock,
-  log: WholeLog,
+  log: IntactLog,
   name: string,
 ): Promise<{ readonly store: StateStore; readonly machine: KvStateMachine }> {
   await disk.copyDatabase(log.recovered.stateDirectory, name)
@@ -87,18 +87,18 @@ export async function copyState(
 async function readCopy<T>(
   store: StateStore,
   machine: KvStateMachine,
-  about: Omit<BackupHead, 'meta'>,
+  headFields: Omit<BackupHead, 'meta'>,
   use: (copy: DirectoryCopy) => Promise<T>,
 ): Promise<T> {
-  const snapshot = await store.snapshot(machine.presentRows())
+  const snapshot = await store.snapshot(machine.liveRows())
   if (snapshot === undefined) {
-    throw new WrongDirectoryError(`The data directory of ${about.nodeId} has no data yet`)
+    throw new WrongDirectoryError(`The data directory of ${headFields.nodeId} has no data yet`)
   }
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for await (const { bytes } of snapshot!.chunks()) yield bytes
   }
   try {
-    return await use({ head: { ...about, meta: snapshot.meta.encoded }, chunks: chunks() })
+    return await use({ head: { ...headFields, meta: snapshot.meta.encoded }, chunks: chunks() })
   } finally {
     await snapshot.close()
   }
@@ -108,7 +108,7 @@ async function readCopy<T>(
  * Returns the archive and standby settings as of the end of a directory's log. Writes nothing: the entries after the
  * last checkpoint are applied in memory.
  */
-export async function latestMirroring(disk: Disk, clock: Clock, log: WholeLog): Promise<Mirroring> {
+export async function latestMirroring(disk: Disk, clock: Clock, log: IntactLog): Promise<Mirroring> {
   const store = new LevelStateStore({
     disk,
     name: log.recovered.stateDirectory,
@@ -125,7 +125,7 @@ export async function latestMirroring(disk: Disk, clock: Clock, log: WholeLog): 
 
 async function applyLog(
   store: StateStore,
-  { store: log, recovered }: WholeLog,
+  { store: log, recovered }: IntactLog,
   save = checkpoint,
 ): Promise<KvStateMachine> {
   const machine = await KvStateMachine.restore(store)

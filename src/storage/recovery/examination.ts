@@ -5,7 +5,7 @@ import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
 import { checkAnchor, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, Disk } from '../disk.ts'
-import { drawIncarnation, inspectIdentity, type Identity } from '../identity.ts'
+import { randomIncarnation, inspectIdentity, type Identity } from '../identity.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { readState } from '../log/log-records.ts'
@@ -57,7 +57,7 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
   }
   const opened: { close(): Promise<void> }[] = []
   const close = async (): Promise<void> => {
-    for (const part of opened.splice(0)) await part.close()
+    for (const resource of opened.splice(0)) await resource.close()
   }
   let identity: Identity | undefined
   try {
@@ -71,11 +71,11 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
     const store = new LevelLogStore({ database, mark, path: disk.path })
     opened.splice(0, 1, store)
     await (await PeersFile.open(disk)).close()
-    const { leftBehind } = await StartsFile.open(disk, drawIncarnation)
+    const { leftBehind } = await StartsFile.open(disk, randomIncarnation)
     const state = await examineState(disk, clock, database)
     const recovered = await store.open({ tailBytes: 0, anchorIndex: state.applied.index })
-    const contradiction = state.error ?? contradictionOf(state.applied, recovered, disk.path)
-    const damage = contradiction && { part: 'state' as const, error: contradiction }
+    const stateError = state.error ?? anchorMismatch(state.applied, recovered, disk.path)
+    const damage = stateError && { part: 'state' as const, error: stateError }
     const verdict = await readVerdict(disk)
     return { identity, damage, leftBehind, verdict, log: { store, recovered }, close }
   } catch (error) {
@@ -108,7 +108,7 @@ async function examineState(
   }
 }
 
-function contradictionOf(
+function anchorMismatch(
   applied: LogPosition,
   recovered: RecoveredLog,
   path: string,

@@ -2,21 +2,21 @@ import { randomBytes as systemRandomBytes } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
-import { newArchiveFolder } from '../../wire/mirroring.ts'
+import { newArchiveDirName } from '../../wire/mirroring.ts'
 import {
-  drawIncarnation as systemIncarnation,
-  identityAlone,
+  randomIncarnation as systemIncarnation,
+  singleNodeIdentity,
   writeFormerIdentity,
   writeIdentity,
   type Identity,
 } from '../identity.ts'
-import { inheritState, type Beginning } from '../state/inherited-state.ts'
+import { inheritState, type InheritedState } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
-import { copyState, type CopyingDisk } from './copying.ts'
+import { copyState, type DiskWithCopy } from './copying.ts'
 import { unusedStateName } from '../state/state-directories.ts'
-import type { WholeLog } from './rebuild.ts'
+import type { IntactLog } from './rebuild.ts'
 
 /** The sources of randomness that a simulation replaces. */
 export interface Randomness {
@@ -39,18 +39,18 @@ export interface Randomness {
  * directory has no data. Also throws DiskError and DiskFullError.
  */
 export async function makeNewCluster(
-  disk: CopyingDisk,
+  disk: DiskWithCopy,
   clock: Clock,
-  { identity, log }: { readonly identity: Identity; readonly log: WholeLog },
+  { identity, log }: { readonly identity: Identity; readonly log: IntactLog },
   { drawIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
-): Promise<Pick<Beginning, 'archive' | 'revision'>> {
+): Promise<Pick<InheritedState, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
     throw new WrongDirectoryError(
       `${disk.path} has no data yet: start a new cluster with an empty directory`,
     )
   }
   const name = await unusedStateName(disk)
-  let beginning: Beginning
+  let inherited: InheritedState
   try {
     const { store } = await copyState(disk, clock, log, name)
     await store.close()
@@ -58,8 +58,8 @@ export async function makeNewCluster(
     const nowMs = timeOfDay(clock)
     // The old archive directory may have revisions that this node never received, so the two histories must be kept
     // separate.
-    const archiveFolder = newArchiveFolder(clusterName, nowMs, randomBytes(4))
-    beginning = await inheritState(disk, name, clock, {
+    const archiveFolder = newArchiveDirName(clusterName, nowMs, randomBytes(4))
+    inherited = await inheritState(disk, name, clock, {
       clusterId,
       firstRevision: revisionOfNow(nowMs),
       archiveFolder,
@@ -70,12 +70,12 @@ export async function makeNewCluster(
     throw error
   }
   await writeFormerIdentity(disk, identity)
-  const { boundary, revision, archive } = beginning
+  const { boundary, revision, archive } = inherited
   const reset = { boundary, keepSuffix: false, directory: name }
   await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
   await (await PeersFile.create(disk)).close()
   await (await StartsFile.open(disk, drawIncarnation)).forgetPeers()
   await clearVerdict(disk)
-  await writeIdentity(disk, identityAlone(identity, randomBytes(16), drawIncarnation()))
+  await writeIdentity(disk, singleNodeIdentity(identity, randomBytes(16), drawIncarnation()))
   return { revision, archive }
 }

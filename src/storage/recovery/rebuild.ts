@@ -7,20 +7,20 @@ import type { LogStore, RecoveredLog } from '../log/log-store.ts'
 import type { NodeDisk } from '../node-disk.ts'
 import { createSnapshotBuilder } from '../snapshot/builder.ts'
 import { LOG } from '../data-directory.ts'
-import { drawIncarnation } from '../identity.ts'
+import { randomIncarnation } from '../identity.ts'
 import { StartsFile } from '../starts-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import { examine } from './examination.ts'
 
 /** An open, intact log and its contents. */
-export interface WholeLog {
+export interface IntactLog {
   readonly store: LogStore
   readonly recovered: RecoveredLog
 }
 
 /** A copy of another node's state, as it streams in. */
-export interface ForeignState {
+export interface PeerState {
   /** `SnapshotMeta.encoded`. */
   readonly meta: Uint8Array
   readonly chunks: AsyncIterable<Uint8Array>
@@ -33,7 +33,7 @@ export interface ForeignState {
 export async function rebuildFromLog(
   disk: NodeDisk,
   clock: Clock,
-  { recovered }: WholeLog,
+  { recovered }: IntactLog,
 ): Promise<string | undefined> {
   const name = recovered.stateDirectory
   // A crash between these two steps leaves no state, and recovery has to be run again.
@@ -57,8 +57,8 @@ export async function rebuildFromLog(
 export async function rebuildFromPeer(
   disk: NodeDisk,
   clock: Clock,
-  { store, recovered }: WholeLog,
-  state: ForeignState,
+  { store, recovered }: IntactLog,
+  state: PeerState,
 ): Promise<string | undefined> {
   const name = await unusedStateName(disk)
   const builder = await createSnapshotBuilder({ disk, name, clock, meta: state.meta })
@@ -77,7 +77,7 @@ export async function rebuildFromPeer(
     await disk.renameDatabase(name, recovered.stateDirectory)
     return aside
   }
-  const keepSuffix = await holds(store, recovered, position)
+  const keepSuffix = await containsEntry(store, recovered, position)
   const hardState = termAtLeast(recovered.hardState, position.term)
   const reset = { boundary: position, keepSuffix, directory: name }
   await store.append([{ id: 1, hardState, reset, entries: [] }])
@@ -98,7 +98,7 @@ function assertNotBehind(position: LogPosition, { boundary }: RecoveredLog, path
 }
 
 /** True if the log contains the state's last entry, in which case its later entries are kept (Figure 5.3). */
-async function holds(store: LogStore, { last }: RecoveredLog, position: LogPosition): Promise<boolean> {
+async function containsEntry(store: LogStore, { last }: RecoveredLog, position: LogPosition): Promise<boolean> {
   if (position.index > last.index) return false
   const { entries } = await store.read(position.index, position.index, 1)
   return entries[0]?.term === position.term && entries[0].checksum === position.checksum
@@ -121,22 +121,22 @@ function termAtLeast(hardState: HardState, term: number): HardState | undefined 
 export async function rejoin(
   disk: NodeDisk,
   clock: Clock,
-  rebuild: (log: WholeLog) => Promise<string | undefined>,
+  rebuild: (log: IntactLog) => Promise<string | undefined>,
 ): Promise<readonly string[]> {
   const log = await disk.copyAside(LOG)
   let state: string | undefined
   try {
-    const found = await examine(disk, clock)
+    const examination = await examine(disk, clock)
     try {
-      state = await rebuild(found.log!)
+      state = await rebuild(examination.log!)
     } finally {
-      await found.close()
+      await examination.close()
     }
   } catch (error) {
     await disk.removeDatabase(log)
     throw error
   }
-  await (await StartsFile.open(disk, drawIncarnation)).forgetPeers()
+  await (await StartsFile.open(disk, randomIncarnation)).forgetPeers()
   await clearVerdict(disk)
   return state === undefined ? [log] : [log, state]
 }

@@ -3,10 +3,10 @@ import { chmod, chown, mkdir, readdir, realpath, rename, stat } from 'node:fs/pr
 import { dirname, join } from 'node:path'
 import { WrongDirectoryError } from '../../errors.ts'
 import { LOG } from '../data-directory.ts'
-import { giveTo, isNodeDirectory, otherOwnerOf } from '../directory-owner.ts'
+import { transferOwnership, isNodeDirectory, nonRootOwnerOf } from '../directory-owner.ts'
 import { IDENTITY_FILE } from '../identity.ts'
 import { syncDirectory } from '../sync.ts'
-import { countsAsData, SET_ASIDE } from '../private-directory.ts'
+import { countsAsData, SET_ASIDE_PREFIX } from '../private-directory.ts'
 
 /** The error codes from renaming a mount point, or a directory whose parent we cannot write to. */
 const CANNOT_RENAME = Object.freeze(['EBUSY', 'EXDEV', 'EACCES', 'EPERM', 'EROFS'])
@@ -20,8 +20,8 @@ export async function setDirectoryAside(path: string): Promise<string> {
   const directory = await realpath(path)
   if (!isNodeDirectory(directory)) throw new WrongDirectoryError(`${path} is not a node's data directory`)
   const { mode, uid, gid } = await stat(directory)
-  giveTo(otherOwnerOf(directory), directory)
-  const aside = unusedPath(`${directory}.${SET_ASIDE}`)
+  transferOwnership(nonRootOwnerOf(directory), directory)
+  const aside = unusedPath(`${directory}.${SET_ASIDE_PREFIX}`)
   try {
     await rename(directory, aside)
   } catch (error) {
@@ -43,7 +43,7 @@ async function moveInside(directory: string): Promise<string> {
   const names = (await readdir(directory)).filter(countsAsData)
   const last = names.includes(IDENTITY_FILE) ? IDENTITY_FILE : LOG
   const rank = (name: string): number => (name === last ? 2 : name === LOG ? 0 : 1)
-  const aside = unusedPath(join(directory, SET_ASIDE))
+  const aside = unusedPath(join(directory, SET_ASIDE_PREFIX))
   await mkdir(aside, { mode: 0o700 })
   for (const name of names.sort((a, b) => rank(a) - rank(b))) {
     await rename(join(directory, name), join(aside, name))

@@ -8,9 +8,9 @@ import type { StateStore } from '../state/state-store.ts'
 import {
   chunkChecksum,
   decodeChunk,
-  startOf,
+  initialCursor,
   type DecodedChunk,
-  type Piece,
+  type RowFragment,
   type SnapshotRow,
   decodeSnapshotMeta,
 } from './chunk.ts'
@@ -42,7 +42,7 @@ export interface Destination {
 }
 
 /** A destination that discards everything, for verification only. */
-export function nowhere(): Destination {
+export function nullDestination(): Destination {
   return {
     store: { write: async () => {}, close: async () => {} },
     sync: async () => {},
@@ -90,14 +90,14 @@ export class StateBuilder implements SnapshotBuilder {
   /** The write of the previous batch, which may still be in progress. */
   #flushing: Promise<void> = Promise.resolve()
   /** The row whose value continues in the next chunk. */
-  #cut: CutRow | undefined
+  #partialRow: PartialRow | undefined
 
   /** @param rows verifies the rows and decides what to store. Default: stores them unchanged. */
-  constructor(meta: SnapshotMeta, destination: Destination, rows: RowChecker = new SameRows(meta)) {
+  constructor(meta: SnapshotMeta, destination: Destination, rows: RowChecker = new DefaultRowChecker(meta)) {
     this.meta = meta
     this.#destination = destination
     this.#rows = rows
-    this.#end = startOf(meta)
+    this.#end = initialCursor(meta)
   }
 
   get cursor(): SnapshotCursor | undefined {
@@ -120,29 +120,29 @@ export class StateBuilder implements SnapshotBuilder {
 
   async add(bytes: Uint8Array): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure
-    const chunk = this.#checked(bytes)
+    const chunk = this.#decodeNext(bytes)
     let { rows, lastKey } = this.#end
     try {
-      for (const piece of chunk.pieces) {
-        if (piece.key !== undefined) {
-          if (rows > 0 && Buffer.compare(piece.key, lastKey) <= 0)
-            throw this.#wrong(chunk, 'its keys are out of order')
+      for (const fragment of chunk.fragments) {
+        if (fragment.key !== undefined) {
+          if (rows > 0 && Buffer.compare(fragment.key, lastKey) <= 0)
+            throw this.#invalidChunk(chunk, 'its keys are out of order')
           rows++
-          lastKey = piece.key
+          lastKey = fragment.key
         }
-        this.#take(chunk, piece)
+        this.#addFragment(chunk, fragment)
       }
-      if (chunk.rows !== rows) throw this.#wrong(chunk, `it should end at row ${chunk.rows}, not ${rows}`)
-      if (chunk.last && this.#cut !== undefined) throw this.#wrong(chunk, 'it ends in the middle of a row')
+      if (chunk.rows !== rows) throw this.#invalidChunk(chunk, `it should end at row ${chunk.rows}, not ${rows}`)
+      if (chunk.last && this.#partialRow !== undefined) throw this.#invalidChunk(chunk, 'it ends in the middle of a row')
     } catch (error) {
-      throw (this.#failure = this.#failed(chunk, error))
+      throw (this.#failure = this.#toSnapshotError(chunk, error))
     }
     this.#end = {
       chunks: chunk.number,
       rows,
       bytes: this.#end.bytes + bytes.length,
       lastKey: Uint8Array.from(lastKey),
-      cutAt: this.#cut?.filled ?? 0,
+      valueOffset: this.#partialRow?.filled ?? 0,
       checksum: chunk.checksum,
     }
     this.#complete = chunk.last
@@ -174,7 +174,7 @@ export class StateBuilder implements SnapshotBuilder {
   }
 
   /** Decodes and verifies a chunk. Throws SnapshotError if it is damaged or out of order. */
-  #checked(bytes: Uint8Array): DecodedChunk {
+  #decodeNext(bytes: Uint8Array): DecodedChunk {
     const number = this.#end.chunks + 1
     const damaged = (cause?: unknown): SnapshotError =>
       new SnapshotError(`Snapshot chunk ${number} arrived damaged or out of order`, {
@@ -193,22 +193,22 @@ export class StateBuilder implements SnapshotBuilder {
     throw damaged()
   }
 
-  #take(chunk: DecodedChunk, piece: Piece): void {
-    if (piece.key === undefined) {
-      if (this.#cut === undefined) throw this.#wrong(chunk, 'it continues a row that is already complete')
-      if (!this.#cut.add(piece)) throw this.#wrong(chunk, 'a row has the wrong length')
+  #addFragment(chunk: DecodedChunk, fragment: RowFragment): void {
+    if (fragment.key === undefined) {
+      if (this.#partialRow === undefined) throw this.#invalidChunk(chunk, 'it continues a row that is already complete')
+      if (!this.#partialRow.add(fragment)) throw this.#invalidChunk(chunk, 'a row has the wrong length')
     } else {
-      if (this.#cut !== undefined) throw this.#wrong(chunk, 'a row is incomplete')
-      if (piece.missing === 0) return this.#row({ ...piece, key: piece.key })
-      this.#cut = new CutRow(piece.key, piece)
+      if (this.#partialRow !== undefined) throw this.#invalidChunk(chunk, 'a row is incomplete')
+      if (fragment.missing === 0) return this.#addRow({ ...fragment, key: fragment.key })
+      this.#partialRow = new PartialRow(fragment.key, fragment)
     }
-    if (!this.#cut.complete) return
-    const { whole } = this.#cut
-    this.#cut = undefined
-    this.#row(whole)
+    if (!this.#partialRow.complete) return
+    const { whole } = this.#partialRow
+    this.#partialRow = undefined
+    this.#addRow(whole)
   }
 
-  #row(row: SnapshotRow): void {
+  #addRow(row: SnapshotRow): void {
     for (const change of this.#rows.add(row)) {
       this.#batch.push(change)
       this.#batchBytes += change[0].length + (change[1]?.length ?? 0)
@@ -227,11 +227,11 @@ export class StateBuilder implements SnapshotBuilder {
     this.#flushing.catch(() => {})
   }
 
-  #wrong(chunk: DecodedChunk, what: string): SnapshotError {
-    return new SnapshotError(`Snapshot chunk ${chunk.number} is invalid: ${what}`)
+  #invalidChunk(chunk: DecodedChunk, problem: string): SnapshotError {
+    return new SnapshotError(`Snapshot chunk ${chunk.number} is invalid: ${problem}`)
   }
 
-  #failed(chunk: DecodedChunk, error: unknown): SnapshotError {
+  #toSnapshotError(chunk: DecodedChunk, error: unknown): SnapshotError {
     if (error instanceof SnapshotError) return error
     // The chunk's checksum is valid, so the row was not damaged in transit.
     const message = `Snapshot chunk ${chunk.number} has a row that was already damaged on the sender`
@@ -242,22 +242,22 @@ export class StateBuilder implements SnapshotBuilder {
 }
 
 /** A row whose value spans several chunks. */
-class CutRow {
+class PartialRow {
   readonly #key: Uint8Array
-  readonly #present: number
+  readonly #liveMask: number
   /**
    * The length of the entire value, according to the sender. Memory is only allocated for the bytes that have
    * arrived.
    */
   readonly #length: number
-  readonly #pieces: Uint8Array[] = []
+  readonly #fragments: Uint8Array[] = []
   filled = 0
 
-  constructor(key: Uint8Array, { value, missing, present }: Piece) {
+  constructor(key: Uint8Array, { value, missing, liveMask }: RowFragment) {
     this.#key = Uint8Array.from(key)
-    this.#present = present
+    this.#liveMask = liveMask
     this.#length = value.length + missing
-    this.#take(value)
+    this.#append(value)
   }
 
   get complete(): boolean {
@@ -265,19 +265,19 @@ class CutRow {
   }
 
   get whole(): SnapshotRow {
-    return { key: this.#key, value: Buffer.concat(this.#pieces), present: this.#present }
+    return { key: this.#key, value: Buffer.concat(this.#fragments), liveMask: this.#liveMask }
   }
 
   /** Adds the next fragment. Returns false if its length is wrong. */
-  add({ value, missing }: Piece): boolean {
+  add({ value, missing }: RowFragment): boolean {
     if (this.filled + value.length + missing !== this.#length) return false
-    this.#take(value)
+    this.#append(value)
     return true
   }
 
-  #take(value: Uint8Array): void {
+  #append(value: Uint8Array): void {
     // Copy the bytes, because a view would keep the entire chunk in memory.
-    this.#pieces.push(new Uint8Array(value))
+    this.#fragments.push(new Uint8Array(value))
     this.filled += value.length
   }
 }
@@ -306,7 +306,7 @@ export interface RowChecker {
 }
 
 /** Verifies the rows and stores them unchanged. */
-class SameRows implements RowChecker {
+class DefaultRowChecker implements RowChecker {
   readonly #meta: SnapshotMeta
   readonly #hasher = new StateHasher()
   /** The number of change and event rows still expected. They are counted because the hash does not cover history. */
@@ -326,18 +326,18 @@ class SameRows implements RowChecker {
     return this.#hasher.sessions
   }
 
-  add({ key, value, present }: SnapshotRow): readonly StateChange[] {
-    this.#hasher.add(key, value, present)
+  add({ key, value, liveMask }: SnapshotRow): readonly StateChange[] {
+    this.#hasher.add(key, value, liveMask)
     if (key[0] === Prefix.Row || key[0] === Prefix.Event) this.#rowsLeft--
     return [[key, value]]
   }
 
   finish(): readonly StateChange[] {
     const { stateHash, encoded } = this.#meta
-    const found = this.#hasher.hash(this.#meta)
-    if (found !== stateHash)
+    const actualHash = this.#hasher.hash(this.#meta)
+    if (actualHash !== stateHash)
       throw new SnapshotError(
-        `The snapshot's state hash is ${found}, but its sender reported ${stateHash}`,
+        `The snapshot's state hash is ${actualHash}, but its sender reported ${stateHash}`,
       )
     if (this.#rowsLeft !== 0)
       throw new SnapshotError(
@@ -359,7 +359,7 @@ export async function verifySnapshot(
   path: string,
   pace: (bytes: number) => Promise<void>,
 ): Promise<void> {
-  const builder = new StateBuilder(snapshot.meta, nowhere())
+  const builder = new StateBuilder(snapshot.meta, nullDestination())
   try {
     for await (const { bytes } of snapshot.chunks()) {
       await builder.add(bytes)

@@ -8,14 +8,14 @@ import { combinedHash } from '../../kv/state-hash.ts'
 const CHUNK_BYTES = 256 * 1024
 
 /** The maximum number of rows in a chunk. The sender and receiver each verify them in a single event loop turn. */
-const CHUNK_ROWS = 500
+const MAX_CHUNK_ROWS = 500
 
 const CHECKSUM_SIZE = 5
 
 /** The cursor before a snapshot's first chunk. The metadata's checksum seeds the chain of chunk checksums. */
-export function startOf(meta: { readonly encoded: Uint8Array }): SnapshotCursor {
+export function initialCursor(meta: { readonly encoded: Uint8Array }): SnapshotCursor {
   const lastKey = new Uint8Array(0)
-  return { chunks: 0, rows: 0, bytes: 0, lastKey, cutAt: 0, checksum: crc32(meta.encoded) }
+  return { chunks: 0, rows: 0, bytes: 0, lastKey, valueOffset: 0, checksum: crc32(meta.encoded) }
 }
 
 /** A state store row as it appears in a snapshot. */
@@ -26,7 +26,7 @@ export interface SnapshotRow {
    * A bitmask of the row's changes that are live (their key's current value); 0 for other kinds of rows. It lets a
    * receiver verify the state hash without an index of all keys. An incorrect mask produces the wrong hash.
    */
-  readonly present: number
+  readonly liveMask: number
 }
 
 /**
@@ -49,45 +49,45 @@ export interface SnapshotRow {
 export class ChunkWriter {
   readonly #start: SnapshotCursor
   readonly #writer = new Writer(CHUNK_BYTES + 16 * 1024)
-  #pieces = 0
+  #fragmentCount = 0
   #rows: number
   #lastKey: Uint8Array
-  #cutAt: number
+  #valueOffset: number
 
   /** @param start the end of the previous chunk */
   constructor(start: SnapshotCursor) {
     this.#start = start
     this.#rows = start.rows
     this.#lastKey = start.lastKey
-    this.#cutAt = start.cutAt
+    this.#valueOffset = start.valueOffset
     this.#writer.uint(1, start.chunks + 1)
   }
 
   /** True if the chunk has no room for more rows. */
   get full(): boolean {
-    return this.#writer.length >= CHUNK_BYTES || this.#pieces >= CHUNK_ROWS
+    return this.#writer.length >= CHUNK_BYTES || this.#fragmentCount >= MAX_CHUNK_ROWS
   }
 
   /**
    * Adds as much of a row as fits, starting at offset `from` in its value. Returns the offset reached, which is the
    * value's length if all of it fit.
    */
-  add({ key, value, present }: SnapshotRow, from: number): number {
+  add({ key, value, liveMask }: SnapshotRow, from: number): number {
     const end = Math.min(value.length, from + CHUNK_BYTES)
     const missing = value.length - end
-    const keySize = from === 0 ? bytesFieldSize(key.length) + optionalUintSize(present) : 0
+    const keySize = from === 0 ? bytesFieldSize(key.length) + optionalUintSize(liveMask) : 0
     const writer = this.#writer
     writer.head(2, keySize + bytesFieldSize(end - from) + optionalUintSize(missing))
     if (from === 0) writer.bytes(1, key)
     writer.bytes(2, value.subarray(from, end))
     writer.optionalUint(3, missing)
     if (from === 0) {
-      writer.optionalUint(4, present)
+      writer.optionalUint(4, liveMask)
       this.#rows++
     }
-    this.#pieces++
+    this.#fragmentCount++
     this.#lastKey = key
-    this.#cutAt = missing === 0 ? 0 : end
+    this.#valueOffset = missing === 0 ? 0 : end
     return end
   }
 
@@ -104,7 +104,7 @@ export class ChunkWriter {
       bytes: this.#start.bytes + bytes.length,
       // Copy the key, because a view would keep an entire page of rows in memory.
       lastKey: Uint8Array.from(this.#lastKey),
-      valueOffset: this.#cutAt,
+      valueOffset: this.#valueOffset,
       checksum,
     }
     return { bytes, end, last }
@@ -112,19 +112,19 @@ export class ChunkWriter {
 }
 
 /** A row, or part of one, within a chunk. Its byte arrays are views into the chunk. */
-export interface Piece {
+export interface RowFragment {
   /** Undefined if this continues the previous fragment's value. */
   readonly key: Uint8Array | undefined
   readonly value: Uint8Array
   /** Bytes of the value that are still to come. */
   readonly missing: number
   /** See `SnapshotRow`. */
-  readonly present: number
+  readonly liveMask: number
 }
 
 export interface DecodedChunk {
   readonly number: number
-  readonly pieces: readonly Piece[]
+  readonly fragments: readonly RowFragment[]
   readonly rows: number
   readonly last: boolean
   readonly checksum: number
@@ -138,13 +138,13 @@ export function chunkChecksum(bytes: Uint8Array, previousChecksum: number): numb
 /** Decodes a chunk without verifying its checksum. Throws WireError if it is malformed. */
 export function decodeChunk(bytes: Uint8Array): DecodedChunk {
   const reader = new Reader(bytes)
-  const pieces: Piece[] = []
-  const chunk = { number: 0, fragments: pieces, rows: 0, last: false, checksum: 0 }
+  const fragments: RowFragment[] = []
+  const chunk = { number: 0, fragments, rows: 0, last: false, checksum: 0 }
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) chunk.number = reader.uint()
     else if (tag === 0x12) {
-      assertRoom(pieces.length, 'rows')
-      pieces.push(decodePiece(reader.nested()))
+      assertRoom(fragments.length, 'rows')
+      fragments.push(decodeFragment(reader.nested()))
     } else if (tag === 0x18) chunk.rows = reader.uint()
     else if (tag === 0x20) chunk.last = reader.bool()
     else if (tag === 0x7d) chunk.checksum = reader.fixed32()
@@ -153,19 +153,19 @@ export function decodeChunk(bytes: Uint8Array): DecodedChunk {
   return chunk
 }
 
-function decodePiece(reader: Reader): Piece {
+function decodeFragment(reader: Reader): RowFragment {
   let key: Uint8Array | undefined
   let value: Uint8Array = new Uint8Array(0)
   let missing = 0
-  let present = 0
+  let liveMask = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x0a) key = reader.bytes()
     else if (tag === 0x12) value = reader.bytes()
     else if (tag === 0x18) missing = reader.uint()
-    else if (tag === 0x20) present = reader.uint()
+    else if (tag === 0x20) liveMask = reader.uint()
     else reader.skip(tag)
   }
-  return { key, value, missing, present }
+  return { key, value, missing, liveMask }
 }
 
 /**

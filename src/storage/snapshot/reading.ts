@@ -1,7 +1,7 @@
 import { checkSeal, decodeMeta, keyNumber, META_KEY, Prefix } from '../../kv/layout.ts'
-import type { PresentRows } from '../../kv/rows/row-directory.ts'
+import type { LiveRows } from '../../kv/rows/row-directory.ts'
 import type { DatabaseIterator, DatabaseRange, DatabaseSnapshot } from '../disk.ts'
-import { ChunkWriter, startOf, decodeSnapshotMeta } from './chunk.ts'
+import { ChunkWriter, initialCursor, decodeSnapshotMeta } from './chunk.ts'
 import type { SnapshotChunk, SnapshotCursor, SnapshotMeta, StateSnapshot } from './snapshot.ts'
 
 const PAGE_ROWS = 1000
@@ -10,7 +10,7 @@ const PAGE_ROWS = 1000
 export class OpenSnapshots {
   count = 0
   /** True if they are preventing a lot of space from being reclaimed. */
-  holdUpSpace = false
+  blockReclaim = false
 }
 
 /**
@@ -22,12 +22,12 @@ export class OpenSnapshots {
  */
 export async function openSnapshot(
   rows: DatabaseSnapshot,
-  present: PresentRows,
+  liveRows: LiveRows,
   open = new OpenSnapshots(),
 ): Promise<StateSnapshot | undefined> {
   try {
     const encoded = await rows.get(META_KEY)
-    if (encoded !== undefined) return new StoreSnapshot(rows, present, encoded, open)
+    if (encoded !== undefined) return new StoreSnapshot(rows, liveRows, encoded, open)
   } catch (error) {
     await rows.close()
     throw error
@@ -39,13 +39,13 @@ export async function openSnapshot(
 class StoreSnapshot implements StateSnapshot {
   readonly meta: SnapshotMeta
   readonly #rows: DatabaseSnapshot
-  readonly #present: PresentRows
+  readonly #liveRows: LiveRows
   readonly #lastRow: number
   readonly #open: OpenSnapshots
 
-  constructor(rows: DatabaseSnapshot, present: PresentRows, encoded: Uint8Array, open: OpenSnapshots) {
+  constructor(rows: DatabaseSnapshot, liveRows: LiveRows, encoded: Uint8Array, open: OpenSnapshots) {
     this.#rows = rows
-    this.#present = present
+    this.#liveRows = liveRows
     this.meta = decodeSnapshotMeta(encoded)
     this.#lastRow = decodeMeta(encoded).lastRow
     this.#open = open
@@ -53,17 +53,17 @@ class StoreSnapshot implements StateSnapshot {
   }
 
   async *chunks(from?: SnapshotCursor): AsyncGenerator<SnapshotChunk> {
-    const start = from ?? startOf(this.meta)
+    const start = from ?? initialCursor(this.meta)
     const iterator = this.#rows.iterator(rangeFrom(start))
     try {
-      yield* chunksOf(iterator, this.#present, this.#lastRow, start)
+      yield* chunksOf(iterator, this.#liveRows, this.#lastRow, start)
     } finally {
       await iterator.close()
     }
   }
 
-  get holdsUpSpace(): boolean {
-    return this.#open.holdUpSpace
+  get blocksReclaim(): boolean {
+    return this.#open.blockReclaim
   }
 
   async close(): Promise<void> {
@@ -72,19 +72,19 @@ class StoreSnapshot implements StateSnapshot {
   }
 }
 
-function rangeFrom({ chunks, lastKey, cutAt }: SnapshotCursor): DatabaseRange {
+function rangeFrom({ chunks, lastKey, valueOffset }: SnapshotCursor): DatabaseRange {
   if (chunks === 0) return {}
-  return cutAt > 0 ? { gte: lastKey } : { gt: lastKey }
+  return valueOffset > 0 ? { gte: lastKey } : { gt: lastKey }
 }
 
 async function* chunksOf(
   iterator: DatabaseIterator,
-  marks: PresentRows,
+  liveRows: LiveRows,
   lastRow: number,
   start: SnapshotCursor,
 ): AsyncGenerator<SnapshotChunk> {
   let chunk = new ChunkWriter(start)
-  let from = start.cutAt
+  let from = start.valueOffset
   for (;;) {
     const page = await iterator.nextv(PAGE_ROWS)
     if (page.length === 0) break
@@ -95,9 +95,9 @@ async function* chunksOf(
       // Rows from the next checkpoint may already have been written.
       if (isRow && keyNumber(key) > lastRow) continue
       checkSeal(key, value)
-      const present = isRow ? marks.of(keyNumber(key)) : 0
+      const liveMask = isRow ? liveRows.of(keyNumber(key)) : 0
       do {
-        from = chunk.add({ key, value, present }, from)
+        from = chunk.add({ key, value, liveMask }, from)
         if (chunk.full) {
           const finished = chunk.finish(false)
           chunk = new ChunkWriter(finished.end)

@@ -1,4 +1,4 @@
-import type { PlacedConfiguration } from '../../raft/configuration.ts'
+import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { LogPosition } from '../../raft/types.ts'
 import type { Mirroring } from '../../wire/mirroring.ts'
 
@@ -7,7 +7,7 @@ export interface SnapshotMeta {
   /** The last entry that the snapshot includes. A log based on this snapshot starts after it. */
   readonly position: LogPosition
   /** The configuration as of that entry. Undefined while the cluster still has its initial members. */
-  readonly configuration: PlacedConfiguration | undefined
+  readonly configuration: IndexedConfiguration | undefined
   readonly revision: number
   /** History up to this revision has been deleted. */
   readonly compactedRevision: number
@@ -41,7 +41,7 @@ export interface StateSnapshot {
    * True once the snapshot is preventing the store from reclaiming a lot of space. If so, close it if it can be
    * retaken later.
    */
-  readonly holdsUpSpace: boolean
+  readonly blocksReclaim: boolean
   /**
    * Releases the snapshot. Always call this: until then, the store retains all data overwritten since the snapshot
    * was taken.
@@ -60,7 +60,7 @@ export interface SnapshotCursor {
   /** The key of the row before it. */
   readonly lastKey: Uint8Array
   /** If the cursor is in the middle of a long value, the offset within that value. Otherwise 0. */
-  readonly cutAt: number
+  readonly valueOffset: number
   /** The checksum of the preceding chunk, which seeds the next one. */
   readonly checksum: number
 }

@@ -4,7 +4,7 @@ import { Level } from '../../kv/feature-level.ts'
 import { Lineage } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
 import {
-  continued,
+  extendAncestors,
   MAX_FIRST_REVISION,
   provisionalRevision,
   revisionAfter,
@@ -25,7 +25,7 @@ import { LevelStateStore } from './level-state-store.ts'
 const INDEX_GAP = 2 ** 40
 
 /** The cluster that a state is inherited from, and where the new cluster starts. */
-export interface Inheritance {
+export interface InheritOptions {
   readonly clusterId: Uint8Array
   /**
    * The new cluster's first revision, provided that it exceeds all known revisions. Default: the first leader chooses
@@ -41,7 +41,7 @@ export interface Inheritance {
 }
 
 /** The starting point of a cluster that inherited its state. */
-export interface Beginning {
+export interface InheritedState {
   /** The position after which its log starts. */
   readonly boundary: LogPosition
   readonly revision: number
@@ -56,56 +56,56 @@ export async function inheritState(
   disk: Disk,
   name: string,
   clock: Clock,
-  from: Inheritance,
-): Promise<Beginning> {
+  from: InheritOptions,
+): Promise<InheritedState> {
   const store = new LevelStateStore({ disk, name, clock, createIfMissing: false })
   await store.open()
-  let beginning: Beginning
+  let inherited: InheritedState
   try {
-    beginning = await makeOwn(store, `${disk.path}/${name}`, from)
+    inherited = await convertToSuccessor(store, `${disk.path}/${name}`, from)
   } finally {
     await store.close()
   }
   await disk.syncDatabase(name)
-  return beginning
+  return inherited
 }
 
-async function makeOwn(store: LevelStateStore, path: string, from: Inheritance): Promise<Beginning> {
+async function convertToSuccessor(store: LevelStateStore, path: string, from: InheritOptions): Promise<InheritedState> {
   const stored = store.get(META_KEY)
   if (stored === undefined) throw new DamagedDataError(`The state in ${path} has no meta record`)
-  const own = successorOf(decodeMeta(stored), from)
-  const { applied, revision } = own
+  const successor = successorOf(decodeMeta(stored), from)
+  const { applied, revision } = successor
   if (!Number.isSafeInteger(applied.index) || revision > MAX_FIRST_REVISION)
     throw new DamagedDataError(`The last entry index or revision of the state in ${path} is too large`)
   const changes: StateChange[] = []
   for (const prefix of [Prefix.Session, Prefix.Event])
     for await (const page of store.scan(prefixBytes(prefix)))
       for (const [key] of page) changes.push([key, undefined])
-  await store.write([...changes, [META_KEY, encodeMeta(own)]])
-  return { boundary: applied, revision, archive: own.mirroring.archive }
+  await store.write([...changes, [META_KEY, encodeMeta(successor)]])
+  return { boundary: applied, revision, archive: successor.mirroring.archive }
 }
 
 /** Derives a new cluster's meta record from the old cluster's. The new state has no sessions. */
 export function successorOf(
   meta: Meta,
-  { clusterId, firstRevision, reached = 0, archiveFolder }: Inheritance,
+  { clusterId, firstRevision, reached = 0, archiveFolder }: InheritOptions,
 ): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
   const { archive, following, sparseUpTo } = meta.mirroring
   // Below this level, an older release must be able to restore the other members to an identical state.
   const hasIdentities = featureLevel >= Level.Identity
-  const known = Math.max(lastRevision, reached)
+  const knownRevision = Math.max(lastRevision, reached)
   const revision =
     firstRevision === undefined
-      ? provisionalRevision(lastRevision, known, hasIdentities)
-      : revisionAfter(known, firstRevision)
+      ? provisionalRevision(lastRevision, knownRevision, hasIdentities)
+      : revisionAfter(knownRevision, firstRevision)
   const sources = following !== undefined && hasIdentities ? sourcesOf(following) : []
   const predecessors = [...sources, { clusterId, identity: lineage.identity }]
   return {
     ...meta,
     applied: { ...applied, index: applied.index + INDEX_GAP },
     revision,
-    lineage: new Lineage(continued(lineage, predecessors, { lastRevision, firstRevision: revision })),
+    lineage: new Lineage(extendAncestors(lineage, predecessors, { lastRevision, firstRevision: revision })),
     featureLevel: Math.max(featureLevel, Level.Lineage),
     mirroring: {
       ...NO_MIRRORING,

@@ -1,6 +1,6 @@
 import { prefixEnd } from '../../wire/range.ts'
 import type { Clock } from '../../clock.ts'
-import type { PresentRows, RowRanges } from '../../kv/rows/row-directory.ts'
+import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import { assert } from '../../raft/assert.ts'
@@ -23,7 +23,7 @@ const SLICE_BYTES = 128 * 1024
 const PAGE_ROWS = 1000
 
 /** Sorts after all keys. */
-const END = Buffer.of(0xff)
+const END_KEY = Buffer.of(0xff)
 
 export interface LevelStateStoreOptions {
   readonly disk: Disk
@@ -66,13 +66,13 @@ export class LevelStateStore implements StateStore {
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
-    return this.#opened().getSync(key)
+    return this.#requireDatabase().getSync(key)
   }
 
   async *scan(prefix: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array][]> {
     const end = prefixEnd(prefix)
-    await this.#wholeCheckpoint()
-    const iterator = this.#opened().iterator(end === undefined ? { gte: prefix } : { gte: prefix, lt: end })
+    await this.#awaitCheckpoint()
+    const iterator = this.#requireDatabase().iterator(end === undefined ? { gte: prefix } : { gte: prefix, lt: end })
     // The next page is read while the caller works on this one.
     let next = iterator.nextv(PAGE_ROWS)
     try {
@@ -90,67 +90,67 @@ export class LevelStateStore implements StateStore {
   }
 
   async write(changes: Iterable<StateChange>): Promise<void> {
-    const batch = new SlicedBatch(this.#opened().batch())
+    const batch = new SlicedBatch(this.#requireDatabase().batch())
     for (const change of changes) if (batch.add(change)) await this.pause()
     await batch.write()
   }
 
-  async writeCheckpoint(checkpoint: CheckpointChanges, pieceBytes: number): Promise<void> {
+  async writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number): Promise<void> {
     // After a failure, the rejected promise is kept so that nothing reads the partial checkpoint.
-    this.#checkpoint = this.#writePieces(checkpoint, pieceBytes)
+    this.#checkpoint = this.#writeBatches(checkpoint, batchBytes)
     await this.#checkpoint
     this.#checkpoint = undefined
   }
 
-  async #writePieces({ early, final }: CheckpointChanges, pieceBytes: number): Promise<void> {
-    let batch = new SlicedBatch(this.#opened().batch())
+  async #writeBatches({ early, final }: CheckpointChanges, batchBytes: number): Promise<void> {
+    let batch = new SlicedBatch(this.#requireDatabase().batch())
     let bytes = 0
     for (const change of early) {
       if (batch.add(change)) await this.pause()
-      if (batch.bytes < pieceBytes) continue
+      if (batch.bytes < batchBytes) continue
       bytes += batch.bytes
       await batch.write()
-      batch = new SlicedBatch(this.#opened().batch())
+      batch = new SlicedBatch(this.#requireDatabase().batch())
     }
     // A table that contains only new rows never has to be merged with others, which halves LevelDB's writes.
-    const apart = bytes >= OPTIONS.writeBufferSize
-    if (apart) {
+    const useSeparateTable = bytes >= OPTIONS.writeBufferSize
+    if (useSeparateTable) {
       await batch.write()
-      batch = new SlicedBatch(this.#opened().batch())
-      await this.#beginTable()
+      batch = new SlicedBatch(this.#requireDatabase().batch())
+      await this.#flushMemtable()
     }
     for (const change of final) if (batch.add(change)) await this.pause()
     await batch.write()
-    if (apart) await this.#beginTable()
+    if (useSeparateTable) await this.#flushMemtable()
   }
 
   /** Makes LevelDB flush its memtable to a table. */
-  #beginTable(): Promise<void> {
-    return this.#opened().compactRange(END, END)
+  #flushMemtable(): Promise<void> {
+    return this.#requireDatabase().compactRange(END_KEY, END_KEY)
   }
 
   async reclaim(rows: RowRanges, allowedBytes: number): Promise<boolean> {
     const snapshots = this.#snapshots
-    const isTooMuch = (await deletedBytes(this.#opened(), rows)) > allowedBytes
-    snapshots.holdUpSpace = isTooMuch && snapshots.count > 0
-    return isTooMuch && snapshots.count === 0 && reclaimRows(this.#opened(), rows)
+    const isOverLimit = (await deletedBytes(this.#requireDatabase(), rows)) > allowedBytes
+    snapshots.blockReclaim = isOverLimit && snapshots.count > 0
+    return isOverLimit && snapshots.count === 0 && reclaimRows(this.#requireDatabase(), rows)
   }
 
   rowBytes(): Promise<number> {
-    return bytesOfRows(this.#opened())
+    return bytesOfRows(this.#requireDatabase())
   }
 
   pause(): Promise<void> {
     return new Promise((resolve) => this.#options.clock.soon(resolve))
   }
 
-  async #wholeCheckpoint(): Promise<void> {
+  async #awaitCheckpoint(): Promise<void> {
     while (this.#checkpoint !== undefined) await this.#checkpoint
   }
 
-  async snapshot(present: PresentRows): Promise<StateSnapshot | undefined> {
+  async snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined> {
     assert(this.#checkpoint === undefined, 'a snapshot cannot be taken while a checkpoint is being written')
-    return openSnapshot(this.#opened().snapshot(), present, this.#snapshots)
+    return openSnapshot(this.#requireDatabase().snapshot(), liveRows, this.#snapshots)
   }
 
   async close(): Promise<void> {
@@ -158,7 +158,7 @@ export class LevelStateStore implements StateStore {
     this.#database = undefined
   }
 
-  #opened(): Database {
+  #requireDatabase(): Database {
     if (this.#database === undefined)
       throw new BrokenInvariantError('The state store is not open')
     return this.#database
@@ -202,13 +202,13 @@ const MIB = 1024 * 1024
 const STEP_BYTES = 32 * MIB
 
 /** A step that would free less than this is skipped. */
-const LEAST_BYTES = 2 * MIB
+const MIN_RECLAIM_BYTES = 2 * MIB
 
 /** This many deletion markers in a range make LevelDB merge its tables. */
 const MARKERS = 32
 
 /** Greater than every row number. Row numbers only increase. */
-const LAST = Number.MAX_SAFE_INTEGER
+const MAX_ROW_NUMBER = Number.MAX_SAFE_INTEGER
 
 /**
  * The rows from `from` up to but excluding `to`, with their size in the tables (`bytes`) and how much of that is
@@ -222,13 +222,13 @@ interface Range {
 }
 
 /** The size of all rows in the database's tables. Deleted rows count until LevelDB has dropped them. */
-export function bytesOfRows(database: Database, from = 0, to = LAST): Promise<number> {
+export function bytesOfRows(database: Database, from = 0, to = MAX_ROW_NUMBER): Promise<number> {
   return database.approximateSize(numberedKey(Prefix.Row, from), numberedKey(Prefix.Row, to))
 }
 
 /** The size of deleted rows in the database's tables. */
 export async function deletedBytes(database: Database, rows: RowRanges): Promise<number> {
-  return (await bytesOfRows(database)) - rows.between(0, LAST)
+  return (await bytesOfRows(database)) - rows.between(0, MAX_ROW_NUMBER)
 }
 
 /**
@@ -241,15 +241,15 @@ export async function deletedBytes(database: Database, rows: RowRanges): Promise
  */
 export async function reclaimRows(database: Database, rows: RowRanges): Promise<boolean> {
   const bytes = await bytesOfRows(database)
-  const all = { from: 0, to: rows.end, bytes, dead: bytes - rows.between(0, LAST) }
-  const range = await deadest(database, rows, all)
-  if (range.dead < LEAST_BYTES) return false
+  const all = { from: 0, to: rows.end, bytes, dead: bytes - rows.between(0, MAX_ROW_NUMBER) }
+  const range = await bestRangeToCompact(database, rows, all)
+  if (range.dead < MIN_RECLAIM_BYTES) return false
   const freed = async (): Promise<boolean> =>
     range.bytes - (await bytesOfRows(database, range.from, range.to)) >= range.dead / 2
   await compact(database, range)
   if (await freed()) return true
   // A snapshot was open when LevelDB merged the deletions with the rows. It only revisits them below newer entries.
-  await mark(database, range)
+  await writeMarkers(database, range)
   await compact(database, range)
   return freed()
 }
@@ -257,7 +257,7 @@ export async function reclaimRows(database: Database, rows: RowRanges): Promise<
 /**
  * Bisects a range until a single step can compact it, each time picking the half with more to free and less to keep.
  */
-async function deadest(database: Database, rows: RowRanges, range: Range): Promise<Range> {
+async function bestRangeToCompact(database: Database, rows: RowRanges, range: Range): Promise<Range> {
   const { from, to } = range
   const middle = rows.middle(from, to)
   if (range.bytes <= STEP_BYTES || middle === undefined) return range
@@ -265,10 +265,10 @@ async function deadest(database: Database, rows: RowRanges, range: Range): Promi
   const dead = Math.max(0, bytes - rows.between(from, middle))
   const low = { from, to: middle, bytes, dead }
   const high = { from: middle, to, bytes: range.bytes - bytes, dead: Math.max(0, range.dead - dead) }
-  return deadest(database, rows, worth(low) > worth(high) ? low : high)
+  return bestRangeToCompact(database, rows, reclaimScore(low) > reclaimScore(high) ? low : high)
 }
 
-function worth({ bytes, dead }: Range): number {
+function reclaimScore({ bytes, dead }: Range): number {
   return bytes <= 0 ? 0 : dead * (dead / bytes)
 }
 
@@ -277,7 +277,7 @@ function compact(database: Database, { from, to }: Range): Promise<void> {
 }
 
 /** Writes deletion markers for nonexistent keys, spread evenly across a range. */
-async function mark(database: Database, { from, to }: Range): Promise<void> {
+async function writeMarkers(database: Database, { from, to }: Range): Promise<void> {
   const batch = database.batch()
   for (let i = 0; i <= MARKERS; i++) {
     const number = from + Math.floor(((to - 1 - from) * i) / MARKERS)

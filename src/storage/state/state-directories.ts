@@ -5,7 +5,7 @@ import { LevelStateStore } from './level-state-store.ts'
 import type { StateStore } from './state-store.ts'
 
 /** State databases are named with this prefix followed by a number. */
-export const STATE = 'state-'
+export const STATE_PREFIX = 'state-'
 
 /**
  * Manages the current state, and any others left next to it. The log's state record names the current one. A crash
@@ -34,20 +34,20 @@ export class StateDirectories {
   async open(createIfMissing: boolean): Promise<void> {
     this.#store = await this.#open(this.#name, createIfMissing)
     for (const name of await this.#disk.list()) {
-      if (!name.startsWith(STATE)) continue
-      this.#lastNumber = Math.max(this.#lastNumber, Number(name.slice(STATE.length)) || 0)
+      if (!name.startsWith(STATE_PREFIX)) continue
+      this.#lastNumber = Math.max(this.#lastNumber, Number(name.slice(STATE_PREFIX.length)) || 0)
       if (name !== this.#name) await this.#disk.removeDatabase(name)
     }
   }
 
   newName(): string {
-    return `${STATE}${++this.#lastNumber}`
+    return `${STATE_PREFIX}${++this.#lastNumber}`
   }
 
-  async replace(name: string, take: (store: StateStore) => Promise<void>): Promise<void> {
+  async replace(name: string, adopt: (store: StateStore) => Promise<void>): Promise<void> {
     const store = await this.#open(name, false)
     try {
-      await take(store)
+      await adopt(store)
     } catch (error) {
       await store.close()
       throw error

@@ -1,4 +1,4 @@
-import type { PresentRows, RowRanges } from '../../kv/rows/row-directory.ts'
+import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange, StateReader } from '../../kv/types.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 
@@ -15,7 +15,7 @@ export interface StateStore extends StateReader {
    *
    * @param batchBytes the approximate size of each batch, for the part that can be split into several batches
    */
-  writeCheckpoint(checkpoint: CheckpointChanges, pieceBytes: number): Promise<void>
+  writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number): Promise<void>
   /** Writes one synced, atomic batch. Builds it in slices, so that a large one does not block the event loop. */
   write(changes: Iterable<StateChange>): Promise<void>
   /**
@@ -41,6 +41,6 @@ export interface StateStore extends StateReader {
    *
    * @param liveRows the live changes as of this checkpoint, according to the state machine that wrote it
    */
-  snapshot(present: PresentRows): Promise<StateSnapshot | undefined>
+  snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined>
   close(): Promise<void>
 }

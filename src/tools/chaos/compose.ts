@@ -3,23 +3,23 @@ import type { ChaosTarget, FaultKind, Slowness } from './target.ts'
 import { FaultsError } from './faults-error.ts'
 
 /** The service that mounts every node's disk at `/disks/<node>` and can fill it. See docker/compose.chaos.yaml. */
-const DISKS = 'disks'
-const FILLER = '.chaos-fill'
+const DISKS_SERVICE = 'disks'
+const FILL_FILE = '.chaos-fill'
 
 /** A disk with more free space than this is never filled, because it may be the host's own disk. */
-const LARGEST_FILL_KIB = 4 * 1024 * 1024
+const MAX_FILL_KIB = 4 * 1024 * 1024
 
 /** Seconds to wait for a node to stop before killing it. */
 const STOP_GRACE_S = '20'
 
 /** Prerequisites of the faults that are not available everywhere. */
-const NEEDS: Readonly<Partial<Record<FaultKind, string>>> = {
+const REQUIREMENTS: Readonly<Partial<Record<FaultKind, string>>> = {
   cut: 'Linux, a local Docker engine, and root or passwordless sudo',
   slow: 'Linux with netem (sch_netem), a local Docker engine, and root or passwordless sudo',
   disk: 'the `disks` service from docker/compose.chaos.yaml',
 }
 
-const PAUSE_TRIES = 8
+const MAX_PAUSE_ATTEMPTS = 8
 
 /**
  * Opens a running Compose project. Docker kills and pauses nodes. iptables cuts links in the receiving container's
@@ -36,10 +36,10 @@ export async function openComposeTarget(options: ComposeOptions): Promise<ChaosT
   const probed = pids[0] === undefined ? { cut: false, slow: false } : await links.probe(pids[0])
   if (probed.cut) supports.add('cut')
   if (probed.slow) supports.add('slow')
-  if (await project.isRunning(DISKS)) supports.add('disk')
+  if (await project.isRunning(DISKS_SERVICE)) supports.add('disk')
   // Faults left behind by an interrupted run would spoil this one.
   if (probed.cut) await links.clearLeftovers(pids)
-  if (supports.has('disk')) await project.compose('exec', '-T', DISKS, 'sh', '-c', `rm -f /disks/*/${FILLER}`)
+  if (supports.has('disk')) await project.compose('exec', '-T', DISKS_SERVICE, 'sh', '-c', `rm -f /disks/*/${FILL_FILE}`)
   return new ComposeTarget(project, links, nodes, supports)
 }
 
@@ -49,7 +49,7 @@ class ComposeTarget implements ChaosTarget {
   readonly supports: ReadonlySet<FaultKind>
   readonly #project: ComposeProject
   readonly #links: ComposeLinks
-  readonly #full = new Set<string>()
+  readonly #filledDisks = new Set<string>()
 
   constructor(
     project: ComposeProject,
@@ -95,13 +95,13 @@ class ComposeTarget implements ChaosTarget {
   async pause(id: string): Promise<void> {
     const { container, state } = await this.#find(id)
     if (state === 'paused') return
-    for (let left = PAUSE_TRIES; ; left--) {
+    for (let attemptsLeft = MAX_PAUSE_ATTEMPTS; ; attemptsLeft--) {
       try {
         await this.#project.docker('pause', container)
         return
       } catch (error) {
         // On a busy machine the freezer may not catch every thread in time ("unable to freeze"), so retry.
-        if (left <= 1 || !/unable to freeze/.test(String(error))) throw error
+        if (attemptsLeft <= 1 || !/unable to freeze/.test(String(error))) throw error
       }
     }
   }
@@ -112,26 +112,26 @@ class ComposeTarget implements ChaosTarget {
   }
 
   async cut(from: string, to: string): Promise<void> {
-    this.#need('cut')
+    this.#assertSupported('cut')
     await Promise.all([this.#find(from), this.#find(to)])
     await this.#links.cut(from, to)
   }
 
-  async slow(id: string, how: Slowness): Promise<void> {
+  async slow(id: string, slowness: Slowness): Promise<void> {
     // iptables can drop packets, but delays and bandwidth limits require netem.
-    this.#need(how.delayMs > 0 || how.mbitPerSecond !== undefined ? 'slow' : 'cut')
+    this.#assertSupported(slowness.delayMs > 0 || slowness.mbitPerSecond !== undefined ? 'slow' : 'cut')
     await this.#find(id)
-    await this.#links.slow(id, how)
+    await this.#links.slow(id, slowness)
   }
 
   async fillDisk(id: string): Promise<void> {
-    this.#need('disk')
-    const free = Number(await this.#onDisk(id, 'df --output=avail -k "$1" | tail -n 1'))
-    if (!(free <= LARGEST_FILL_KIB))
+    this.#assertSupported('disk')
+    const free = Number(await this.#runOnDisk(id, 'df --output=avail -k "$1" | tail -n 1'))
+    if (!(free <= MAX_FILL_KIB))
       throw new FaultsError(`the disk of ${id} has ${free} KiB free, which is too much to fill`)
-    this.#full.add(id)
+    this.#filledDisks.add(id)
     // This fails with "no space left", as intended.
-    await this.#onDisk(id, `cat /dev/zero 2>/dev/null >"$1/${FILLER}" || true`)
+    await this.#runOnDisk(id, `cat /dev/zero 2>/dev/null >"$1/${FILL_FILE}" || true`)
   }
 
   async log(id: string, sinceMs: number): Promise<string> {
@@ -140,9 +140,9 @@ class ComposeTarget implements ChaosTarget {
   }
 
   async heal(): Promise<void> {
-    const freed = [...this.#full].map(async (id) => {
-      await this.#onDisk(id, `rm -f "$1/${FILLER}"`)
-      this.#full.delete(id)
+    const freed = [...this.#filledDisks].map(async (id) => {
+      await this.#runOnDisk(id, `rm -f "$1/${FILL_FILE}"`)
+      this.#filledDisks.delete(id)
     })
     await Promise.all([...freed, this.#links.clear()])
   }
@@ -151,15 +151,15 @@ class ComposeTarget implements ChaosTarget {
     return this.heal()
   }
 
-  #need(kind: FaultKind): void {
+  #assertSupported(kind: FaultKind): void {
     if (!this.supports.has(kind)) {
-      throw new FaultsError(`fault "${kind}" is not available: it requires ${NEEDS[kind]}`)
+      throw new FaultsError(`fault "${kind}" is not available: it requires ${REQUIREMENTS[kind]}`)
     }
   }
 
   /** Runs a shell script with the path of the node's disk as `$1`. */
-  #onDisk(id: string, script: string): Promise<string> {
-    return this.#project.compose('exec', '-T', DISKS, 'sh', '-c', script, 'sh', `/disks/${id}`)
+  #runOnDisk(id: string, script: string): Promise<string> {
+    return this.#project.compose('exec', '-T', DISKS_SERVICE, 'sh', '-c', script, 'sh', `/disks/${id}`)
   }
 
   async #find(id: string): Promise<NodeContainer> {
@@ -196,7 +196,7 @@ interface NodeContainer {
   readonly published: string | undefined
 }
 
-interface Inspected {
+interface InspectOutput {
   readonly Id: string
   readonly State: { readonly Status: string; readonly Pid: number; readonly ExitCode: number }
   readonly Config: { readonly Labels: Readonly<Record<string, string>>; readonly Env: readonly string[] }
@@ -208,17 +208,17 @@ interface Inspected {
   }
 }
 
-const SERVICE = 'com.docker.compose.service'
+const SERVICE_LABEL = 'com.docker.compose.service'
 
 /** The containers of a project. Those with `BALSA_ID` in their environment are nodes. */
 class ComposeProject {
-  readonly #base: readonly string[]
+  readonly #baseArgs: readonly string[]
   readonly #run: RunCommand
   #containers: readonly string[] = []
 
   private constructor({ files, project, run = runCommand }: ComposeOptions) {
-    const named = project === undefined ? [] : ['--project-name', project]
-    this.#base = ['compose', ...files.flatMap((file) => ['--file', file]), ...named]
+    const nameArgs = project === undefined ? [] : ['--project-name', project]
+    this.#baseArgs = ['compose', ...files.flatMap((file) => ['--file', file]), ...nameArgs]
     this.#run = run
   }
 
@@ -237,7 +237,7 @@ class ComposeProject {
 
   /** Runs `docker compose` on the project. Rejects with a FaultsError. */
   compose(...args: string[]): Promise<string> {
-    return this.#run('docker', [...this.#base, ...args])
+    return this.#run('docker', [...this.#baseArgs, ...args])
   }
 
   /** Runs `docker`. Rejects with a FaultsError. */
@@ -246,16 +246,16 @@ class ComposeProject {
   }
 
   /** Runs a program in the network namespace of a process. Requires root, so it uses `sudo` if necessary. */
-  inNetworkOf(pid: number, program: string, args: readonly string[], input?: string): Promise<string> {
-    const inside = ['nsenter', '--target', String(pid), '--net', program, ...args]
-    const [first = '', ...rest] = process.getuid?.() === 0 ? inside : ['sudo', '--non-interactive', ...inside]
+  runInNetworkOf(pid: number, program: string, args: readonly string[], input?: string): Promise<string> {
+    const command = ['nsenter', '--target', String(pid), '--net', program, ...args]
+    const [first = '', ...rest] = process.getuid?.() === 0 ? command : ['sudo', '--non-interactive', ...command]
     return this.#run(first, rest, input)
   }
 
   /** All nodes, running or not, sorted by id. Rejects with a FaultsError if there are none. */
   async nodes(): Promise<NodeContainer[]> {
-    const said = await this.docker('inspect', '--type', 'container', ...this.#containers)
-    const nodes = (JSON.parse(said) as Inspected[]).flatMap((container) => nodeOf(container) ?? [])
+    const output = await this.docker('inspect', '--type', 'container', ...this.#containers)
+    const nodes = (JSON.parse(output) as InspectOutput[]).flatMap((container) => nodeOf(container) ?? [])
     if (nodes.length === 0) throw new FaultsError('no container in the project sets BALSA_ID')
     return nodes.sort((one, other) => one.id.localeCompare(other.id, 'en', { numeric: true }))
   }
@@ -265,10 +265,10 @@ class ComposeProject {
   }
 }
 
-function nodeOf({ Id, State, Config, NetworkSettings, HostConfig }: Inspected): NodeContainer | undefined {
-  const id = valueIn(Config.Env, 'BALSA_ID')
-  if (id === undefined || Config.Labels[SERVICE] === undefined) return undefined
-  const port = (valueIn(Config.Env, 'BALSA_LISTEN') ?? '').split(':').at(-1)
+function nodeOf({ Id, State, Config, NetworkSettings, HostConfig }: InspectOutput): NodeContainer | undefined {
+  const id = envValue(Config.Env, 'BALSA_ID')
+  if (id === undefined || Config.Labels[SERVICE_LABEL] === undefined) return undefined
+  const port = (envValue(Config.Env, 'BALSA_LISTEN') ?? '').split(':').at(-1)
   const [binding] = HostConfig.PortBindings?.[`${port}/tcp`] ?? []
   return {
     id,
@@ -283,7 +283,7 @@ function nodeOf({ Id, State, Config, NetworkSettings, HostConfig }: Inspected): 
   }
 }
 
-function valueIn(env: readonly string[], name: string): string | undefined {
+function envValue(env: readonly string[], name: string): string | undefined {
   return env.find((line) => line.startsWith(`${name}=`))?.slice(name.length + 1)
 }
 
@@ -297,16 +297,16 @@ export type RunCommand = (program: string, args: readonly string[], input?: stri
 const runCommand: RunCommand = (program, args, input = '') =>
   new Promise((resolve, reject) => {
     const child = spawn(program, [...args], { stdio: 'pipe' })
-    const out: Buffer[] = []
-    const said: Buffer[] = []
-    child.stdout.on('data', (chunk: Buffer) => out.push(chunk))
-    child.stderr.on('data', (chunk: Buffer) => said.push(chunk))
-    const failed = (why: string) => reject(new FaultsError(`${[program, ...args].join(' ')}: ${why}`))
-    child.on('error', (error) => failed(error.message))
+    const stdout: Buffer[] = []
+    const stderr: Buffer[] = []
+    child.stdout.on('data', (chunk: Buffer) => stdout.push(chunk))
+    child.stderr.on('data', (chunk: Buffer) => stderr.push(chunk))
+    const fail = (reason: string) => reject(new FaultsError(`${[program, ...args].join(' ')}: ${reason}`))
+    child.on('error', (error) => fail(error.message))
     child.on('close', (code, signal) => {
-      if (code === 0) return resolve(Buffer.concat(out).toString())
-      const words = Buffer.concat(said).toString().trim()
-      failed(words === '' ? `exited with ${signal ?? code}` : words)
+      if (code === 0) return resolve(Buffer.concat(stdout).toString())
+      const errorOutput = Buffer.concat(stderr).toString().trim()
+      fail(errorOutput === '' ? `exited with ${signal ?? code}` : errorOutput)
     })
     // A program may exit without reading its input. Its exit code matters then, not the broken pipe.
     child.stdin.on('error', () => {})
@@ -314,7 +314,7 @@ const runCommand: RunCommand = (program, args, input = '') =>
   })
 
 /** The rules installed in a node's network namespace. */
-interface Written {
+interface InstalledRules {
   /** The process that owned the namespace. A restarted node gets a new namespace without the rules. */
   readonly pid: number
   readonly delayed: boolean
@@ -325,9 +325,9 @@ class ComposeLinks {
   readonly #project: ComposeProject
   readonly #cuts = new Map<string, Set<string>>()
   readonly #slow = new Map<string, Slowness>()
-  readonly #written = new Map<string, Written>()
+  readonly #installed = new Map<string, InstalledRules>()
   #current: Promise<void> = Promise.resolve()
-  #waiting: Promise<void> | undefined
+  #queued: Promise<void> | undefined
 
   constructor(project: ComposeProject) {
     this.#project = project
@@ -339,32 +339,32 @@ class ComposeLinks {
   async probe(pid: number): Promise<{ cut: boolean; slow: boolean }> {
     const works = async (program: string, args: readonly string[]) => {
       try {
-        await this.#project.inNetworkOf(pid, program, args)
+        await this.#project.runInNetworkOf(pid, program, args)
         return true
       } catch {
         return false
       }
     }
     const cut = await works('iptables', ['--wait', '-S', 'INPUT'])
-    const slow = cut && (await works('tc', PROBE_DELAY)) && (await works('tc', UNPROBE_DELAY))
+    const slow = cut && (await works('tc', PROBE_DELAY)) && (await works('tc', REMOVE_PROBE_DELAY))
     return { cut, slow }
   }
 
   /** Removes rules left behind by an interrupted run. */
   async clearLeftovers(pids: readonly number[]): Promise<void> {
-    await Promise.all(pids.map((pid) => this.#project.inNetworkOf(pid, 'sh', ['-c', CLEAR])))
+    await Promise.all(pids.map((pid) => this.#project.runInNetworkOf(pid, 'sh', ['-c', CLEAR_SCRIPT])))
   }
 
   /** Drops everything that `from` sends to `to`. */
   cut(from: string, to: string): Promise<void> {
-    const heard = this.#cuts.get(to) ?? new Set()
-    this.#cuts.set(to, heard.add(from))
+    const blockedSenders = this.#cuts.get(to) ?? new Set()
+    this.#cuts.set(to, blockedSenders.add(from))
     return this.apply()
   }
 
   /** Delays or drops packets to and from the node. */
-  slow(id: string, how: Slowness): Promise<void> {
-    this.#slow.set(id, how)
+  slow(id: string, slowness: Slowness): Promise<void> {
+    this.#slow.set(id, slowness)
     return this.apply()
   }
 
@@ -380,48 +380,48 @@ class ComposeLinks {
    * process, namespace and address. Calls made while one is in progress are coalesced into a single follow-up call.
    */
   apply(): Promise<void> {
-    this.#waiting ??= this.#current.then(async () => {
-      this.#waiting = undefined
-      await this.#write()
+    this.#queued ??= this.#current.then(async () => {
+      this.#queued = undefined
+      await this.#install()
     })
-    this.#current = this.#waiting.catch(() => {})
-    return this.#waiting
+    this.#current = this.#queued.catch(() => {})
+    return this.#queued
   }
 
-  async #write(): Promise<void> {
-    if (this.#cuts.size === 0 && this.#slow.size === 0 && this.#written.size === 0) return
+  async #install(): Promise<void> {
+    if (this.#cuts.size === 0 && this.#slow.size === 0 && this.#installed.size === 0) return
     const nodes = await this.#project.nodes()
-    await Promise.all(nodes.filter(({ pid }) => pid > 0).map((node) => this.#writeOne(node, nodes)))
+    await Promise.all(nodes.filter(({ pid }) => pid > 0).map((node) => this.#installOn(node, nodes)))
   }
 
-  async #writeOne({ id, pid }: NodeContainer, nodes: readonly NodeContainer[]): Promise<void> {
+  async #installOn({ id, pid }: NodeContainer, nodes: readonly NodeContainer[]): Promise<void> {
     const others = nodes.filter((other) => other.id !== id)
-    const heard = others
+    const inbound = others
       .map((other) => ({ addresses: other.addresses, loss: this.#loss(other.id, id) }))
       .filter(({ loss }) => loss > 0)
-    const sent = others
-      .map((other) => ({ addresses: other.addresses, ...this.#pace(other.id, id) }))
+    const outbound = others
+      .map((other) => ({ addresses: other.addresses, ...this.#shaping(other.id, id) }))
       .filter(({ delayMs, mbitPerSecond }) => delayMs > 0 || mbitPerSecond < Infinity)
-    const before = this.#written.get(id)
-    const same = before?.pid === pid
+    const previous = this.#installed.get(id)
+    const isSameProcess = previous?.pid === pid
     // This namespace has no rules and needs none.
-    if (!same && heard.length === 0 && sent.length === 0) return void this.#written.delete(id)
-    const inside = (program: string, args: readonly string[], input?: string) =>
-      this.#project.inNetworkOf(pid, program, args, input)
-    await inside('iptables-restore', ['--noflush', '--wait'], lossInput(heard))
-    if (!same) await inside('sh', ['-c', ENTER_CHAIN])
-    if (same && before.delayed) await inside('tc', NO_DELAY)
-    this.#written.set(id, { pid, delayed: sent.length > 0 })
-    if (sent.length > 0) await inside('tc', ['-batch', '-'], delayInput(sent))
+    if (!isSameProcess && inbound.length === 0 && outbound.length === 0) return void this.#installed.delete(id)
+    const runInNode = (program: string, args: readonly string[], input?: string) =>
+      this.#project.runInNetworkOf(pid, program, args, input)
+    await runInNode('iptables-restore', ['--noflush', '--wait'], iptablesInput(inbound))
+    if (!isSameProcess) await runInNode('sh', ['-c', ATTACH_CHAIN_SCRIPT])
+    if (isSameProcess && previous.delayed) await runInNode('tc', REMOVE_DELAY)
+    this.#installed.set(id, { pid, delayed: outbound.length > 0 })
+    if (outbound.length > 0) await runInNode('tc', ['-batch', '-'], tcInput(outbound))
   }
 
   #loss(from: string, to: string): number {
     if (this.#cuts.get(to)?.has(from)) return 1
-    const arrives = [from, to].map((id) => 1 - (this.#slow.get(id)?.lossRate ?? 0))
-    return 1 - arrives[0]! * arrives[1]!
+    const deliveryRates = [from, to].map((id) => 1 - (this.#slow.get(id)?.lossRate ?? 0))
+    return 1 - deliveryRates[0]! * deliveryRates[1]!
   }
 
-  #pace(from: string, to: string): { delayMs: number; mbitPerSecond: number } {
+  #shaping(from: string, to: string): { delayMs: number; mbitPerSecond: number } {
     const ends = [from, to].map((id) => this.#slow.get(id))
     return {
       delayMs: ends.reduce((sum, end) => sum + (end?.delayMs ?? 0), 0),
@@ -431,7 +431,7 @@ class ComposeLinks {
 }
 
 /** Packet loss on the traffic that a node receives from one peer. */
-interface HeardFrom {
+interface InboundFault {
   /** The addresses of the sender. */
   readonly addresses: readonly string[]
   /** The fraction of packets dropped, from 0 to 1. */
@@ -439,7 +439,7 @@ interface HeardFrom {
 }
 
 /** Delay and bandwidth limit on the traffic that a node sends to one peer. */
-interface SentTo {
+interface OutboundFault {
   readonly addresses: readonly string[]
   readonly delayMs: number
   /** Infinity means no limit. */
@@ -451,7 +451,7 @@ const CHAIN = 'BALSA-CHAOS'
 
 /** A slow link queues QUEUE_MS milliseconds' worth of its bandwidth, but at least MIN_QUEUE_PACKETS. */
 const QUEUE_MS = 200
-const LEAST_PACKETS = 10
+const MIN_QUEUE_PACKETS = 10
 const PACKET_BYTES = 1500
 
 /** Docker's name for a container's network interface. */
@@ -460,13 +460,13 @@ const DEVICE = 'eth0'
 /**
  * The first bands of `prio` carry the traffic that no filter matches, that is, everything not bound for a slow link.
  */
-const PLAIN_BANDS = 3
+const DEFAULT_BANDS = 3
 
 /**
  * Builds the input for `iptables-restore --noflush`, which atomically replaces all rules in our chain. The rules only
  * drop packets from other nodes, so clients can still reach the published port.
  */
-function lossInput(faults: readonly HeardFrom[]): string {
+function iptablesInput(faults: readonly InboundFault[]): string {
   const rules = faults.flatMap(({ addresses, loss }) =>
     addresses.map((address) => {
       const chance =
@@ -480,18 +480,18 @@ function lossInput(faults: readonly HeardFrom[]): string {
 /**
  * Builds the input for `tc -batch -` on a device without our qdisc: one band per delay, and the filters that feed it.
  */
-function delayInput(faults: readonly SentTo[]): string {
+function tcInput(faults: readonly OutboundFault[]): string {
   const bands = faults.map(({ addresses, delayMs, mbitPerSecond }, i) => {
-    const band = PLAIN_BANDS + 1 + i
+    const band = DEFAULT_BANDS + 1 + i
     return [
-      `qdisc add dev ${DEVICE} parent 1:${band} handle ${band}0: netem delay ${delayMs}ms ${widthOf(delayMs, mbitPerSecond)}`,
+      `qdisc add dev ${DEVICE} parent 1:${band} handle ${band}0: netem delay ${delayMs}ms ${netemLimits(delayMs, mbitPerSecond)}`,
       ...addresses.map(
         (address) =>
           `filter add dev ${DEVICE} parent 1: protocol ip prio 1 u32 match ip dst ${address}/32 flowid 1:${band}`,
       ),
     ]
   })
-  const root = `qdisc add dev ${DEVICE} root handle 1: prio bands ${PLAIN_BANDS + faults.length}`
+  const root = `qdisc add dev ${DEVICE} root handle 1: prio bands ${DEFAULT_BANDS + faults.length}`
   return [root, ...bands.flat(), ''].join('\n')
 }
 
@@ -499,14 +499,14 @@ function delayInput(faults: readonly SentTo[]): string {
  * The netem limits of a link. A rate-limited link holds the packets in flight plus a router's queue; others hold
  * 10000.
  */
-function widthOf(delayMs: number, mbitPerSecond: number): string {
+function netemLimits(delayMs: number, mbitPerSecond: number): string {
   if (mbitPerSecond === Infinity) return 'limit 10000'
   const packets = Math.ceil((mbitPerSecond * 125 * (delayMs + QUEUE_MS)) / PACKET_BYTES)
-  return `rate ${Math.round(mbitPerSecond * 1000)}kbit limit ${Math.max(packets, LEAST_PACKETS)}`
+  return `rate ${Math.round(mbitPerSecond * 1000)}kbit limit ${Math.max(packets, MIN_QUEUE_PACKETS)}`
 }
 
 /** `tc` arguments that remove all our qdiscs. */
-const NO_DELAY: readonly string[] = Object.freeze(['qdisc', 'del', 'dev', DEVICE, 'root'])
+const REMOVE_DELAY: readonly string[] = Object.freeze(['qdisc', 'del', 'dev', DEVICE, 'root'])
 
 /**
  * `tc` arguments that test whether the kernel can delay packets. They use `lo`, which carries no traffic between
@@ -515,10 +515,10 @@ const NO_DELAY: readonly string[] = Object.freeze(['qdisc', 'del', 'dev', DEVICE
 const PROBE_DELAY: readonly string[] = Object.freeze('qdisc add dev lo root netem delay 0ms'.split(' '))
 
 /** `tc` arguments that undo PROBE_DELAY. */
-const UNPROBE_DELAY: readonly string[] = Object.freeze('qdisc del dev lo root'.split(' '))
+const REMOVE_PROBE_DELAY: readonly string[] = Object.freeze('qdisc del dev lo root'.split(' '))
 
 /** Shell script that routes incoming packets through our chain, unless they already are. */
-const ENTER_CHAIN = `iptables --wait -C INPUT -j ${CHAIN} 2>/dev/null || iptables --wait -I INPUT -j ${CHAIN}`
+const ATTACH_CHAIN_SCRIPT = `iptables --wait -C INPUT -j ${CHAIN} 2>/dev/null || iptables --wait -I INPUT -j ${CHAIN}`
 
 /** Shell script that removes all our rules and qdiscs. Succeeds even if there are none. */
-const CLEAR = `iptables --wait -F ${CHAIN} 2>/dev/null; tc ${NO_DELAY.join(' ')} 2>/dev/null; true`
+const CLEAR_SCRIPT = `iptables --wait -F ${CHAIN} 2>/dev/null; tc ${REMOVE_DELAY.join(' ')} 2>/dev/null; true`

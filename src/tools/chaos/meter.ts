@@ -18,14 +18,14 @@ export interface Gap {
 }
 
 /** Shorter gaps are not reported. */
-const SHORTEST_GAP_MS = 250
+const MIN_GAP_MS = 250
 
 type Outcome = 'ok' | 'failed' | 'unknown'
 
 /** Counts operation outcomes per second. */
 export class Meter {
   readonly #clock: Clock
-  readonly #began: number
+  readonly #startedAt: number
   readonly #seconds: Second[] = []
   readonly #gaps: Gap[] = []
   readonly #latencies: number[] = []
@@ -35,7 +35,7 @@ export class Meter {
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#began = clock.now()
+    this.#startedAt = clock.now()
   }
 
   get totals(): Readonly<Record<Outcome, number>> {
@@ -43,18 +43,18 @@ export class Meter {
   }
 
   /** Records a completed operation. */
-  ended(outcome: Outcome, latencyMs: number): void {
+  record(outcome: Outcome, latencyMs: number): void {
     const now = this.#advance()
     this.#current[outcome]++
     this.#totals[outcome]++
     if (outcome !== 'ok') return
     this.#latencies.push(latencyMs)
-    if (now - this.#lastOk >= SHORTEST_GAP_MS) this.#gaps.push({ fromMs: this.#lastOk, toMs: now })
+    if (now - this.#lastOk >= MIN_GAP_MS) this.#gaps.push({ fromMs: this.#lastOk, toMs: now })
     this.#lastOk = now
   }
 
   /** Call this after deliberately pausing the workload, so that the pause does not count as a gap. */
-  rested(): void {
+  resetGap(): void {
     this.#lastOk = this.#advance()
   }
 
@@ -67,14 +67,14 @@ export class Meter {
   /** All periods without a successful operation, including an ongoing one. */
   gaps(): readonly Gap[] {
     const now = this.#advance()
-    return now - this.#lastOk >= SHORTEST_GAP_MS
+    return now - this.#lastOk >= MIN_GAP_MS
       ? [...this.#gaps, { fromMs: this.#lastOk, toMs: now }]
       : this.#gaps
   }
 
   /** Finalizes the statistics of all elapsed seconds. Returns the milliseconds since the start. */
   #advance(): number {
-    const now = this.#clock.now() - this.#began
+    const now = this.#clock.now() - this.#startedAt
     while (this.#seconds.length < Math.floor(now / 1000)) {
       const sorted = this.#latencies.splice(0).sort((a, b) => a - b)
       this.#seconds.push({ ...this.#current, p50: quantile(sorted, 0.5), p99: quantile(sorted, 0.99) })
@@ -85,6 +85,6 @@ export class Meter {
 }
 
 /** The quantile of a sorted list: 0.99 gives p99. Null if the list is empty. */
-export function quantile(sorted: readonly number[], share: number): number | null {
-  return sorted[Math.min(sorted.length - 1, Math.ceil(sorted.length * share) - 1)] ?? null
+export function quantile(sorted: readonly number[], fraction: number): number | null {
+  return sorted[Math.min(sorted.length - 1, Math.ceil(sorted.length * fraction) - 1)] ?? null
 }

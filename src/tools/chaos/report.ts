@@ -25,12 +25,12 @@ export function renderChaosReport(result: ChaosResult, { check }: ReportOptions 
     '<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
     `<title>balsa chaos: ${escapeHtml(name)}</title><style>${STYLE}</style></head><body>`,
     `<header><h1>${escapeHtml(name)} <span class="verdict ${verdict}">${title}</span></h1>`,
-    `<p>${nodes.length} nodes (${nodes.map(escapeHtml).join(', ')}), ${seconds(durationMs)}, seed ${seed}</p></header>`,
+    `<p>${nodes.length} nodes (${nodes.map(escapeHtml).join(', ')}), ${formatDuration(durationMs)}, seed ${seed}</p></header>`,
     `<div class="tiles">${tiles(result).join('')}</div>`,
     problems.length > 0 ? problemSection(result, check) : '',
     `<section><h2>Timeline</h2>${legend()}${renderCharts(result)}</section>`,
     result.expectations.length > 0 ? expectationSection(result.expectations) : '',
-    promiseSection(result),
+    guaranteeSection(result),
     faultSection(result),
     '</body></html>',
   ].join('\n')
@@ -44,20 +44,20 @@ function tiles({ operations, seconds: perSecond, gaps, faults, terms }: ChaosRes
       0.5,
     ) ?? 0
   const longest = Math.max(0, ...gaps.map(({ fromMs, toMs }) => toMs - fromMs))
-  const tile = (value: string, words: string) => `<div><b>${value}</b><span>${words}</span></div>`
+  const tile = (value: string, label: string) => `<div><b>${value}</b><span>${label}</span></div>`
   return [
-    tile(count(operations.ok), 'operations succeeded'),
-    tile(count(operations.failed), 'operations failed'),
-    tile(count(operations.unknown), 'outcome unknown'),
+    tile(formatCount(operations.ok), 'operations succeeded'),
+    tile(formatCount(operations.failed), 'operations failed'),
+    tile(formatCount(operations.unknown), 'outcome unknown'),
     tile(`${median}/s`, 'median throughput, excluding outages'),
-    tile(longest === 0 ? '–' : seconds(longest), 'longest outage'),
-    tile(count(faults.length), 'faults'),
-    tile(count(terms), 'terms with a leader'),
+    tile(longest === 0 ? '–' : formatDuration(longest), 'longest outage'),
+    tile(formatCount(faults.length), 'faults'),
+    tile(formatCount(terms), 'terms with a leader'),
   ]
 }
 
 function legend(): string {
-  const roles = ROLES.map(([role, words]) => `<span><i class="role ${role}"></i>${words}</span>`)
+  const roles = ROLES.map(([role, label]) => `<span><i class="role ${role}"></i>${label}</span>`)
   return `<div class="legend">${roles.join('')}<span><i class="band"></i>fault</span></div>`
 }
 
@@ -69,15 +69,15 @@ function problemSection({ problems }: ChaosResult, check: ReportOptions['check']
     return `<li><b>${kind}</b>${body}</li>`
   })
   const isShown = check === undefined || problems.some(({ kind }) => kind === 'not-linearizable')
-  const words = isShown ? '' : `<pre>${escapeHtml(renderText(check))}</pre>`
-  return `<section class="bad"><h2>Problems</h2><ul>${items.join('')}</ul>${words}</section>`
+  const checkOutput = isShown ? '' : `<pre>${escapeHtml(renderText(check))}</pre>`
+  return `<section class="bad"><h2>Problems</h2><ul>${items.join('')}</ul>${checkOutput}</section>`
 }
 
 function expectationSection(expectations: readonly ExpectationResult[]): string {
   const rows = expectations.map(({ text, atMs, tookMs, wrong }) => {
-    const found = wrong === undefined ? `met after ${seconds(tookMs)}` : escapeHtml(wrong)
+    const found = wrong === undefined ? `met after ${formatDuration(tookMs)}` : escapeHtml(wrong)
     const mark = wrong === undefined ? '<td class="yes">✔</td>' : '<td class="no">✖</td>'
-    return `<tr>${mark}<td class="num">${seconds(atMs)}</td><td>${escapeHtml(text)}</td><td>${found}</td></tr>`
+    return `<tr>${mark}<td class="num">${formatDuration(atMs)}</td><td>${escapeHtml(text)}</td><td>${found}</td></tr>`
   })
   return (
     '<section><h2>Expectations</h2><table><tr><th></th><th class="num">at</th><th>expected</th><th>result</th></tr>' +
@@ -86,32 +86,32 @@ function expectationSection(expectations: readonly ExpectationResult[]): string 
 }
 
 /** The guarantees, and how each was checked. */
-function promiseSection({ checked, unique, terms, loggedTerms, stateHash, problems }: ChaosResult): string {
+function guaranteeSection({ checked, unique, terms, loggedTerms, stateHash, problems }: ChaosResult): string {
   const broken = (...kinds: string[]) => problems.some(({ kind }) => kinds.includes(kind))
-  const row = (isBroken: boolean, promise: string, how: string) =>
-    `<tr><td class="${isBroken ? 'no">✖' : 'yes">✔'}</td><td>${promise}</td><td>${how}</td></tr>`
+  const row = (isBroken: boolean, guarantee: string, evidence: string) =>
+    `<tr><td class="${isBroken ? 'no">✖' : 'yes">✔'}</td><td>${guarantee}</td><td>${evidence}</td></tr>`
   const { operations, keys } = checked
   return [
     '<section><h2>Guarantees</h2><table>',
     row(
       broken('not-linearizable', 'undecided'),
       'Every operation takes effect atomically',
-      `${count(operations)} operations on ${count(keys)} keys, checked for linearizability: ${checked.verdict}`,
+      `${formatCount(operations)} operations on ${formatCount(keys)} keys, checked for linearizability: ${checked.verdict}`,
     ),
     row(
       broken('lost'),
       'No acknowledged write is lost',
-      `read back ${count(unique.acknowledged)} keys, each written once and acknowledged`,
+      `read back ${formatCount(unique.acknowledged)} keys, each written once and acknowledged`,
     ),
     row(
       broken('applied-twice', 'undead'),
       'Writes are applied at most once, and failed writes never',
-      `checked the versions of those keys, plus ${count(unique.unknown)} with an unknown outcome and ${count(unique.failed)} that failed`,
+      `checked the versions of those keys, plus ${formatCount(unique.unknown)} with an unknown outcome and ${formatCount(unique.failed)} that failed`,
     ),
     row(
       broken('two-leaders'),
       'Each term has at most one leader',
-      `polled every node ten times per second and read all logs; ${count(terms)} terms had a leader, ` + `${count(loggedTerms)} of them found in a log`,
+      `polled every node ten times per second and read all logs; ${formatCount(terms)} terms had a leader, ` + `${formatCount(loggedTerms)} of them found in a log`,
     ),
     row(
       broken('replicas-differ', 'not-settled'),
@@ -132,33 +132,33 @@ function faultSection({ faults, skipped }: ChaosResult): string {
     .sort((a, b) => a.fromMs - b.fromMs)
     .map(
       ({ fromMs, toMs, label }) =>
-        `<tr><td class="num">${seconds(fromMs)}</td><td class="num">${seconds(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
+        `<tr><td class="num">${formatDuration(fromMs)}</td><td class="num">${formatDuration(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
     )
-  const left = skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
+  const skippedNote = skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
   return (
     `<section><details><summary>${faults.length} faults</summary><table><tr><th class="num">at</th><th class="num">duration</th>` +
-    `<th>fault</th></tr>${rows.join('')}</table>${left}</details></section>`
+    `<th>fault</th></tr>${rows.join('')}</table>${skippedNote}</details></section>`
   )
 }
 
-function count(value: number): string {
+function formatCount(value: number): string {
   return value.toLocaleString('en')
 }
 
 /** Positions and sizes in pixels. */
 const LEFT = 92
 const RIGHT = 18
-const NARROWEST = 1120
+const MIN_WIDTH = 1120
 /** The horizontal scale of a long run. The chart then scrolls. */
-const PIXELS_A_SECOND = 6
-const PLOT = 110
+const PIXELS_PER_SECOND = 6
+const PLOT_HEIGHT = 110
 const GAP = 34
 const ROLE_ROW = 22
 const FAULT_ROW = 20
 const TOP = 10
 const AXIS = 26
 /** Keeps short faults visible. */
-const SHORTEST_BAR = 3
+const MIN_BAR_WIDTH = 3
 
 /** All charts share this time axis. */
 interface Canvas {
@@ -173,19 +173,19 @@ interface Canvas {
  */
 function renderCharts(result: ChaosResult): string {
   const { durationMs, seconds: perSecond, nodes, faults, healedMs } = result
-  const width = Math.max(NARROWEST, LEFT + RIGHT + (durationMs / 1000) * PIXELS_A_SECOND)
+  const width = Math.max(MIN_WIDTH, LEFT + RIGHT + (durationMs / 1000) * PIXELS_PER_SECOND)
   const x = (milliseconds: number) =>
     LEFT + (Math.min(milliseconds, durationMs) / durationMs) * (width - LEFT - RIGHT)
   const canvas: Canvas = { parts: [], width, x }
   const lanes = lanesOf(faults)
   const throughputTop = TOP + 16
-  const latencyTop = throughputTop + PLOT + GAP
-  const rolesTop = latencyTop + PLOT + GAP
+  const latencyTop = throughputTop + PLOT_HEIGHT + GAP
+  const rolesTop = latencyTop + PLOT_HEIGHT + GAP
   const faultsTop = rolesTop + nodes.length * ROLE_ROW + GAP
   const bottom = faultsTop + Math.max(1, lanes.length) * FAULT_ROW
   for (const { fromMs, toMs } of faults) {
     const left = x(fromMs)
-    const size = `width="${round(Math.max(SHORTEST_BAR, x(toMs) - left))}" height="${bottom - TOP}"`
+    const size = `width="${round(Math.max(MIN_BAR_WIDTH, x(toMs) - left))}" height="${bottom - TOP}"`
     canvas.parts.push(`<rect class="band" x="${round(left)}" y="${TOP}" ${size}/>`)
   }
   drawThroughput(canvas, perSecond, throughputTop)
@@ -202,9 +202,9 @@ function renderCharts(result: ChaosResult): string {
 }
 
 function drawThroughput(canvas: Canvas, perSecond: readonly Second[], top: number): void {
-  const most = niceCeiling(Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown)))
-  const y = (value: number) => top + PLOT - (value / most) * PLOT
-  drawScale(canvas, 'throughput', 'operations per second', top, [0, most / 2, most], y)
+  const maxValue = niceCeiling(Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown)))
+  const y = (value: number) => top + PLOT_HEIGHT - (value / maxValue) * PLOT_HEIGHT
+  drawScale(canvas, 'throughput', 'operations per second', top, [0, maxValue / 2, maxValue], y)
   for (const [index, { ok, failed, unknown }] of perSecond.entries()) {
     const left = canvas.x(index * 1000)
     const barWidth = Math.max(1, canvas.x((index + 1) * 1000) - left - 1)
@@ -225,9 +225,9 @@ function drawLatency(canvas: Canvas, perSecond: readonly Second[], top: number):
   const lowest = 10 ** Math.floor(Math.log10(Math.max(0.1, Math.min(...values, 1))))
   const highest = 10 ** Math.ceil(Math.log10(Math.max(...values, lowest * 10)))
   const decades = Math.log10(highest / lowest)
-  const y = (value: number) => top + PLOT - (Math.log10(Math.max(value, lowest) / lowest) / decades) * PLOT
-  const marks = Array.from({ length: Math.round(decades) + 1 }, (_, power) => lowest * 10 ** power)
-  drawScale(canvas, 'latency', 'ms', top, marks, y)
+  const y = (value: number) => top + PLOT_HEIGHT - (Math.log10(Math.max(value, lowest) / lowest) / decades) * PLOT_HEIGHT
+  const ticks = Array.from({ length: Math.round(decades) + 1 }, (_, power) => lowest * 10 ** power)
+  drawScale(canvas, 'latency', 'ms', top, ticks, y)
   for (const kind of ['p99', 'p50'] as const) {
     for (const run of runsOf(perSecond.map((second) => second[kind]))) {
       const points = run.map(([index, value]) => `${round(canvas.x(index * 1000 + 500))},${round(y(value))}`)
@@ -251,7 +251,7 @@ function drawRoles(canvas: Canvas, { nodes, roles }: ChaosResult, top: number): 
       const left = canvas.x(fromMs)
       const size = `width="${round(Math.max(1, canvas.x(toMs) - left))}" height="${ROLE_ROW - 6}"`
       const kind = role === 'preCandidate' ? 'candidate' : role
-      const title = `<title>${escapeHtml(id)}: ${role}${term > 0 ? `, term ${term}` : ''}, ${seconds(fromMs)} to ${seconds(toMs)}</title>`
+      const title = `<title>${escapeHtml(id)}: ${role}${term > 0 ? `, term ${term}` : ''}, ${formatDuration(fromMs)} to ${formatDuration(toMs)}</title>`
       canvas.parts.push(`<rect class="role ${kind}" x="${round(left)}" y="${y + 2}" ${size}>${title}</rect>`)
       if (role === 'leader' && canvas.x(toMs) - left > 30) {
         canvas.parts.push(`<text class="term" x="${round(left + 5)}" y="${y + 14}">${term}</text>`)
@@ -266,8 +266,8 @@ function drawFaults(canvas: Canvas, lanes: readonly (readonly FaultSpan[])[], to
     const y = top + row * FAULT_ROW
     for (const [index, { label, kind, fromMs, toMs }] of lane.entries()) {
       const left = canvas.x(fromMs)
-      const title = `<title>${escapeHtml(label)}, ${seconds(fromMs)} to ${seconds(toMs)}</title>`
-      const barWidth = Math.max(SHORTEST_BAR, canvas.x(toMs) - left)
+      const title = `<title>${escapeHtml(label)}, ${formatDuration(fromMs)} to ${formatDuration(toMs)}</title>`
+      const barWidth = Math.max(MIN_BAR_WIDTH, canvas.x(toMs) - left)
       canvas.parts.push(
         `<rect class="fault ${kind}" x="${round(left)}" y="${y + 2}" width="${round(barWidth)}" height="${FAULT_ROW - 5}" rx="2">${title}</rect>`,
       )
@@ -301,12 +301,12 @@ function drawScale(
   title: string,
   unit: string,
   top: number,
-  marks: readonly number[],
+  ticks: readonly number[],
   y: (value: number) => number,
 ): void {
   const right = canvas.width - RIGHT
   canvas.parts.push(`<text class="title" x="${LEFT}" y="${top - 6}">${title}, ${unit}</text>`)
-  for (const mark of marks) {
+  for (const mark of ticks) {
     const at = round(y(mark))
     canvas.parts.push(
       `<line class="grid" x1="${LEFT}" x2="${right}" y1="${at}" y2="${at}"/><text class="name" x="${LEFT - 10}" y="${at + 4}">${mark.toLocaleString('en')}</text>`,
@@ -342,8 +342,8 @@ function niceCeiling(value: number): number {
 }
 
 function axisTime(milliseconds: number): string {
-  const whole = Math.round(milliseconds / 1000)
-  return whole < 60 ? `${whole} s` : `${Math.floor(whole / 60)}:${String(whole % 60).padStart(2, '0')}`
+  const totalSeconds = Math.round(milliseconds / 1000)
+  return totalSeconds < 60 ? `${totalSeconds} s` : `${Math.floor(totalSeconds / 60)}:${String(totalSeconds % 60).padStart(2, '0')}`
 }
 
 function round(value: number): number {
@@ -351,7 +351,7 @@ function round(value: number): number {
 }
 
 /** Formats a duration for display. */
-function seconds(milliseconds: number): string {
+function formatDuration(milliseconds: number): string {
   if (milliseconds < 1000) return `${Math.round(milliseconds)} ms`
   if (milliseconds < 60_000) return `${(milliseconds / 1000).toFixed(1)} s`
   const rest = Math.round((milliseconds % 60_000) / 1000)

@@ -4,7 +4,7 @@ import { grpcConnector } from '../../client/runtime.ts'
 import { dialTls, type Login, type TlsOptions } from '../../client/credentials.ts'
 import { type Clock, systemClock } from '../../clock.ts'
 import { BalsaError, type ErrorCode } from '../../errors.ts'
-import { Dice } from './dice.ts'
+import { Rng } from './dice.ts'
 import { FaultsError } from './faults-error.ts'
 import { Injector } from './injector.ts'
 import { Meter } from './meter.ts'
@@ -13,21 +13,21 @@ import { describeStep, type Step, type Expectation } from './steps.ts'
 import type { ChaosTarget } from './target.ts'
 import { judge, type Problem } from './verdict.ts'
 import { type NodeView, Watcher } from './watcher.ts'
-import { pause, untilRight } from './waiting.ts'
+import { pause, pollUntilOk } from './waiting.ts'
 import { Workload } from './workload.ts'
 
 const DEFAULT_CLIENTS = 4
 const PAUSE_MS = 15
 const OPERATION_TIMEOUT_MS = 4000
 /** Timeouts for the initial leader election, and at the end for all nodes to come back and converge. */
-const START_PATIENCE_MS = 20_000
-const RETURN_PATIENCE_MS = 30_000
-const SETTLE_PATIENCE_MS = 60_000
+const START_TIMEOUT_MS = 20_000
+const RECOVERY_TIMEOUT_MS = 30_000
+const CONVERGE_TIMEOUT_MS = 60_000
 const READ_TIMEOUT_MS = 30_000
 /** The workload continues this long after healing, so that the report shows the recovery. */
-const AFTERMATH_MS = 1500
+const COOLDOWN_MS = 1500
 const POLL_MS = 25
-const KEYS_A_READ = 500
+const KEYS_PER_READ = 500
 
 export interface ChaosOptions {
   readonly target: ChaosTarget
@@ -75,9 +75,9 @@ export interface Snapshot {
 export class ChaosRun {
   readonly #options: ChaosOptions
   readonly #clock: Clock
-  readonly #began: number
+  readonly #startedAt: number
   /** The start as a Unix time in milliseconds, for comparing with log timestamps. */
-  readonly #beganMs = Date.now()
+  readonly #startedAtUnixMs = Date.now()
   readonly #meter: Meter
   readonly #watcher: Watcher
   readonly #injector: Injector
@@ -92,7 +92,7 @@ export class ChaosRun {
     const connector = grpcConnector(tls && dialTls(tls))
     const clock = systemClock({ keepAlive: true })
     this.#clock = clock
-    this.#began = clock.now()
+    this.#startedAt = clock.now()
     this.#meter = new Meter(clock)
     this.#watcher = new Watcher({ endpoints: target.endpoints, connector, clock })
     this.#injector = new Injector(target, this.#watcher, clock)
@@ -105,7 +105,7 @@ export class ChaosRun {
       leader: this.#watcher.leader()?.id,
       operations: this.#meter.totals,
       perSecond: this.#meter.seconds().at(-1)?.ok ?? 0,
-      faults: this.#injector.current,
+      faults: this.#injector.activeFaults,
     }
   }
 
@@ -118,64 +118,64 @@ export class ChaosRun {
     const endpoints = [...target.endpoints.values()]
     const newClient = () => new BalsaClient({ endpoints, timeoutMs: OPERATION_TIMEOUT_MS, tls, login })
     const clients = Array.from({ length: count }, newClient)
-    const own = newClient()
+    const controlClient = newClient()
     try {
-      this.#event('phase', 'waiting for a leader')
-      const none = await untilRight(this.#clock, START_PATIENCE_MS, () =>
+      this.#emit('phase', 'waiting for a leader')
+      const noLeader = await pollUntilOk(this.#clock, START_TIMEOUT_MS, () =>
         this.#watcher.leader() ? undefined : 'none',
       )
-      if (none)
+      if (noLeader)
         throw new FaultsError('the cluster has no leader: it must be healthy before faults are injected')
-      this.#meter.rested()
+      this.#meter.resetGap()
       const prefix = `chaos/${randomBytes(6).toString('hex')}`
-      if (fast) await assertFast(own, `${prefix}/fast`)
+      if (fast) await assertFastWritesEnabled(controlClient, `${prefix}/fast`)
       const workload = new Workload({
         clients,
         prefix,
         fast,
-        dice: new Dice(seed),
+        rng: new Rng(seed),
         pauseMs: PAUSE_MS,
         clock: this.#clock,
         meter: this.#meter,
       })
       try {
-        await this.#steps(workload, own, `${prefix}/probe`)
+        await this.#runSteps(workload, controlClient, `${prefix}/probe`)
       } finally {
         await this.#heal()
       }
       const healedMs = this.#now()
-      await pause(this.#clock, AFTERMATH_MS)
+      await pause(this.#clock, COOLDOWN_MS)
       await workload.stop()
       // Capture the gaps now, because there is no load from here on.
       const gaps = this.#meter.gaps()
-      return await this.#judge(workload, own, { healedMs, gaps })
+      return await this.#verify(workload, controlClient, { healedMs, gaps })
     } finally {
-      await Promise.all([this.#watcher.stop(), own.close(), ...clients.map((client) => client.close())])
+      await Promise.all([this.#watcher.stop(), controlClient.close(), ...clients.map((client) => client.close())])
     }
   }
 
-  async #steps(workload: Workload, client: BalsaClient, key: string): Promise<void> {
+  async #runSteps(workload: Workload, client: BalsaClient, key: string): Promise<void> {
     const { steps, strict, signal } = this.#options
     const [injector, watcher, meter, clock] = [this.#injector, this.#watcher, this.#meter, this.#clock]
-    const expectations = new Expectations({ injector, watcher, workload, meter, client, key, clock })
+    const expectations = new ExpectationChecker({ injector, watcher, workload, meter, client, key, clock })
     for (const step of steps) {
-      if (signal?.aborted) return this.#event('phase', 'schedule interrupted')
+      if (signal?.aborted) return this.#emit('phase', 'schedule interrupted')
       const text = describeStep(step, (name) => injector.remembered(name)?.node ?? name)
       if ('waitMs' in step) await pause(this.#clock, step.waitMs, signal)
       else if ('expect' in step) {
         const atMs = this.#now()
-        const wrong = await expectations.meet(step)
+        const wrong = await expectations.check(step)
         this.#expectations.push({ text, atMs, tookMs: this.#now() - atMs, wrong })
-        this.#event(wrong === undefined ? 'met' : 'not-met', wrong === undefined ? text : `${text}: ${wrong}`)
+        this.#emit(wrong === undefined ? 'met' : 'not-met', wrong === undefined ? text : `${text}: ${wrong}`)
         if (wrong !== undefined)
           this.#problems.push({ kind: 'expectation', text: `expected: ${text}; found: ${wrong}` })
       } else {
         try {
-          this.#event('step', text)
+          this.#emit('step', text)
           await injector.run(step)
         } catch (error) {
           if (!(error instanceof FaultsError)) throw error
-          this.#event('skipped', `${text}: ${error.message}`)
+          this.#emit('skipped', `${text}: ${error.message}`)
           this.#skipped++
           if (strict) this.#problems.push({ kind: 'step', text: `could not ${text}: ${error.message}` })
         }
@@ -185,15 +185,15 @@ export class ChaosRun {
 
   /** Removes all faults, checks whether any node exited unexpectedly, and then starts all nodes. */
   async #heal(): Promise<void> {
-    this.#event('phase', 'healing: restoring links, resuming paused nodes, restarting stopped ones')
+    this.#emit('phase', 'healing: restoring links, resuming paused nodes, restarting stopped ones')
     const { target } = this.#options
     await this.#injector.run({ do: 'heal' })
     await this.#injector.run({ do: 'resume', node: 'all' })
-    const gone = () =>
-      this.#injector.expectedToLive
+    const unreachableNodes = () =>
+      this.#injector.expectedAlive
         .filter((id) => this.#watcher.view(id).role === 'unreachable')
         .join(', ') || undefined
-    const died = await untilRight(this.#clock, RETURN_PATIENCE_MS, gone)
+    const died = await pollUntilOk(this.#clock, RECOVERY_TIMEOUT_MS, unreachableNodes)
     if (died !== undefined) {
       this.#problems.push({
         kind: 'died',
@@ -205,28 +205,28 @@ export class ChaosRun {
     await Promise.all(target.nodes.map((id) => target.start(id)))
   }
 
-  async #judge(
+  async #verify(
     workload: Workload,
     client: BalsaClient,
     times: Pick<ChaosResult, 'healedMs' | 'gaps'>,
   ): Promise<ChaosRecords> {
     const { target, name, seed } = this.#options
-    this.#event('phase', 'waiting for all nodes to converge')
+    this.#emit('phase', 'waiting for all nodes to converge')
     const settled = () =>
-      this.#watcher.leader() === undefined ? 'no leader' : agreement(this.#watcher.views, target.nodes)
-    const unsettled = await untilRight(this.#clock, SETTLE_PATIENCE_MS, settled)
+      this.#watcher.leader() === undefined ? 'no leader' : checkAgreement(this.#watcher.views, target.nodes)
+    const unsettled = await pollUntilOk(this.#clock, CONVERGE_TIMEOUT_MS, settled)
     if (unsettled !== undefined) this.#problems.push({ kind: 'not-settled', text: unsettled })
     const durationMs = this.#now()
     const seconds = this.#meter.seconds()
     const replicas = this.#watcher.views.filter(({ role }) => role !== 'unreachable')
-    this.#event('phase', 'verifying acknowledged writes and checking the history')
+    this.#emit('phase', 'verifying acknowledged writes and checking the history')
     const { unique, history, errors } = workload
-    const versions = await this.#versions(client, [
+    const versions = await this.#readVersions(client, [
       ...unique.acknowledged,
       ...unique.unknown,
       ...unique.failed,
     ])
-    const leaders = await this.#leaders()
+    const leaders = await this.#collectLeaders()
     const judged = judge({
       history: history.events,
       // If the read failed, there is nothing to compare. The failure has already been reported as a problem.
@@ -271,12 +271,12 @@ export class ChaosRun {
   }
 
   /** The leaders of each term, from status polls (which can miss short terms) and from the logs (which cannot). */
-  async #leaders(): Promise<{ all: Map<number, ReadonlySet<string>>; logged: number }> {
+  async #collectLeaders(): Promise<{ all: Map<number, ReadonlySet<string>>; logged: number }> {
     const { target } = this.#options
     const all = new Map(this.#watcher.leaders)
     const logged = new Set<number>()
     for (const id of target.nodes) {
-      for (const term of loggedTerms(await this.#logOf(id), this.#beganMs)) {
+      for (const term of loggedTerms(await this.#readLog(id), this.#startedAtUnixMs)) {
         logged.add(term)
         all.set(term, new Set(all.get(term)).add(id))
       }
@@ -285,24 +285,24 @@ export class ChaosRun {
   }
 
   /** Returns an empty string if the log cannot be read, which does not count as a problem. */
-  async #logOf(id: string): Promise<string> {
+  async #readLog(id: string): Promise<string> {
     try {
-      return await this.#options.target.log(id, this.#beganMs)
+      return await this.#options.target.log(id, this.#startedAtUnixMs)
     } catch (error) {
       if (!(error instanceof FaultsError)) throw error
-      this.#event('phase', `${error.message}; using only its status to track its terms`)
+      this.#emit('phase', `${error.message}; using only its status to track its terms`)
       return ''
     }
   }
 
   /** Reads the current versions of keys. If that fails, reports a problem and returns undefined. */
-  async #versions(client: BalsaClient, keys: readonly string[]): Promise<Map<string, number> | undefined> {
+  async #readVersions(client: BalsaClient, keys: readonly string[]): Promise<Map<string, number> | undefined> {
     const versions = new Map<string, number>()
     try {
-      for (let from = 0; from < keys.length; from += KEYS_A_READ) {
-        const some = keys.slice(from, from + KEYS_A_READ)
-        const entries = await client.getMany(some, { timeoutMs: READ_TIMEOUT_MS })
-        for (const [index, entry] of entries.entries()) if (entry) versions.set(some[index]!, entry.version)
+      for (let from = 0; from < keys.length; from += KEYS_PER_READ) {
+        const batch = keys.slice(from, from + KEYS_PER_READ)
+        const entries = await client.getMany(batch, { timeoutMs: READ_TIMEOUT_MS })
+        for (const [index, entry] of entries.entries()) if (entry) versions.set(batch[index]!, entry.version)
       }
       return versions
     } catch (error) {
@@ -311,17 +311,17 @@ export class ChaosRun {
     }
   }
 
-  #event(kind: ChaosEvent['kind'], text: string): void {
+  #emit(kind: ChaosEvent['kind'], text: string): void {
     this.#options.onEvent?.({ atMs: this.#now(), kind, text })
   }
 
   #now(): number {
-    return this.#clock.now() - this.#began
+    return this.#clock.now() - this.#startedAt
   }
 }
 
 /** Throws a FaultsError if the leader handles a fast write as a regular one. */
-async function assertFast(client: BalsaClient, key: string): Promise<void> {
+async function assertFastWritesEnabled(client: BalsaClient, key: string): Promise<void> {
   await client.put(key, '', { fast: true })
   const { nodes } = await client.status()
   if (!nodes.some(({ fastWrites }) => fastWrites !== null && fastWrites.held > 0))
@@ -329,7 +329,7 @@ async function assertFast(client: BalsaClient, key: string): Promise<void> {
 }
 
 /** Error codes that mean the cluster is unavailable, as opposed to a mistake by the caller. */
-const NO_SERVICE: ReadonlySet<ErrorCode> = new Set([
+const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNAVAILABLE',
   'NOT_LEADER',
   'TIMEOUT',
@@ -337,7 +337,7 @@ const NO_SERVICE: ReadonlySet<ErrorCode> = new Set([
   'RESOURCE_EXHAUSTED',
 ])
 
-interface ExpectationWorld {
+interface ExpectationCheckerDeps {
   readonly injector: Injector
   readonly watcher: Watcher
   readonly workload: Workload
@@ -350,28 +350,28 @@ interface ExpectationWorld {
 }
 
 /** Checks the expectations of a scenario against the cluster. */
-class Expectations {
-  readonly #world: ExpectationWorld
+class ExpectationChecker {
+  readonly #deps: ExpectationCheckerDeps
   #failuresBefore = 0
-  #asked = 0
+  #nextValue = 0
 
-  constructor(world: ExpectationWorld) {
-    this.#world = world
+  constructor(deps: ExpectationCheckerDeps) {
+    this.#deps = deps
   }
 
   /** Resolves to undefined if the expectation is met, or else to a description of what was observed. */
-  async meet(step: Expectation): Promise<string | undefined> {
-    const { clock, injector, meter, watcher, workload } = this.#world
+  async check(step: Expectation): Promise<string | undefined> {
+    const { clock, injector, meter, watcher, workload } = this.#deps
     switch (step.expect) {
       case 'service':
-        return this.#service(step.withinMs)
+        return this.#checkService(step.withinMs)
       case 'no-service':
-        return this.#noService(step.forMs)
+        return this.#checkNoService(step.forMs)
       case 'leader':
-        return untilRight(clock, step.withinMs, () => this.#leader(step))
+        return pollUntilOk(clock, step.withinMs, () => this.#checkLeader(step))
       case 'role': {
         const [id = ''] = await injector.nodesOf(step.node)
-        return untilRight(clock, step.withinMs, () => {
+        return pollUntilOk(clock, step.withinMs, () => {
           const { role } = watcher.view(id)
           return role === step.role ? undefined : `${id} is ${role}`
         })
@@ -379,7 +379,7 @@ class Expectations {
       case 'agreement':
         // Pause the writes, or two nodes would never be observed at the same entry.
         return workload.rest(() =>
-          untilRight(clock, step.withinMs, () => agreement(watcher.views, injector.running)),
+          pollUntilOk(clock, step.withinMs, () => checkAgreement(watcher.views, injector.running)),
         )
       case 'no-failures': {
         const { failed, unknown } = meter.totals
@@ -391,13 +391,13 @@ class Expectations {
     }
   }
 
-  async #service(withinMs: number): Promise<string | undefined> {
-    const { client, key, clock } = this.#world
+  async #checkService(withinMs: number): Promise<string | undefined> {
+    const { client, key, clock } = this.#deps
     const deadline = clock.now() + withinMs
-    const value = `${this.#asked++}`
-    for (let last = 'no response'; ;) {
+    const value = `${this.#nextValue++}`
+    for (let lastError = 'no response'; ;) {
       const timeoutMs = Math.ceil(deadline - clock.now())
-      if (timeoutMs < 1) return last
+      if (timeoutMs < 1) return lastError
       try {
         await client.put(key, value, { timeoutMs })
         const left = Math.max(1, Math.ceil(deadline - clock.now()))
@@ -405,24 +405,24 @@ class Expectations {
         return entry?.text() === value ? undefined : `wrote ${value} but read ${entry?.text() ?? 'nothing'}`
       } catch (error) {
         if (!(error instanceof BalsaError)) throw error
-        last = `${error.code}: ${error.message}`
+        lastError = `${error.code}: ${error.message}`
         await pause(clock, POLL_MS)
       }
     }
   }
 
-  async #noService(forMs: number): Promise<string | undefined> {
-    const { client, key } = this.#world
+  async #checkNoService(forMs: number): Promise<string | undefined> {
+    const { client, key } = this.#deps
     const options = { timeoutMs: forMs }
     const found = await Promise.all([
-      told('a put', client.put(key, `${this.#asked++}`, options)),
-      told('a get', client.get(key, options)),
+      expectUnavailable('a put', client.put(key, `${this.#nextValue++}`, options)),
+      expectUnavailable('a get', client.get(key, options)),
     ])
     return found.find((text) => text !== undefined)
   }
 
-  #leader(step: Expectation & { expect: 'leader' }): string | undefined {
-    const { injector, watcher } = this.#world
+  #checkLeader(step: Expectation & { expect: 'leader' }): string | undefined {
+    const { injector, watcher } = this.#deps
     const leader = watcher.leader()
     if (leader === undefined || !injector.running.includes(leader.id)) return 'no leader'
     const node = (who: string) => injector.remembered(who)?.node ?? who
@@ -439,13 +439,13 @@ class Expectations {
  * Resolves to undefined if the call failed because the cluster is unavailable, or else to a description of what
  * happened.
  */
-async function told(what: string, call: Promise<unknown>): Promise<string | undefined> {
+async function expectUnavailable(label: string, call: Promise<unknown>): Promise<string | undefined> {
   try {
     await call
-    return `${what} succeeded`
+    return `${label} succeeded`
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
-    return NO_SERVICE.has(error.code) ? undefined : `${what} failed with ${error.code}: ${error.message}`
+    return UNAVAILABLE_CODES.has(error.code) ? undefined : `${label} failed with ${error.code}: ${error.message}`
   }
 }
 
@@ -453,20 +453,20 @@ async function told(what: string, call: Promise<unknown>): Promise<string | unde
  * Checks that these nodes have applied their entire logs, up to the same entry, and have the same state. Returns
  * undefined if so, or else a description of the difference. States are only compared at the same entry.
  */
-export function agreement(views: readonly NodeView[], ids: readonly string[]): string | undefined {
+export function checkAgreement(views: readonly NodeView[], ids: readonly string[]): string | undefined {
   const nodes = views.filter(({ id }) => ids.includes(id))
-  const away = nodes.find(({ role }) => role === 'unreachable')
-  if (away !== undefined) return `${away.id} is unreachable`
+  const unreachable = nodes.find(({ role }) => role === 'unreachable')
+  if (unreachable !== undefined) return `${unreachable.id} is unreachable`
   const [first] = nodes
   if (first === undefined) return 'no node is expected to be running'
   const behind = nodes.find(
     (node) => node.lastApplied !== node.lastIndex || node.lastApplied !== first.lastApplied,
   )
   if (behind !== undefined) {
-    const where = nodes
+    const positions = nodes
       .map(({ id, lastApplied, lastIndex }) => `${id} ${lastApplied} of ${lastIndex}`)
       .join(', ')
-    return `the nodes have not applied the same entries: ${where}`
+    return `the nodes have not applied the same entries: ${positions}`
   }
   const hashes = new Set(nodes.map(({ stateHash }) => stateHash))
   if (hashes.size === 1) return undefined
@@ -481,7 +481,7 @@ export function loggedTerms(log: string, sinceMs: number): Set<number> {
   const terms = new Set<number>()
   for (const line of log.split('\n')) {
     if (!line.includes('"role":"leader"')) continue
-    const { time, role, term } = parsed(line)
+    const { time, role, term } = parseLogLine(line)
     if (role !== 'leader' || typeof time !== 'number' || time < sinceMs) continue
     if (typeof term === 'number') terms.add(term)
   }
@@ -489,7 +489,7 @@ export function loggedTerms(log: string, sinceMs: number): Set<number> {
 }
 
 /** Returns an empty object for a line that is not JSON, such as one truncated when the node was killed. */
-function parsed(line: string): { time?: unknown; role?: unknown; term?: unknown } {
+function parseLogLine(line: string): { time?: unknown; role?: unknown; term?: unknown } {
   try {
     return JSON.parse(line) as object
   } catch {

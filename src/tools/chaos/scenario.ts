@@ -36,8 +36,8 @@ const FIELDS: Readonly<Record<string, readonly string[]>> = Object.freeze({
   'expect no-failures': [],
 })
 
-const LONGEST_MS = 3_600_000
-const WORDS: ReadonlySet<string> = new Set(['leader', 'follower', 'all'])
+const MAX_DURATION_MS = 3_600_000
+const RESERVED_NAMES: ReadonlySet<string> = new Set(['leader', 'follower', 'all'])
 
 /**
  * Parses a scenario file, whose format is described in docs/chaos.md. Node names are not checked until it runs.
@@ -60,39 +60,39 @@ export function parseScenario(text: string): Scenario {
   }
   if (!Array.isArray(steps) || steps.length === 0) throw new FaultsError('"steps" must be a non-empty array')
   const names = new Set<string>()
-  const read = steps.map((step, index) => {
+  const parsedSteps = steps.map((step, index) => {
     try {
-      return readStep(step, names)
+      return parseStep(step, names)
     } catch (error) {
       if (!(error instanceof FaultsError)) throw error
       throw new FaultsError(`step ${index + 1} (${JSON.stringify(step)}): ${error.message}`)
     }
   })
-  return Object.freeze({ name, about, nodes, steps: Object.freeze(read) })
+  return Object.freeze({ name, about, nodes, steps: Object.freeze(parsedSteps) })
 }
 
-function readStep(value: unknown, names: Set<string>): Step {
+function parseStep(value: unknown, names: Set<string>): Step {
   if (typeof value !== 'object' || value === null) throw new FaultsError('a step must be an object')
   const step = value as Fields
-  const heads = ['wait', 'do', 'expect'].filter((head) => head in step)
-  if (heads.length !== 1) throw new FaultsError('a step must have exactly one of "wait", "do" or "expect"')
-  const head = heads[0]!
-  const kind = head === 'wait' ? head : `${head} ${String(step[head])}`
+  const keywords = ['wait', 'do', 'expect'].filter((keyword) => keyword in step)
+  if (keywords.length !== 1) throw new FaultsError('a step must have exactly one of "wait", "do" or "expect"')
+  const keyword = keywords[0]!
+  const kind = keyword === 'wait' ? keyword : `${keyword} ${String(step[keyword])}`
   const fields = Object.hasOwn(FIELDS, kind) ? FIELDS[kind]! : undefined
-  if (fields === undefined) throw new FaultsError(`unknown step "${head}": "${String(step[head])}"`)
-  checkFields(step, [head, 'note?', ...fields.filter((field) => field !== head)])
-  if (head === 'wait') return { waitMs: duration(step.wait, 'wait') }
+  if (fields === undefined) throw new FaultsError(`unknown step "${keyword}": "${String(step[keyword])}"`)
+  checkFields(step, [keyword, 'note?', ...fields.filter((field) => field !== keyword)])
+  if (keyword === 'wait') return { waitMs: parseDuration(step.wait, 'wait') }
   if (typeof step.as === 'string') {
-    if (WORDS.has(step.as)) throw new FaultsError(`"${step.as}" is reserved: choose another name`)
+    if (RESERVED_NAMES.has(step.as)) throw new FaultsError(`"${step.as}" is reserved: choose another name`)
     names.add(step.as)
   }
-  return head === 'do' ? readAction(step) : readExpectation(step, names)
+  return keyword === 'do' ? parseAction(step) : parseExpectation(step, names)
 }
 
 function checkFields(step: Fields, fields: readonly string[]): void {
   const known = new Set(fields.map((field) => field.replace('?', '')))
-  const foreign = Object.keys(step).find((field) => !known.has(field))
-  if (foreign !== undefined) throw new FaultsError(`unknown field "${foreign}"`)
+  const unknownField = Object.keys(step).find((field) => !known.has(field))
+  if (unknownField !== undefined) throw new FaultsError(`unknown field "${unknownField}"`)
   const missing = fields.find((field) => !field.endsWith('?') && !(field in step))
   if (missing !== undefined) throw new FaultsError(`"${missing}" is missing`)
   for (const field of ['node', 'from', 'to', 'as', 'is', 'not', 'termOf', 'note']) {
@@ -102,7 +102,7 @@ function checkFields(step: Fields, fields: readonly string[]): void {
   }
 }
 
-function readAction(step: Fields): Action {
+function parseAction(step: Fields): Action {
   if ('direction' in step && !['in', 'out', 'both'].includes(String(step.direction))) {
     throw new FaultsError('"direction" must be "in", "out" or "both"')
   }
@@ -116,7 +116,7 @@ function readAction(step: Fields): Action {
   return Object.freeze(without(step, 'note')) as unknown as Action
 }
 
-function readExpectation({ within, for: how, ...rest }: Fields, names: Set<string>): Expectation {
+function parseExpectation({ within, for: forDuration, ...rest }: Fields, names: Set<string>): Expectation {
   if ('role' in rest && rest.role !== 'leader' && rest.role !== 'follower') {
     throw new FaultsError('"role" must be "leader" or "follower"')
   }
@@ -124,8 +124,8 @@ function readExpectation({ within, for: how, ...rest }: Fields, names: Set<strin
     throw new FaultsError(`no earlier step defines "${rest.termOf}" with "as"`)
   }
   const times = {
-    ...(within === undefined ? {} : { withinMs: duration(within, 'within') }),
-    ...(how === undefined ? {} : { forMs: duration(how, 'for') }),
+    ...(within === undefined ? {} : { withinMs: parseDuration(within, 'within') }),
+    ...(forDuration === undefined ? {} : { forMs: parseDuration(forDuration, 'for') }),
   }
   return Object.freeze({ ...without(rest, 'note'), ...times }) as unknown as Expectation
 }
@@ -136,10 +136,10 @@ function without(fields: Fields, name: string): Fields {
 
 const UNITS = { ms: 1, s: 1000, m: 60_000 } as const
 
-function duration(value: unknown, field: string): number {
+function parseDuration(value: unknown, field: string): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s|m)$/.exec(String(value))
   const milliseconds = match ? Number(match[1]) * UNITS[match[2] as keyof typeof UNITS] : Number.NaN
-  if (!(milliseconds >= 1 && milliseconds <= LONGEST_MS)) {
+  if (!(milliseconds >= 1 && milliseconds <= MAX_DURATION_MS)) {
     throw new FaultsError(`"${field}" must be a duration such as "500ms", "5s" or "1m"`)
   }
   return Math.round(milliseconds)

@@ -57,7 +57,7 @@ export type Expectation =
 export type Step = Action | Expectation | { readonly waitMs: number }
 
 /** The kind of fault that a target must support to run this action, if any. */
-export function neededFor(action: Action): FaultKind | undefined {
+export function requiredFaultKind(action: Action): FaultKind | undefined {
   switch (action.do) {
     case 'kill':
     case 'stop':
@@ -83,75 +83,75 @@ export function neededFor(action: Action): FaultKind | undefined {
  * @param nodeOf resolves a name defined by an earlier step to its node, or returns the name itself if it is unknown
  */
 export function describeStep(step: Step, nodeOf: (name: string) => string = (name) => name): string {
-  if ('waitMs' in step) return `wait ${seconds(step.waitMs)}`
-  const named = (who: Who): string => inWords(who) ?? nodeOf(who)
-  return 'do' in step ? describeAction(step, named) : describeExpectation(step, named)
+  if ('waitMs' in step) return `wait ${formatDuration(step.waitMs)}`
+  const nameOf = (who: Who): string => describeRole(who) ?? nodeOf(who)
+  return 'do' in step ? describeAction(step, nameOf) : describeExpectation(step, nameOf)
 }
 
-function describeAction(action: Action, named: (who: Who) => string): string {
+function describeAction(action: Action, nameOf: (who: Who) => string): string {
   switch (action.do) {
     case 'kill':
     case 'stop':
     case 'start':
     case 'pause':
     case 'resume':
-      return `${action.do} ${named(action.node)}`
+      return `${action.do} ${nameOf(action.node)}`
     case 'cut':
-      return `cut ${named(action.from)} → ${named(action.to)}`
+      return `cut ${nameOf(action.from)} → ${nameOf(action.to)}`
     case 'isolate': {
       const { direction = 'both' } = action
-      const what = { in: ' (inbound)', out: ' (outbound)', both: '' }[direction]
-      return `isolate ${named(action.node)}${what}`
+      const suffix = { in: ' (inbound)', out: ' (outbound)', both: '' }[direction]
+      return `isolate ${nameOf(action.node)}${suffix}`
     }
     case 'split':
-      return `split ${action.nodes.map(named).join(', ')} from the others`
+      return `split ${action.nodes.map(nameOf).join(', ')} from the others`
     case 'slow':
-      return `slow down ${named(action.node)}: ${describeSlowness(action)}`
+      return `slow down ${nameOf(action.node)}: ${describeSlowness(action)}`
     case 'fillDisk':
-      return `fill the disk of ${named(action.node)}`
+      return `fill the disk of ${nameOf(action.node)}`
     case 'heal':
       return 'heal'
     case 'remember':
-      return `remember ${named(action.node)} as ${action.as}`
+      return `remember ${nameOf(action.node)} as ${action.as}`
   }
 }
 
 /** For example, `20 ms, 10% loss, 5 Mbit/s`. */
 export function describeSlowness({ delayMs, lossRate, mbitPerSecond }: Slowness): string {
   const loss = lossRate > 0 ? `, ${Math.round(lossRate * 100)}% loss` : ''
-  const width = mbitPerSecond === undefined ? '' : `, ${mbitPerSecond} Mbit/s`
-  return `${delayMs} ms${loss}${width}`
+  const bandwidth = mbitPerSecond === undefined ? '' : `, ${mbitPerSecond} Mbit/s`
+  return `${delayMs} ms${loss}${bandwidth}`
 }
 
-function describeExpectation(step: Expectation, named: (who: Who) => string): string {
+function describeExpectation(step: Expectation, nameOf: (who: Who) => string): string {
   switch (step.expect) {
     case 'service':
-      return `a put and a get succeed within ${seconds(step.withinMs)}`
+      return `a put and a get succeed within ${formatDuration(step.withinMs)}`
     case 'no-service':
-      return `a put and a get both fail as unavailable for ${seconds(step.forMs)}`
+      return `a put and a get both fail as unavailable for ${formatDuration(step.forMs)}`
     case 'leader': {
-      const which = [
-        step.is === undefined ? '' : ` that is ${named(step.is)}`,
-        step.not === undefined ? '' : ` other than ${named(step.not)}`,
+      const conditions = [
+        step.is === undefined ? '' : ` that is ${nameOf(step.is)}`,
+        step.not === undefined ? '' : ` other than ${nameOf(step.not)}`,
         step.termOf === undefined ? '' : ` in the term of ${step.termOf}`,
       ]
-      return `a leader${which.join('')} within ${seconds(step.withinMs)}`
+      return `a leader${conditions.join('')} within ${formatDuration(step.withinMs)}`
     }
     case 'role':
-      return `${named(step.node)} is a ${step.role} within ${seconds(step.withinMs)}`
+      return `${nameOf(step.node)} is a ${step.role} within ${formatDuration(step.withinMs)}`
     case 'agreement':
-      return `all nodes converge within ${seconds(step.withinMs)}`
+      return `all nodes converge within ${formatDuration(step.withinMs)}`
     case 'no-failures':
       return 'no workload operation failed'
   }
 }
 
-function inWords(who: Who): string | undefined {
+function describeRole(who: Who): string | undefined {
   if (who === 'leader') return 'the leader'
   if (who === 'follower') return 'a follower'
   return who === 'all' ? 'all nodes' : undefined
 }
 
-function seconds(milliseconds: number): string {
+function formatDuration(milliseconds: number): string {
   return milliseconds < 1000 ? `${milliseconds} ms` : `${milliseconds / 1000} s`
 }

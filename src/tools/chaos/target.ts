@@ -42,7 +42,7 @@ export interface ChaosTarget {
   /** Blocks everything that `from` sends to `to`. The other direction and clients are not affected. */
   cut(from: string, to: string): Promise<void>
   /** Makes the links between a node and all others slow or lossy. A second call replaces the first. */
-  slow(id: string, how: Slowness): Promise<void>
+  slow(id: string, slowness: Slowness): Promise<void>
   /** Fills the disk that holds a node's data, until `heal`. */
   fillDisk(id: string): Promise<void>
   /** Reads a node's log since this Unix time in milliseconds. The result may also include earlier lines. */

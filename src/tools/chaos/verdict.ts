@@ -63,19 +63,19 @@ const MAX_STEPS = 20_000_000
 
 /** Verifies a run. This is a pure function, so tests can show that it detects every kind of problem. */
 export function judge(evidence: Evidence, options: { readonly maxSteps?: number } = {}): Judgement {
-  const { problems, result } = judgeHistory(evidence.history, options.maxSteps ?? MAX_STEPS)
+  const { problems, result } = verifyHistory(evidence.history, options.maxSteps ?? MAX_STEPS)
   return {
     problems: [
       ...problems,
-      ...judgeUnique(evidence),
-      ...judgeLeaders(evidence.leaders),
-      ...judgeReplicas(evidence.replicas),
+      ...verifyUniqueWrites(evidence),
+      ...verifyLeaders(evidence.leaders),
+      ...verifyReplicas(evidence.replicas),
     ],
     check: result,
   }
 }
 
-function judgeHistory(
+function verifyHistory(
   history: readonly HistoryEvent[],
   maxSteps: number,
 ): { problems: Problem[]; result: Judgement['check'] } {
@@ -85,7 +85,7 @@ function judgeHistory(
       return { problems: [{ kind: 'not-linearizable', text: renderText(result) }], result }
     }
     if (result.verdict === 'linearizable') return { problems: [], result }
-    const text = `the checker could not decide within ${result.steps} steps: ${some(result.undecided)}`
+    const text = `the checker could not decide within ${result.steps} steps: ${formatKeys(result.undecided)}`
     return { problems: [{ kind: 'undecided', text }], result }
   } catch (error) {
     if (!(error instanceof HistoryError)) throw error
@@ -93,20 +93,20 @@ function judgeHistory(
   }
 }
 
-function judgeUnique({ unique, versions }: Evidence): Problem[] {
+function verifyUniqueWrites({ unique, versions }: Evidence): Problem[] {
   const { acknowledged, unknown, failed } = unique
   const version = (key: string) => versions.get(key) ?? 0
   const lost = acknowledged.filter((key) => version(key) === 0)
-  const twice = [...acknowledged, ...unknown, ...failed].filter((key) => version(key) > 1)
+  const appliedTwice = [...acknowledged, ...unknown, ...failed].filter((key) => version(key) > 1)
   const undead = failed.filter((key) => version(key) > 0)
   return [
-    ...found('lost', lost, 'acknowledged, but missing'),
-    ...found('applied-twice', twice, 'written once, but applied more than once'),
-    ...found('undead', undead, 'reported as definitely failed, but applied'),
+    ...problemIfAny('lost', lost, 'acknowledged, but missing'),
+    ...problemIfAny('applied-twice', appliedTwice, 'written once, but applied more than once'),
+    ...problemIfAny('undead', undead, 'reported as definitely failed, but applied'),
   ]
 }
 
-function judgeLeaders(leaders: Evidence['leaders']): Problem[] {
+function verifyLeaders(leaders: Evidence['leaders']): Problem[] {
   return [...leaders]
     .filter(([, ids]) => ids.size > 1)
     .map(([term, ids]) => ({
@@ -116,7 +116,7 @@ function judgeLeaders(leaders: Evidence['leaders']): Problem[] {
 }
 
 /** Nodes that have applied the same entries must have the same state. */
-function judgeReplicas(replicas: readonly FinalNode[]): Problem[] {
+function verifyReplicas(replicas: readonly FinalNode[]): Problem[] {
   const byIndex = new Map<number, FinalNode[]>()
   for (const node of replicas) {
     byIndex.set(node.lastApplied, [...(byIndex.get(node.lastApplied) ?? []), node])
@@ -129,10 +129,10 @@ function judgeReplicas(replicas: readonly FinalNode[]): Problem[] {
     })
 }
 
-function found(kind: ProblemKind, keys: readonly string[], what: string): Problem[] {
-  return keys.length === 0 ? [] : [{ kind, text: `${what}: ${some(keys)}` }]
+function problemIfAny(kind: ProblemKind, keys: readonly string[], description: string): Problem[] {
+  return keys.length === 0 ? [] : [{ kind, text: `${description}: ${formatKeys(keys)}` }]
 }
 
-function some(keys: readonly string[]): string {
+function formatKeys(keys: readonly string[]): string {
   return `${keys.slice(0, 8).join(', ')}${keys.length > 8 ? `, and ${keys.length - 8} more` : ''}`
 }

@@ -14,16 +14,16 @@ export function pause(clock: Clock, milliseconds: number, signal?: AbortSignal):
 }
 
 /** Polls `check` until it reports no problem or the timeout expires. Resolves to its last result. */
-export async function untilRight(
+export async function pollUntilOk(
   clock: Clock,
-  withinMs: number,
-  look: () => string | undefined | Promise<string | undefined>,
+  timeoutMs: number,
+  check: () => string | undefined | Promise<string | undefined>,
   pollMs = 25,
 ): Promise<string | undefined> {
-  const deadline = clock.now() + withinMs
+  const deadline = clock.now() + timeoutMs
   for (;;) {
-    const wrong = await look()
-    if (wrong === undefined || clock.now() >= deadline) return wrong
+    const problem = await check()
+    if (problem === undefined || clock.now() >= deadline) return problem
     await pause(clock, pollMs)
   }
 }

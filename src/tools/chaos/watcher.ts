@@ -3,8 +3,8 @@ import type { Clock } from '../../clock.ts'
 import { pause } from './waiting.ts'
 
 /** The delay between status requests to a node, and the timeout of each request. */
-const PAUSE_MS = 100
-const PATIENCE_MS = 700
+const POLL_INTERVAL_MS = 100
+const STATUS_TIMEOUT_MS = 700
 
 /** The last known status of a node. */
 export interface NodeView {
@@ -42,7 +42,7 @@ interface WatcherOptions {
  */
 export class Watcher {
   readonly #options: WatcherOptions
-  readonly #began: number
+  readonly #startedAt: number
   readonly #views = new Map<string, NodeView>()
   readonly #leaders = new Map<number, Set<string>>()
   readonly #spans: RoleSpan[] = []
@@ -53,9 +53,9 @@ export class Watcher {
   /** Starts polling immediately. */
   constructor(options: WatcherOptions) {
     this.#options = options
-    this.#began = options.clock.now()
-    for (const id of options.endpoints.keys()) this.#heard(unreachable(id))
-    this.#loops = [...options.endpoints].map(([id, endpoint]) => this.#watch(id, endpoint))
+    this.#startedAt = options.clock.now()
+    for (const id of options.endpoints.keys()) this.#record(unreachable(id))
+    this.#loops = [...options.endpoints].map(([id, endpoint]) => this.#poll(id, endpoint))
   }
 
   /** The status of all nodes, in the order of `endpoints`. */
@@ -95,32 +95,32 @@ export class Watcher {
   }
 
   #now(): number {
-    return this.#options.clock.now() - this.#began
+    return this.#options.clock.now() - this.#startedAt
   }
 
-  async #watch(id: string, endpoint: string): Promise<void> {
+  async #poll(id: string, endpoint: string): Promise<void> {
     const { connector, clock } = this.#options
     while (!this.#stopping) {
-      const answer = await connector.status(endpoint, PATIENCE_MS).catch(() => undefined)
-      if (answer === undefined || answer.id !== id) this.#heard(unreachable(id))
+      const status = await connector.status(endpoint, STATUS_TIMEOUT_MS).catch(() => undefined)
+      if (status === undefined || status.id !== id) this.#record(unreachable(id))
       else {
-        const { role, term, leader, lastApplied, lastIndex, stateHash } = answer
-        this.#heard({ id, role, term, leader, lastApplied, lastIndex, stateHash })
+        const { role, term, leader, lastApplied, lastIndex, stateHash } = status
+        this.#record({ id, role, term, leader, lastApplied, lastIndex, stateHash })
       }
-      await pause(clock, PAUSE_MS)
+      await pause(clock, POLL_INTERVAL_MS)
     }
   }
 
-  #heard(view: NodeView): void {
+  #record(view: NodeView): void {
     const { id, role, term } = view
-    const before = this.#views.get(id)
+    const previous = this.#views.get(id)
     this.#views.set(id, view)
     if (role === 'leader') this.#leaders.set(term, (this.#leaders.get(term) ?? new Set()).add(id))
-    if (before?.role === role && before.term === term) return
+    if (previous?.role === role && previous.term === term) return
     const now = this.#now()
-    if (before) {
+    if (previous) {
       const fromMs = this.#since.get(id) ?? 0
-      this.#spans.push({ id, role: before.role, term: before.term, fromMs, toMs: now })
+      this.#spans.push({ id, role: previous.role, term: previous.term, fromMs, toMs: now })
     }
     this.#since.set(id, now)
   }

@@ -3,12 +3,12 @@ import type { BalsaClient } from '../../client/client.ts'
 import type { Entry } from '../../client/results.ts'
 import type { Clock } from '../../clock.ts'
 import { BalsaError } from '../../errors.ts'
-import type { Dice } from './dice.ts'
+import type { Rng } from './dice.ts'
 import type { Meter } from './meter.ts'
 import { pause } from './waiting.ts'
 
 /** Number of keys in use at a time. Kept small so that clients conflict. */
-const KEYS_AT_A_TIME = 4
+const ACTIVE_KEYS = 4
 /** A key is retired after this many operations, because checking time grows superlinearly with a key's history. */
 const OPERATIONS_PER_KEY = 150
 
@@ -16,7 +16,7 @@ interface WorkloadOptions {
   readonly clients: readonly BalsaClient[]
   /** The prefix of all keys. Must be unused, so that no key exists at the start. */
   readonly prefix: string
-  readonly dice: Dice
+  readonly rng: Rng
   readonly clock: Clock
   readonly meter: Meter
   /** How long each process sleeps between operations. */
@@ -34,7 +34,7 @@ export interface UniqueWrites {
   readonly failed: readonly string[]
 }
 
-type Answer = Omit<HistoryEvent, 'process' | 'type' | 'time' | 'op'>
+type ResponseFields = Omit<HistoryEvent, 'process' | 'type' | 'time' | 'op'>
 
 /**
  * The load on the cluster while faults are injected. Each client runs two processes. One runs put, get, delete and
@@ -48,18 +48,18 @@ export class Workload {
   readonly #unique = { acknowledged: [] as string[], unknown: [] as string[], failed: [] as string[] }
   /** Number of errors, by error code. */
   readonly #errors = new Map<string, number>()
-  #asked = 0
+  #operationCount = 0
   #stopping = false
-  #resting: Promise<void> | undefined
-  #busy = 0
+  #paused: Promise<void> | undefined
+  #inFlight = 0
 
   /** Starts the workload immediately. */
   constructor(options: WorkloadOptions) {
     this.#options = options
     this.#recorder = new HistoryRecorder(options.clock)
     this.#processes = options.clients.flatMap((client, index) => [
-      this.#loop(() => this.#register(client, `c${index + 1}`)),
-      this.#loop((number) => this.#put(client, `${options.prefix}/u/${index + 1}/${number}`)),
+      this.#loop(() => this.#runSharedKeyOperation(client, `c${index + 1}`)),
+      this.#loop((number) => this.#putUniqueKey(client, `${options.prefix}/u/${index + 1}/${number}`)),
     ])
   }
 
@@ -78,13 +78,13 @@ export class Workload {
   /** Pauses the workload while `work` runs. */
   async rest<T>(work: () => Promise<T>): Promise<T> {
     let done = () => {}
-    this.#resting = new Promise<void>((resolve) => (done = resolve))
+    this.#paused = new Promise<void>((resolve) => (done = resolve))
     try {
-      while (this.#busy > 0) await pause(this.#options.clock, 5)
+      while (this.#inFlight > 0) await pause(this.#options.clock, 5)
       return await work()
     } finally {
-      this.#resting = undefined
-      this.#options.meter.rested()
+      this.#paused = undefined
+      this.#options.meter.resetGap()
       done()
     }
   }
@@ -95,33 +95,33 @@ export class Workload {
     await Promise.all(this.#processes)
   }
 
-  async #loop(one: (number: number) => Promise<void>): Promise<void> {
+  async #loop(runOnce: (number: number) => Promise<void>): Promise<void> {
     for (let number = 1; !this.#stopping; number++) {
-      await this.#resting
-      this.#busy++
+      await this.#paused
+      this.#inFlight++
       try {
-        await one(number)
+        await runOnce(number)
       } finally {
-        this.#busy--
+        this.#inFlight--
       }
       await pause(this.#options.clock, this.#options.pauseMs)
     }
   }
 
-  async #put(client: BalsaClient, key: string): Promise<void> {
-    const error = await this.#measured(() => put(client, key, key, this.#options.fast))
+  async #putUniqueKey(client: BalsaClient, key: string): Promise<void> {
+    const error = await this.#measure(() => put(client, key, key, this.#options.fast))
     if (error === undefined) this.#unique.acknowledged.push(key)
     else this.#unique[error.outcomeUnknown ? 'unknown' : 'failed'].push(key)
   }
 
-  async #register(client: BalsaClient, process: string): Promise<void> {
-    const { dice, prefix, fast } = this.#options
-    const number = this.#asked++
-    const group = Math.floor(number / (OPERATIONS_PER_KEY * KEYS_AT_A_TIME))
-    const key = `${prefix}/r/${group}/${dice.below(KEYS_AT_A_TIME)}`
-    const [request, run] = draw(dice, client, key, `${number}`, fast)
+  async #runSharedKeyOperation(client: BalsaClient, process: string): Promise<void> {
+    const { rng, prefix, fast } = this.#options
+    const number = this.#operationCount++
+    const group = Math.floor(number / (OPERATIONS_PER_KEY * ACTIVE_KEYS))
+    const key = `${prefix}/r/${group}/${rng.below(ACTIVE_KEYS)}`
+    const [request, run] = randomOperation(rng, client, key, `${number}`, fast)
     this.#recorder.invoke(process, request)
-    const error = await this.#measured(async () => this.#recorder.ok(process, await run()))
+    const error = await this.#measure(async () => this.#recorder.ok(process, await run()))
     if (error === undefined) return
     if (error.outcomeUnknown) this.#recorder.info(process, error.code)
     else this.#recorder.fail(process, error.code)
@@ -130,42 +130,42 @@ export class Workload {
   /**
    * Resolves to the error if the operation failed. Rethrows anything other than a BalsaError, because that is a bug.
    */
-  async #measured(run: () => Promise<unknown>): Promise<BalsaError | undefined> {
+  async #measure(run: () => Promise<unknown>): Promise<BalsaError | undefined> {
     const { clock, meter } = this.#options
-    const began = clock.now()
+    const startedAt = clock.now()
     try {
       await run()
-      meter.ended('ok', clock.now() - began)
+      meter.record('ok', clock.now() - startedAt)
       return undefined
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
-      meter.ended(error.outcomeUnknown ? 'unknown' : 'failed', clock.now() - began)
+      meter.record(error.outcomeUnknown ? 'unknown' : 'failed', clock.now() - startedAt)
       this.#errors.set(error.code, (this.#errors.get(error.code) ?? 0) + 1)
       return error
     }
   }
 }
 
-function draw(
-  dice: Dice,
+function randomOperation(
+  rng: Rng,
   client: BalsaClient,
   key: string,
   value: string,
   fast: boolean,
-): [request: Request, run: () => Promise<Answer>] {
-  const what = dice.below(10)
-  if (what < 4) {
+): [request: Request, run: () => Promise<ResponseFields>] {
+  const roll = rng.below(10)
+  if (roll < 4) {
     const read = async () => {
       const { revision, entries } = await client.read([key])
       return { revision, entry: entryOf(entries[0]) }
     }
     return [{ op: 'get', key }, read]
   }
-  if (what < 7) return [{ op: 'put', key, value }, () => put(client, key, value, fast && what > 4)]
-  if (what < 8) return [{ op: 'delete', key }, () => client.delete(key)]
+  if (roll < 7) return [{ op: 'put', key, value }, () => put(client, key, value, fast && roll > 4)]
+  if (roll < 8) return [{ op: 'delete', key }, () => client.delete(key)]
   // Expect either no key, as after a delete, or an earlier value, which another client may have just replaced.
   const expected =
-    dice.below(2) === 0 ? { absent: true as const } : { value: `${Number(value) - 1 - dice.below(8)}` }
+    rng.below(2) === 0 ? { absent: true as const } : { value: `${Number(value) - 1 - rng.below(8)}` }
   const swap = async () => {
     const { succeeded, revision, current } = await client.cas(key, expected, value)
     return succeeded ? { succeeded, revision } : { succeeded, revision, current: entryOf(current) }
@@ -174,7 +174,7 @@ function draw(
 }
 
 /** A fast write returns no revision. */
-async function put(client: BalsaClient, key: string, value: string, fast: boolean): Promise<Answer> {
+async function put(client: BalsaClient, key: string, value: string, fast: boolean): Promise<ResponseFields> {
   if (!fast) return client.put(key, value)
   await client.put(key, value, { fast })
   return {}

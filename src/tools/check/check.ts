@@ -1,4 +1,4 @@
-import { explainWindow, wholeWindow } from './explain.ts'
+import { explainWindow, pairWindow } from './explain.ts'
 import { Search } from './search.ts'
 import { findWindow, shrink, type StepBudget } from './shrink.ts'
 import type { CheckResult, Model, Operation, Violation, Window } from './types.ts'
@@ -12,15 +12,15 @@ export interface CheckOptions {
 const DEFAULT_MAX_STEPS = 5_000_000
 
 /** The step budget for shrinking all windows of a history. Once it runs out, windows are shown as they are. */
-const MOST_SHRINKING_STEPS = 1_000_000
+const MAX_SHRINK_STEPS = 1_000_000
 
 /** A key that has taken this many steps is hard: searching for a window with a violation may be faster. */
-const HARD_FROM = 200_000
+const HARD_KEY_STEPS = 200_000
 
-const STEPS_FOR_A_WINDOW = 500_000
+const WINDOW_SEARCH_STEPS = 500_000
 
 /** Keys are searched round-robin, this many steps at a time. */
-const STEPS_A_TURN = 20_000
+const STEPS_PER_TURN = 20_000
 
 /**
  * Checks whether a history is linearizable (Herlihy and Wing, 1990): whether each operation could have taken effect
@@ -41,22 +41,22 @@ export function check<State, Input, Output>(
 ): CheckResult<State, Input, Output> {
   const byKey = groupByKey(history)
   const { failed, undecided, steps } = searchKeys(byKey, model, maxSteps)
-  const budget: StepBudget = { left: Math.min(maxSteps, MOST_SHRINKING_STEPS) }
+  const budget: StepBudget = { left: Math.min(maxSteps, MAX_SHRINK_STEPS) }
   const violations: Violation<Input, Output>[] = failed.map(({ key, order, blocked, furthest, found }) => {
     const window = found ?? shrink(model, byKey.get(key)!, furthest, budget)
     const explanation = explainWindow(model, window)
-    return { key, window, explanation, history: sorted(byKey.get(key)!), order, blocked }
+    return { key, window, explanation, history: sortByCall(byKey.get(key)!), order, blocked }
   })
   for (const { operations, explanation } of model.checkWhole?.(history) ?? []) {
     // These keys already have a better explanation.
     if (operations.every((operation) => failed.some(({ key }) => key === operation.key))) continue
     const keys = [...new Set(operations.map(({ key }) => key))]
-    const window = wholeWindow(operations)
+    const window = pairWindow(operations)
     violations.push({
       key: keys.join(', '),
       window,
       explanation,
-      history: sorted(keys.flatMap((key) => byKey.get(key)!)),
+      history: sortByCall(keys.flatMap((key) => byKey.get(key)!)),
       order: window.order,
       blocked: window.blocked,
     })
@@ -73,7 +73,7 @@ export function check<State, Input, Output>(
 }
 
 /** A key with no legal order, and how far the search got. */
-interface Failed<Input, Output> {
+interface FailedKey<Input, Output> {
   readonly key: string
   readonly order: readonly Operation<Input, Output>[]
   readonly blocked: Operation<Input, Output>
@@ -86,8 +86,8 @@ interface Failed<Input, Output> {
 function groupByKey<O extends Operation>(history: readonly O[]): Map<string, O[]> {
   const byKey = new Map<string, O[]>()
   for (const operation of history) {
-    const ofKey = byKey.get(operation.key)
-    if (ofKey) ofKey.push(operation)
+    const group = byKey.get(operation.key)
+    if (group) group.push(operation)
     else byKey.set(operation.key, [operation])
   }
   return byKey
@@ -97,8 +97,8 @@ function searchKeys<State, Input, Output>(
   byKey: ReadonlyMap<string, readonly Operation<Input, Output>[]>,
   model: Model<State, Input, Output>,
   maxSteps: number,
-): { failed: Failed<Input, Output>[]; undecided: string[]; steps: number } {
-  const failed: Failed<Input, Output>[] = []
+): { failed: FailedKey<Input, Output>[]; undecided: string[]; steps: number } {
+  const failed: FailedKey<Input, Output>[] = []
   const undecided: string[] = []
   let steps = 0
   const waiting: [key: string, search: Search<State, Input, Output>][] = []
@@ -106,30 +106,30 @@ function searchKeys<State, Input, Output>(
     const { order, blocked, furthest } = search
     failed.push({ key, order, blocked: blocked!, furthest, ...(found && { found }) })
   }
-  const turn = (key: string, search: Search<State, Input, Output>): void => {
+  const runTurn = (key: string, search: Search<State, Input, Output>): void => {
     const before = search.steps
-    const result = search.run(Math.min(STEPS_A_TURN, maxSteps - steps))
+    const result = search.run(Math.min(STEPS_PER_TURN, maxSteps - steps))
     steps += search.steps - before
     if (result === 'illegal') fail(key, search)
     if (result === 'exhausted') undecided.push(key)
     if (result !== 'running') return
-    if (before < HARD_FROM && search.steps >= HARD_FROM) {
-      const budget: StepBudget = { left: Math.min(STEPS_FOR_A_WINDOW, maxSteps - steps) }
-      const had = budget.left
+    if (before < HARD_KEY_STEPS && search.steps >= HARD_KEY_STEPS) {
+      const budget: StepBudget = { left: Math.min(WINDOW_SEARCH_STEPS, maxSteps - steps) }
+      const initialBudget = budget.left
       const found = findWindow(model, byKey.get(key)!, search.furthest, budget)
-      steps += had - budget.left
+      steps += initialBudget - budget.left
       if (found) return fail(key, search, found)
     }
     waiting.push([key, search])
   }
-  for (const [key, operations] of byKey) turn(key, new Search(model, operations))
+  for (const [key, operations] of byKey) runTurn(key, new Search(model, operations))
   while (waiting.length > 0 && steps < maxSteps) {
-    for (const [key, search] of waiting.splice(0)) turn(key, search)
+    for (const [key, search] of waiting.splice(0)) runTurn(key, search)
   }
   undecided.push(...waiting.map(([key]) => key))
   return { failed, undecided, steps }
 }
 
-function sorted<O extends Operation>(operations: readonly O[]): O[] {
+function sortByCall<O extends Operation>(operations: readonly O[]): O[] {
   return [...operations].sort((a, b) => a.call - b.call)
 }

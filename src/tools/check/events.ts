@@ -32,7 +32,7 @@ export interface HistoryEvent {
 }
 
 /** The key used for operations that have none. A history of a single object needs no keys. */
-const ONLY_KEY = 'the register'
+const DEFAULT_KEY = 'the register'
 
 /** An invalid history. The message says what is wrong and, if it was parsed from text, on which line. */
 export class HistoryError extends Error {
@@ -45,12 +45,12 @@ interface Part {
   readonly input: Readonly<Record<string, unknown>>
 }
 
-type Answer = Readonly<Record<string, unknown>>
+type Fields = Readonly<Record<string, unknown>>
 
 /** Converts an operation's event fields into the per-key input and output that the models take. */
-interface Translation {
+interface Translator {
   parts(event: HistoryEvent): readonly Part[]
-  answer(event: HistoryEvent, part: number): Answer
+  output(event: HistoryEvent, part: number): Fields
 }
 
 /**
@@ -68,7 +68,7 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
   for (const recorded of events) {
     const call = position++
     try {
-      const event = plain(recorded)
+      const event = normalize(recorded)
       if (event.type === 'invoke') {
         if (pending.has(event.process)) {
           throw new HistoryError(`process ${event.process} invokes an operation before its previous one has completed`)
@@ -77,24 +77,24 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
         pending.set(event.process, { event, call })
         continue
       }
-      const asked = pending.get(event.process)
-      if (!asked) throw new HistoryError(`process ${event.process} completes an operation that it never invoked`)
+      const invocation = pending.get(event.process)
+      if (!invocation) throw new HistoryError(`process ${event.process} completes an operation that it never invoked`)
       pending.delete(event.process)
-      if (event.type !== 'fail') operations.push(...pair(asked, event, call))
+      if (event.type !== 'fail') operations.push(...pair(invocation, event, call))
     } catch (error) {
       if (!(error instanceof HistoryError)) throw error
       throw new HistoryError(`event ${position}: ${error.message}`)
     }
   }
-  for (const asked of pending.values()) operations.push(...pair(asked, undefined, Infinity))
+  for (const invocation of pending.values()) operations.push(...pair(invocation, undefined, Infinity))
   return operations.sort((a, b) => a.call - b.call)
 
   function pair(
-    asked: { event: HistoryEvent; call: number },
+    invocation: { event: HistoryEvent; call: number },
     end: HistoryEvent | undefined,
     position: number,
   ): Operation<Input, Output>[] {
-    const { event, call } = asked
+    const { event, call } = invocation
     const isKnown = end?.type === 'ok'
     return partsOf(event).map(
       ({ key, input }, index) =>
@@ -102,7 +102,7 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
           process: event.process,
           key,
           input,
-          output: isKnown ? translationOf(event).answer(end, index) : undefined,
+          output: isKnown ? translatorFor(event).output(end, index) : undefined,
           call,
           return: isKnown ? position : Infinity,
           ...(event.time === undefined ? {} : { callTime: event.time }),
@@ -113,23 +113,23 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
 }
 
 /** The numeric fields of a response. */
-const COUNTS: ReadonlySet<string> = new Set(['revision', 'modRevision', 'createRevision', 'version'])
+const NUMERIC_FIELDS: ReadonlySet<string> = new Set(['revision', 'modRevision', 'createRevision', 'version'])
 
 /** The fields that hold entries, or a condition that looks like one. */
-const ENTRIES: ReadonlySet<string> = new Set(['entry', 'entries', 'current', 'expected'])
+const ENTRY_FIELDS: ReadonlySet<string> = new Set(['entry', 'entries', 'current', 'expected'])
 
 /**
  * Normalizes an event for comparison by the models. Protobuf's JSON encodes integers as strings, where "10" sorts
  * before "9". Object and array values are serialized, because objects compare by identity.
  */
-function plain<T extends object>(fields: T): T {
+function normalize<T extends object>(fields: T): T {
   return Object.fromEntries(
-    Object.entries(fields).map(([name, value]: [string, unknown]) => [name, plainField(name, value)]),
+    Object.entries(fields).map(([name, value]: [string, unknown]) => [name, normalizeField(name, value)]),
   ) as T
 }
 
-function plainField(name: string, value: unknown): unknown {
-  if (COUNTS.has(name)) {
+function normalizeField(name: string, value: unknown): unknown {
+  if (NUMERIC_FIELDS.has(name)) {
     if (value === undefined || typeof value === 'number') return value
     if (typeof value === 'string' && /^\d+$/.test(value)) return Number(value)
     throw new HistoryError(`"${name}" must be an integer, not ${JSON.stringify(value)}`)
@@ -137,36 +137,36 @@ function plainField(name: string, value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (name === 'value') return JSON.stringify(value)
   if (name === 'pairs' && Array.isArray(value))
-    return value.map(([key, each]: [string, unknown]) => [key, plainField('value', each)])
-  if (!ENTRIES.has(name)) return value
-  return Array.isArray(value) ? value.map((each) => plainField('entry', each)) : plain(value)
+    return value.map(([key, each]: [string, unknown]) => [key, normalizeField('value', each)])
+  if (!ENTRY_FIELDS.has(name)) return value
+  return Array.isArray(value) ? value.map((each) => normalizeField('entry', each)) : normalize(value)
 }
 
 function partsOf(event: HistoryEvent): readonly Part[] {
-  return translationOf(event).parts(event)
+  return translatorFor(event).parts(event)
 }
 
-function translationOf({ op }: HistoryEvent): Translation {
-  const translation = op === undefined ? undefined : TRANSLATIONS[op]
-  if (!translation) {
-    throw new HistoryError(`unknown "op" ${JSON.stringify(op)}: expected one of ${Object.keys(TRANSLATIONS).join(', ')}`)
+function translatorFor({ op }: HistoryEvent): Translator {
+  const translator = op === undefined ? undefined : TRANSLATORS[op]
+  if (!translator) {
+    throw new HistoryError(`unknown "op" ${JSON.stringify(op)}: expected one of ${Object.keys(TRANSLATORS).join(', ')}`)
   }
-  return translation
+  return translator
 }
 
-function keyOf({ key = ONLY_KEY }: HistoryEvent): string {
+function keyOf({ key = DEFAULT_KEY }: HistoryEvent): string {
   if (typeof key !== 'string') throw new HistoryError('"key" must be a string')
   return key
 }
 
 /** Returns a required field. */
-function need<T>(value: T | undefined, name: string, where: string): T {
+function required<T>(value: T | undefined, name: string, where: string): T {
   if (value === undefined) throw new HistoryError(`${where} requires "${name}"`)
   return value
 }
 
 /** Omits undefined fields. */
-function given(fields: Answer): Answer {
+function definedFields(fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
 }
 
@@ -178,21 +178,21 @@ function expectationOf(expected: unknown): KvExpectation {
   return expected as KvExpectation
 }
 
-function single(
-  input: (event: HistoryEvent) => Answer,
-  answer: (event: HistoryEvent) => Answer,
-): Translation {
-  return { parts: (event) => [{ key: keyOf(event), input: input(event) }], answer }
+function singleKey(
+  input: (event: HistoryEvent) => Fields,
+  output: (event: HistoryEvent) => Fields,
+): Translator {
+  return { parts: (event) => [{ key: keyOf(event), input: input(event) }], output }
 }
 
-const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
+const TRANSLATORS: Readonly<Record<string, Translator>> = Object.freeze({
   // Operations on a register.
-  read: single(
+  read: singleKey(
     () => ({ op: 'read' }),
-    ({ value }) => ({ value: need(value, 'value', 'a read response') }),
+    ({ value }) => ({ value: required(value, 'value', 'a read response') }),
   ),
-  write: single(
-    ({ value }) => ({ op: 'write', value: need(value, 'value', 'a write') }),
+  write: singleKey(
+    ({ value }) => ({ op: 'write', value: required(value, 'value', 'a write') }),
     () => ({}),
   ),
   // Operations on a store with revisions, or on a string.
@@ -201,36 +201,36 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
     answer: ({ entry, entries, revision, value }, part) => {
       if (value !== undefined) return { value }
       const seen = entries ? entries[part] : entry
-      return given({ entry: need(seen, entries ? 'entries' : 'entry', 'a get response'), revision })
+      return definedFields({ entry: required(seen, entries ? 'entries' : 'entry', 'a get response'), revision })
     },
   },
   put: {
     parts: (event) =>
       event.pairs
         ? event.pairs.map(([key, value]) => ({ key, input: { op: 'put', value } }))
-        : [{ key: keyOf(event), input: { op: 'put', value: need(event.value, 'value', 'a put') } }],
-    answer: ({ revision }) => given({ revision }),
+        : [{ key: keyOf(event), input: { op: 'put', value: required(event.value, 'value', 'a put') } }],
+    answer: ({ revision }) => definedFields({ revision }),
   },
-  append: single(
-    ({ value }) => ({ op: 'append', value: need(value, 'value', 'an append') }),
+  append: singleKey(
+    ({ value }) => ({ op: 'append', value: required(value, 'value', 'an append') }),
     () => ({}),
   ),
-  delete: single(
+  delete: singleKey(
     () => ({ op: 'delete' }),
     ({ deleted, revision }) =>
-      given({ deleted: need(deleted, 'deleted', 'a delete response'), revision }),
+      definedFields({ deleted: required(deleted, 'deleted', 'a delete response'), revision }),
   ),
   // For a register, `expected` is a value. For a store, it is an object that names the condition.
-  cas: single(
+  cas: singleKey(
     ({ value, expected }) => {
       const isStore = typeof expected === 'object' && expected !== null
       return {
         op: 'cas',
-        expected: isStore ? expectationOf(expected) : need(expected, 'expected', 'a cas'),
-        value: need(value, 'value', 'a cas'),
+        expected: isStore ? expectationOf(expected) : required(expected, 'expected', 'a cas'),
+        value: required(value, 'value', 'a cas'),
       }
     },
     ({ succeeded, revision, current }) =>
-      given({ succeeded: need(succeeded, 'succeeded', 'a cas response'), revision, current }),
+      definedFields({ succeeded: required(succeeded, 'succeeded', 'a cas response'), revision, current }),
   ),
 })

@@ -1,7 +1,7 @@
 import type { Model, Operation, Window } from './types.ts'
 
 /** If there are more operations than this, only the last ones are listed. */
-const MOST_TOLD = 12
+const MAX_LISTED = 12
 
 /** Explains why a window has no legal order. */
 export function explainWindow<State, Input, Output>(
@@ -9,29 +9,29 @@ export function explainWindow<State, Input, Output>(
   window: Window<Input, Output>,
 ): string {
   const { operations, order, blocked } = window
-  const tellAll = (some: readonly Operation<Input, Output>[], between: string): string => {
-    const told = some.slice(-MOST_TOLD).map(tell)
-    return (some.length > MOST_TOLD ? ['…', ...told] : told).join(between)
+  const describeAll = (list: readonly Operation<Input, Output>[], separator: string): string => {
+    const descriptions = list.slice(-MAX_LISTED).map(describeOne)
+    return (list.length > MAX_LISTED ? ['…', ...descriptions] : descriptions).join(separator)
   }
-  const tell = ({ process, input, output }: Operation<Input, Output>): string =>
+  const describeOne = ({ process, input, output }: Operation<Input, Output>): string =>
     `${model.describe(input, output)} (client ${process})`
-  const state = stateAfter(model, startOf(model, window), order)
-  const so = state === undefined ? '' : `, after which the key ${model.describeState(state)}`
+  const state = stateAfter(model, startStateOf(model, window), order)
+  const outcome = state === undefined ? '' : `, after which the key ${model.describeState(state)}`
   const start =
     order.length === 0
-      ? `Initially, the key ${model.describeState(startOf(model, window))}.`
-      : `${window.isAnyStart ? "Regardless of the key's earlier value, the" : 'The'} longest legal order is: ${tellAll(order, ', ')}${so}.`
-  const end = `But ${tell(blocked)} cannot be linearized before it returns, in this or any other order.`
+      ? `Initially, the key ${model.describeState(startStateOf(model, window))}.`
+      : `${window.isAnyStart ? "Regardless of the key's earlier value, the" : 'The'} longest legal order is: ${describeAll(order, ', ')}${outcome}.`
+  const end = `But ${describeOne(blocked)} cannot be linearized before it returns, in this or any other order.`
   const minimal = !window.minimal
     ? 'The window may not be minimal: the step limit was reached before all smaller ones were tried.'
     : operations.length === 1
       ? 'No other operation can account for its result.'
-      : `Without any one of these ${operations.length} operations, there would be a legal order: ` + `${tellAll(operations, '; ')}.`
+      : `Without any one of these ${operations.length} operations, there would be a legal order: ` + `${describeAll(operations, '; ')}.`
   return `${start} ${end} ${minimal}`
 }
 
 /** Builds the window for two operations that contradict each other, regardless of all others. */
-export function wholeWindow<Input, Output>(
+export function pairWindow<Input, Output>(
   pair: readonly [Operation<Input, Output>, Operation<Input, Output>],
 ): Window<Input, Output> {
   const operations = [...pair].sort((a, b) => a.call - b.call)
@@ -40,7 +40,7 @@ export function wholeWindow<Input, Output>(
 }
 
 /** The state at the start of a window. */
-export function startOf<State, Input, Output>(
+export function startStateOf<State, Input, Output>(
   model: Model<State, Input, Output>,
   { isAnyStart }: Window<Input, Output>,
 ): State {

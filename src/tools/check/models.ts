@@ -23,8 +23,8 @@ export function modelFor(events: readonly HistoryEvent[]): ModelName | undefined
 
 /** Returns an operation in the history that the model does not support, or undefined if it supports them all. */
 export function foreignTo(name: ModelName, events: readonly HistoryEvent[]): string | undefined {
-  const asked = events.flatMap(({ type, op }) => (type === 'invoke' && op !== undefined ? [op] : []))
-  return asked.find((op) => !OPERATIONS[name].includes(op))
+  const invoked = events.flatMap(({ type, op }) => (type === 'invoke' && op !== undefined ? [op] : []))
+  return invoked.find((op) => !OPERATIONS[name].includes(op))
 }
 
 /**

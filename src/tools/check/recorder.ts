@@ -30,8 +30,8 @@ export class HistoryRecorder {
   }
 
   /** Records that the process received a response. */
-  ok(process: number | string, answer: Fields = {}): void {
-    this.#events.push({ process, type: 'ok', time: this.#clock.now(), ...answer })
+  ok(process: number | string, response: Fields = {}): void {
+    this.#events.push({ process, type: 'ok', time: this.#clock.now(), ...response })
   }
 
   /** Records that the operation definitely did not happen, and never will. */
@@ -78,7 +78,7 @@ export function parseHistory(text: string): HistoryEvent[] {
   const events: HistoryEvent[] = []
   const splitter = new JsonSplitter()
   for (const part of [...splitter.split(text), ...splitter.end()]) {
-    const problem = (what: string): HistoryError => new HistoryError(`line ${part.line}: ${what}`)
+    const problem = (message: string): HistoryError => new HistoryError(`line ${part.line}: ${message}`)
     let event: HistoryEvent | null
     try {
       event = parseJson(part.text, part.line) as HistoryEvent | null

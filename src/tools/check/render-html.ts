@@ -1,6 +1,6 @@
-import { startOf } from './explain.ts'
+import { startStateOf } from './explain.ts'
 import { escapeHtml, renderSvg } from './render-svg.ts'
-import { counts } from './render-text.ts'
+import { formatCounts } from './render-text.ts'
 import type { CheckResult, Operation, OperationKind, Violation, Window } from './types.ts'
 
 export interface HtmlOptions {
@@ -9,10 +9,10 @@ export interface HtmlOptions {
 }
 
 /** Maximum number of operations in the diagram of a window's surroundings. */
-const MOST_AROUND = 60
+const MAX_SURROUNDING_OPERATIONS = 60
 
 /** How many operations before the window that diagram includes. */
-const BEFORE = 8
+const PRECEDING_OPERATIONS = 8
 
 const KINDS: readonly (readonly [kind: OperationKind, label: string])[] = Object.freeze([
   ['read', 'read'],
@@ -22,7 +22,7 @@ const KINDS: readonly (readonly [kind: OperationKind, label: string])[] = Object
 ])
 
 /** Scrolls the diagrams to the right, where the most important part is. */
-const SCROLL_TO_THE_END =
+const SCROLL_SCRIPT =
   "<script>for (const each of document.querySelectorAll('.picture')) each.scrollLeft = each.scrollWidth</script>"
 
 /**
@@ -34,7 +34,7 @@ export function renderHtml<State, Input, Output>(
   { title = 'History' }: HtmlOptions = {},
 ): string {
   const { verdict, violations, undecided } = result
-  const words = { linearizable: 'linearizable', violation: 'not linearizable', undecided: 'undecided' }[
+  const label = { linearizable: 'linearizable', violation: 'not linearizable', undecided: 'undecided' }[
     verdict
   ]
   const undecidedKeys = undecided.map((key) => `<code>${escapeHtml(key)}</code>`).join(', ')
@@ -42,16 +42,16 @@ export function renderHtml<State, Input, Output>(
     '<!doctype html>',
     '<html lang="en"><head><meta charset="utf-8">',
     '<meta name="viewport" content="width=device-width, initial-scale=1">',
-    `<title>${escapeHtml(title)}: ${words}</title>`,
+    `<title>${escapeHtml(title)}: ${label}</title>`,
     `<style>${STYLE}</style></head><body>`,
-    `<header><h1>${escapeHtml(title)} <span class="verdict ${verdict}">${words}</span></h1>`,
-    `<p>${counts(result)}, model <code>${escapeHtml(result.model.name)}</code></p></header>`,
+    `<header><h1>${escapeHtml(title)} <span class="verdict ${verdict}">${label}</span></h1>`,
+    `<p>${formatCounts(result)}, model <code>${escapeHtml(result.model.name)}</code></p></header>`,
     undecided.length > 0
       ? `<p class="note">The step limit was reached before these keys were decided: ${undecidedKeys}</p>`
       : '',
     violations.length > 0 ? legend(result) : '',
     ...violations.map((violation, index) => section(result, violation, index + 1)),
-    violations.length > 0 ? SCROLL_TO_THE_END : '',
+    violations.length > 0 ? SCROLL_SCRIPT : '',
     '</body></html>\n',
   ]
     .filter((part) => part !== '')
@@ -61,7 +61,7 @@ export function renderHtml<State, Input, Output>(
 function legend<State, Input, Output>({ model, violations }: CheckResult<State, Input, Output>): string {
   const used = new Set(violations.flatMap(({ history }) => history.map(({ input }) => model.kind(input))))
   const kinds = KINDS.filter(([kind]) => used.has(kind)).map(
-    ([kind, words]) => `<span><i class="swatch ${kind}"></i>${words}</span>`,
+    ([kind, label]) => `<span><i class="swatch ${kind}"></i>${label}</span>`,
   )
   return [
     '<div class="legend">',
@@ -85,8 +85,8 @@ function section<State, Input, Output>(
     window.context.length === 0
       ? ''
       : '<p class="small">Faded: context, such as the write that a read observed.</p>'
-  const picture = renderSvg(model, {
-    start: startOf(model, window),
+  const diagram = renderSvg(model, {
+    start: startStateOf(model, window),
     operations,
     emphasized: new Set(window.operations),
     order: window.order,
@@ -96,18 +96,18 @@ function section<State, Input, Output>(
     `<section><h2>${number}. Key <code>${escapeHtml(key)}</code></h2>`,
     `<p>${escapeHtml(explanation)}</p>`,
     `<h3>Minimal window: ${operations.length} of ${history.length} operations</h3>`,
-    `<div class="picture">${picture}</div>${context}`,
-    around.length > operations.length ? surroundingsPicture(model, violation, around) : '',
+    `<div class="picture">${diagram}</div>${context}`,
+    around.length > operations.length ? surroundingsDiagram(model, violation, around) : '',
     '</section>',
   ].join('\n')
 }
 
-function surroundingsPicture<State, Input, Output>(
+function surroundingsDiagram<State, Input, Output>(
   model: CheckResult<State, Input, Output>['model'],
   { order, blocked, window, history }: Violation<Input, Output>,
   around: readonly Operation<Input, Output>[],
 ): string {
-  const picture = renderSvg(model, {
+  const diagram = renderSvg(model, {
     start: model.initial,
     operations: around,
     emphasized: windowOperations(window),
@@ -117,7 +117,7 @@ function surroundingsPicture<State, Input, Output>(
   return [
     `<details open><summary>Surrounding history: ${around.length} of the key's ${history.length} operations, `,
     `with the longest legal order of the full history (${order.length} operations)</summary>`,
-    `<div class="picture">${picture}</div></details>`,
+    `<div class="picture">${diagram}</div></details>`,
   ].join('')
 }
 
@@ -127,19 +127,19 @@ function surroundings<Input, Output>({
   history,
   blocked,
 }: Violation<Input, Output>): Operation<Input, Output>[] {
-  const own = windowOperations(window)
-  const core = [...own, blocked]
+  const inWindow = windowOperations(window)
+  const core = [...inWindow, blocked]
   const start = Math.min(...core.map(({ call }) => call))
   const end = Math.max(...core.map((operation) => endOf(operation, operation.call)))
   const before = history.filter(({ call }) => call < start)
-  const recent = new Set(before.slice(-BEFORE))
+  const recent = new Set(before.slice(-PRECEDING_OPERATIONS))
   const during = history.filter(
     (operation) =>
       recent.has(operation) || (operation.call <= end && endOf(operation, operation.call) >= start),
   )
-  if (during.length <= MOST_AROUND) return during
+  if (during.length <= MAX_SURROUNDING_OPERATIONS) return during
   // Keep the end, which explains the most, and everything in the window.
-  const kept = new Set([...during.slice(-MOST_AROUND), ...during.filter((operation) => own.has(operation))])
+  const kept = new Set([...during.slice(-MAX_SURROUNDING_OPERATIONS), ...during.filter((operation) => inWindow.has(operation))])
   return byCall([...kept])
 }
 
@@ -147,8 +147,8 @@ function windowOperations<Input, Output>(window: Window<Input, Output>): Set<Ope
   return new Set([...window.operations, ...window.context])
 }
 
-function endOf({ output, return: end }: Operation, otherwise: number): number {
-  return output === undefined ? otherwise : end
+function endOf({ output, return: end }: Operation, fallback: number): number {
+  return output === undefined ? fallback : end
 }
 
 function byCall<O extends Operation>(operations: readonly O[]): O[] {

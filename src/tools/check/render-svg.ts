@@ -5,10 +5,10 @@ const BAR_HEIGHT = 38
 const TOP = 34
 const CHARACTER_WIDTH = 7.3
 const BAR_PADDING = 12
-const LONGEST_LABEL = 48
+const MAX_LABEL_LENGTH = 48
 const POINT_RADIUS = 8
 
-interface Picture<State, Input, Output> {
+interface Diagram<State, Input, Output> {
   /** The state before the first operation. */
   readonly start: State
   readonly operations: readonly Operation<Input, Output>[]
@@ -25,24 +25,24 @@ interface Picture<State, Input, Output> {
  */
 export function renderSvg<State, Input, Output>(
   model: Model<State, Input, Output>,
-  picture: Picture<State, Input, Output>,
+  diagram: Diagram<State, Input, Output>,
 ): string {
-  const words = (operation: Operation): string =>
-    shorten(model.describe(operation.input as Input, operation.output as Output | undefined))
-  const layout = layOut(picture.operations, (each) => words(each).length * CHARACTER_WIDTH + 2 * BAR_PADDING)
+  const labelOf = (operation: Operation): string =>
+    truncate(model.describe(operation.input as Input, operation.output as Output | undefined))
+  const layout = layOut(diagram.operations, (each) => labelOf(each).length * CHARACTER_WIDTH + 2 * BAR_PADDING)
   const margin =
     Math.max(...layout.clients.map(({ process }) => `client ${process}`.length)) * CHARACTER_WIDTH + 24
   const width = margin + layout.width
   const height = TOP + layout.lanes * LANE_HEIGHT + 12
   const drawn = layout.bars.map((bar) => {
     const { input, output } = bar.operation as Operation<Input, Output>
-    return drawBar(bar, words(bar.operation), model.kind(input), {
-      isEmphasized: picture.emphasized.has(bar.operation as Operation<Input, Output>),
-      isBlocked: bar.operation === picture.blocked,
-      title: `${model.describe(input, output)} — client ${bar.operation.process}, ${times(bar.operation)}`,
+    return drawBar(bar, labelOf(bar.operation), model.kind(input), {
+      isEmphasized: diagram.emphasized.has(bar.operation as Operation<Input, Output>),
+      isBlocked: bar.operation === diagram.blocked,
+      title: `${model.describe(input, output)} — client ${bar.operation.process}, ${describeTimes(bar.operation)}`,
     })
   })
-  const order = drawOrder(model, layout, picture, height - TOP)
+  const order = drawOrder(model, layout, diagram, height - TOP)
   return [
     `<svg width="${width}" height="${height}" role="img">`,
     ...drawRows(layout, margin),
@@ -73,31 +73,31 @@ function drawRows(layout: Layout, margin: number): string[] {
 
 function drawBar(
   { operation, lane, left, right }: Bar,
-  words: string,
+  text: string,
   kind: string,
-  how: { readonly isEmphasized: boolean; readonly isBlocked: boolean; readonly title: string },
+  options: { readonly isEmphasized: boolean; readonly isBlocked: boolean; readonly title: string },
 ): { bar: string; label: string } {
   const top = lane * LANE_HEIGHT + (LANE_HEIGHT - BAR_HEIGHT) / 2
   const classes = [
     kind,
-    ...(how.isEmphasized ? [] : ['faint']),
-    ...(how.isBlocked ? ['blocked'] : []),
+    ...(options.isEmphasized ? [] : ['faint']),
+    ...(options.isBlocked ? ['blocked'] : []),
     ...(isOpen(operation) ? ['open'] : []),
   ]
-  const title = `<title>${escapeHtml(how.title)}</title>`
+  const title = `<title>${escapeHtml(options.title)}</title>`
   const group = (name: string, content: string): string =>
     `<g class="${name} ${classes.join(' ')}">${title}${content}</g>`
   const box = `x="${left}" y="${top}" width="${right - left}" height="${BAR_HEIGHT}" rx="6"`
   return {
     bar: group('bar', `<rect ${box}/>`),
-    label: group('label', `<text x="${left + BAR_PADDING}" y="${top + 15}">${escapeHtml(words)}</text>`),
+    label: group('label', `<text x="${left + BAR_PADDING}" y="${top + 15}">${escapeHtml(text)}</text>`),
   }
 }
 
 function drawOrder<State, Input, Output>(
   model: Model<State, Input, Output>,
   layout: Layout,
-  { start, order, blocked }: Picture<State, Input, Output>,
+  { start, order, blocked }: Diagram<State, Input, Output>,
   height: number,
 ): { lines: string[]; points: string[] } {
   const barOf = new Map(layout.bars.map((bar) => [bar.operation, bar]))
@@ -164,7 +164,7 @@ function pointY({ lane }: Bar): number {
   return lane * LANE_HEIGHT + (LANE_HEIGHT - BAR_HEIGHT) / 2 + 27
 }
 
-function times(operation: Operation): string {
+function describeTimes(operation: Operation): string {
   const start = operation.callTime ?? operation.call
   if (isOpen(operation)) return `called at ${round(start)}, outcome unknown`
   return `from ${round(start)} to ${round(operation.returnTime ?? operation.return)}`
@@ -174,8 +174,8 @@ function round(x: number): number {
   return Math.round(x * 1000) / 1000
 }
 
-function shorten(words: string): string {
-  return words.length <= LONGEST_LABEL ? words : `${words.slice(0, LONGEST_LABEL - 1)}…`
+function truncate(text: string): string {
+  return text.length <= MAX_LABEL_LENGTH ? text : `${text.slice(0, MAX_LABEL_LENGTH - 1)}…`
 }
 
 /** The position of a bar in the timeline, in pixels. */
@@ -238,9 +238,9 @@ export function layOut(operations: readonly Operation[], widthOf: (operation: Op
       const left = lefts.get(operation)!
       const right = rights.get(operation) ?? width
       const free = ends.findIndex((end) => end < left)
-      const own = free < 0 ? ends.length : free
-      ends[own] = right
-      bars.push({ operation, lane: lane + own, left, right })
+      const slot = free < 0 ? ends.length : free
+      ends[slot] = right
+      bars.push({ operation, lane: lane + slot, left, right })
     }
     clients.push({ process, lane, lanes: ends.length })
     lane += ends.length

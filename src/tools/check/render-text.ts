@@ -1,9 +1,9 @@
 import type { CheckResult, Operation, Violation } from './types.ts'
 
-const LONGEST_LABEL = 44
+const MAX_LABEL_LENGTH = 44
 
 /** If a window could not be shrunk, only this many of its last operations are shown. */
-const MOST_OPERATIONS = 40
+const MAX_OPERATIONS = 40
 
 /** Renders the result of a check for a terminal: a summary line, then each violation's window as a timeline. */
 export function renderText<State, Input, Output>(result: CheckResult<State, Input, Output>): string {
@@ -26,16 +26,16 @@ export function renderText<State, Input, Output>(result: CheckResult<State, Inpu
 function headline(result: CheckResult): string {
   switch (result.verdict) {
     case 'linearizable':
-      return `linearizable (${counts(result)})`
+      return `linearizable (${formatCounts(result)})`
     case 'violation':
-      return `NOT linearizable: ${plural(result.violations.length, 'violation')} (${counts(result)})`
+      return `NOT linearizable: ${plural(result.violations.length, 'violation')} (${formatCounts(result)})`
     case 'undecided':
-      return `undecided: step limit reached before all keys were decided (${counts(result)})`
+      return `undecided: step limit reached before all keys were decided (${formatCounts(result)})`
   }
 }
 
 /** Formats the number of operations, keys and steps. */
-export function counts({ operations, keys, steps }: CheckResult): string {
+export function formatCounts({ operations, keys, steps }: CheckResult): string {
   return `${plural(operations, 'operation')}, ${plural(keys, 'key')}, ${plural(steps, 'step')}`
 }
 
@@ -48,18 +48,18 @@ function timeline<State, Input, Output>(
   model: CheckResult<State, Input, Output>['model'],
 ): string {
   const all = [...window.operations, ...window.context].sort((a, b) => a.call - b.call)
-  const operations = all.slice(-MOST_OPERATIONS)
+  const operations = all.slice(-MAX_OPERATIONS)
   const processes = [...new Set(operations.map(({ process }) => process))]
   const label = (operation: Operation<Input, Output>): string => {
-    const words = model.describe(operation.input, operation.output)
-    const place = window.order.indexOf(operation)
-    const mark = operation === window.blocked ? ' ✗' : place >= 0 ? ` #${place + 1}` : ''
-    const text = words.length > LONGEST_LABEL ? `${words.slice(0, LONGEST_LABEL - 1)}…` : words
+    const description = model.describe(operation.input, operation.output)
+    const position = window.order.indexOf(operation)
+    const mark = operation === window.blocked ? ' ✗' : position >= 0 ? ` #${position + 1}` : ''
+    const text = description.length > MAX_LABEL_LENGTH ? `${description.slice(0, MAX_LABEL_LENGTH - 1)}…` : description
     return (window.context.includes(operation) ? `(${text})` : text) + mark
   }
   const widths = processes.map((process) => {
-    const own = operations.filter((operation) => operation.process === process)
-    return Math.max(`client ${process}`.length, ...own.map((operation) => label(operation).length + 2)) + 2
+    const clientOperations = operations.filter((operation) => operation.process === process)
+    return Math.max(`client ${process}`.length, ...clientOperations.map((operation) => label(operation).length + 2)) + 2
   })
   const rows = operations.flatMap((operation) => [
     { at: operation.call, isEnd: false, operation },
@@ -67,7 +67,7 @@ function timeline<State, Input, Output>(
   ])
   rows.sort((a, b) => a.at - b.at || Number(a.isEnd) - Number(b.isEnd))
   const times = rows.map(({ at, isEnd, operation }) =>
-    showTime((isEnd ? operation.returnTime : operation.callTime) ?? at),
+    formatTime((isEnd ? operation.returnTime : operation.callTime) ?? at),
   )
   const margin = Math.max('time'.length, ...times.map((time) => time.length))
   const lines = [
@@ -78,7 +78,7 @@ function timeline<State, Input, Output>(
   ]
   const running = new Map<number | string, Operation<Input, Output>[]>()
   rows.forEach(({ isEnd, operation }, index) => {
-    const own = running.get(operation.process) ?? []
+    const clientOperations = running.get(operation.process) ?? []
     const cells = processes.map((process, column) => {
       const width = widths[column]!
       if (process === operation.process) {
@@ -89,7 +89,7 @@ function timeline<State, Input, Output>(
       const isOpen = others.length > 0 && others.every(({ output }) => output === undefined)
       return (others.length === 0 ? '' : isOpen ? '┆' : '│').padEnd(width)
     })
-    running.set(operation.process, isEnd ? own.filter((other) => other !== operation) : [...own, operation])
+    running.set(operation.process, isEnd ? clientOperations.filter((other) => other !== operation) : [...clientOperations, operation])
     lines.push([times[index]!.padStart(margin), ...cells])
   })
   const legend = [
@@ -98,11 +98,11 @@ function timeline<State, Input, Output>(
     '✗: cannot be linearized',
     window.context.length > 0 ? '( ): context, such as the write that a read observed' : '',
     operations.some(({ output }) => output === undefined) ? '┆: outcome unknown' : '',
-  ].filter((words) => words !== '')
+  ].filter((description) => description !== '')
   return [...lines.map((cells) => `  ${cells.join('  ').trimEnd()}\n`), `\n  ${legend.join('; ')}\n`].join('')
 }
 
-function showTime(time: number): string {
+function formatTime(time: number): string {
   return Number.isInteger(time) ? `${time}` : time.toFixed(3)
 }
 

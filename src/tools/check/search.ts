@@ -5,7 +5,7 @@ export type SearchState = 'running' | 'legal' | 'illegal' | 'exhausted'
 
 /** The phases, in the order in which a configuration's successors are tried. */
 const OBSERVERS = 0
-const ANSWERED = 1
+const COMPLETED = 1
 const LOOSE = 2
 const SKIPPED = 3
 
@@ -39,7 +39,7 @@ export class Search<State, Input, Output> {
   readonly #list: EventList
   readonly #visited = new VisitedSet()
   /** The number of operations that returned. They come first. */
-  readonly #answered: number
+  readonly #completedCount: number
   /** The phase in which each operation is tried. */
   readonly #phases: Uint8Array
   /** For each open operation, the previous identical one, or -1. */
@@ -94,7 +94,7 @@ export class Search<State, Input, Output> {
     const { operations } = focused
     const count = operations.length
     this.#transitions = new Transitions(focused.model, operations, start)
-    this.#answered = operations.filter(({ output }) => output !== undefined).length
+    this.#completedCount = operations.filter(({ output }) => output !== undefined).length
     this.#list = new EventList(
       operations.map(({ call, return: end, output }) => ({
         call,
@@ -104,11 +104,11 @@ export class Search<State, Input, Output> {
     this.#phases = Uint8Array.from(this.#operations, (operation) => {
       const { input, output } = operation
       if (output === undefined || optional?.has(operation)) return LOOSE
-      return model.observes(input, output) ? OBSERVERS : ANSWERED
+      return model.observes(input, output) ? OBSERVERS : COMPLETED
     })
     this.#twin = this.#findTwins(count)
-    this.#done = new BitWindow(this.#answered, 0)
-    this.#doneOpen = new BitWindow(count - this.#answered, OPEN_SALT)
+    this.#done = new BitWindow(this.#completedCount, 0)
+    this.#doneOpen = new BitWindow(count - this.#completedCount, OPEN_SALT)
     this.#remaining = this.#phases.filter((phase) => phase !== LOOSE).length
     this.#required = this.#remaining
     this.#ceilings = new Ceilings(
@@ -169,8 +169,8 @@ export class Search<State, Input, Output> {
       } else {
         const operation = event - count
         const isLoose = this.#phases[operation] === LOOSE
-        if (!isLoose) this.#note(operation)
-        if (!(isLoose && this.#skip(operation)) && !this.#turnBack()) return (this.#result = 'illegal')
+        if (!isLoose) this.#recordLongest(operation)
+        if (!(isLoose && this.#skip(operation)) && !this.#backtrack()) return (this.#result = 'illegal')
       }
       if (this.#visited.full) return (this.#result = 'exhausted')
     }
@@ -180,7 +180,7 @@ export class Search<State, Input, Output> {
   /** Linearizes an operation if that leads to a new configuration; otherwise moves on to the next event. */
   #consider(operation: number): void {
     const next = this.#transitions.step(this.#state, operation)
-    if (next === IMPOSSIBLE || this.#isUseless(operation, next)) {
+    if (next === IMPOSSIBLE || this.#isRedundant(operation, next)) {
       this.#event = this.#list.after(operation)
       return
     }
@@ -198,13 +198,13 @@ export class Search<State, Input, Output> {
    */
   #advance(operation: number, next: number): boolean {
     this.#mark(operation)
-    const isDead = this.#transitions.levelOf(next) > this.#ceilings.lowest
-    if (isDead) this.#noteFurthest(this.#ceilings.lowestOperation)
-    if (isDead || !this.#visited.add(next, this.#done, this.#doneOpen)) {
+    const isDeadEnd = this.#transitions.levelOf(next) > this.#ceilings.lowest
+    if (isDeadEnd) this.#updateFurthest(this.#ceilings.lowestOperation)
+    if (isDeadEnd || !this.#visited.add(next, this.#done, this.#doneOpen)) {
       this.#unmark(operation)
       return false
     }
-    this.#list.lift(operation)
+    this.#list.remove(operation)
     this.#stack[this.#depth] = operation
     this.#stateBefore[this.#depth] = this.#state
     this.#phaseAt[this.#depth] = this.#phase
@@ -215,10 +215,10 @@ export class Search<State, Input, Output> {
     return true
   }
 
-  #isUseless(operation: number, next: number): boolean {
+  #isRedundant(operation: number, next: number): boolean {
     if (this.#phases[operation] === LOOSE && next === this.#state) return true
     const twin = this.#twin[operation]!
-    if (twin >= 0 && !this.#doneOpen.has(twin - this.#answered)) return true
+    if (twin >= 0 && !this.#doneOpen.has(twin - this.#completedCount)) return true
     let last = this.#depth - 1
     while (last >= 0 && this.#phaseAt[last] === SKIPPED) last--
     if (last < 0 || this.#phaseAt[last] !== LOOSE) return false
@@ -226,13 +226,13 @@ export class Search<State, Input, Output> {
   }
 
   /** Undoes the last operation, and any before it that had no alternative. */
-  #turnBack(): boolean {
+  #backtrack(): boolean {
     while (this.#depth > 0) {
       this.#depth--
       if (this.#longestShared > this.#depth) this.#longestShared = this.#depth
       const operation = this.#stack[this.#depth]!
       const after = this.#state
-      this.#list.putBack(operation)
+      this.#list.restore(operation)
       this.#unmark(operation)
       this.#state = this.#stateBefore[this.#depth]!
       this.#phase = this.#phaseAt[this.#depth]!
@@ -246,27 +246,27 @@ export class Search<State, Input, Output> {
   #mark(operation: number): void {
     if (this.#phases[operation] !== LOOSE) this.#remaining--
     this.#ceilings.place(operation)
-    if (operation < this.#answered) this.#done.add(operation)
-    else this.#doneOpen.add(operation - this.#answered)
+    if (operation < this.#completedCount) this.#done.add(operation)
+    else this.#doneOpen.add(operation - this.#completedCount)
   }
 
   #unmark(operation: number): void {
     if (this.#phases[operation] !== LOOSE) this.#remaining++
-    this.#ceilings.takeBack(operation)
-    if (operation < this.#answered) this.#done.remove(operation)
-    else this.#doneOpen.remove(operation - this.#answered)
+    this.#ceilings.unplace(operation)
+    if (operation < this.#completedCount) this.#done.remove(operation)
+    else this.#doneOpen.remove(operation - this.#completedCount)
   }
 
-  #noteFurthest(withoutPlace: number): void {
-    this.#furthest = Math.max(this.#furthest, this.#operations[withoutPlace]!.return)
+  #updateFurthest(blocked: number): void {
+    this.#furthest = Math.max(this.#furthest, this.#operations[blocked]!.return)
   }
 
   /**
    * Saves the current order if it is the longest so far, copying only the part that differs from the previous
    * longest.
    */
-  #note(blocked: number): void {
-    this.#noteFurthest(blocked)
+  #recordLongest(blocked: number): void {
+    this.#updateFurthest(blocked)
     const linearized = this.#required - this.#remaining
     if (linearized <= this.#longestLinearized) return
     const shared = this.#longestShared
@@ -281,10 +281,10 @@ export class Search<State, Input, Output> {
   #findTwins(count: number): Int32Array {
     const twins = new Int32Array(count).fill(-1)
     const latest = new Map<number, number>()
-    for (let operation = this.#answered; operation < count; operation++) {
-      const asked = this.#transitions.classOf(operation)
-      twins[operation] = latest.get(asked) ?? -1
-      latest.set(asked, operation)
+    for (let operation = this.#completedCount; operation < count; operation++) {
+      const operationClass = this.#transitions.classOf(operation)
+      twins[operation] = latest.get(operationClass) ?? -1
+      latest.set(operationClass, operation)
     }
     return twins
   }
@@ -309,7 +309,7 @@ class EventList {
   readonly #count: number
   readonly #next: Int32Array
   readonly #previous: Int32Array
-  readonly #answered: Uint8Array
+  readonly #hasReturn: Uint8Array
 
   constructor(spans: readonly Span[]) {
     const count = spans.length
@@ -322,7 +322,7 @@ class EventList {
       timeOf(a) - timeOf(b) || Number(a >= count) - Number(b >= count) || a - b
     events.sort(order)
     this.#count = count
-    this.#answered = Uint8Array.from(spans, (span) => Number(span.return !== Infinity))
+    this.#hasReturn = Uint8Array.from(spans, (span) => Number(span.return !== Infinity))
     this.#next = new Int32Array(2 * count + 1).fill(NO_EVENT)
     this.#previous = new Int32Array(2 * count + 1).fill(NO_EVENT)
     let before = 2 * count
@@ -343,13 +343,13 @@ class EventList {
     return this.#next[event]!
   }
 
-  lift(operation: number): void {
+  remove(operation: number): void {
     this.#unlink(operation)
-    if (this.#answered[operation] === 1) this.#unlink(this.#count + operation)
+    if (this.#hasReturn[operation] === 1) this.#unlink(this.#count + operation)
   }
 
-  putBack(operation: number): void {
-    if (this.#answered[operation] === 1) this.#link(this.#count + operation)
+  restore(operation: number): void {
+    if (this.#hasReturn[operation] === 1) this.#link(this.#count + operation)
     this.#link(operation)
   }
 
@@ -370,7 +370,7 @@ class EventList {
 /** The result of an impossible transition. */
 const IMPOSSIBLE = -1
 
-const LARGEST_CACHE = 1 << 16
+const MAX_CACHE_SIZE = 1 << 16
 
 /**
  * Interns a model's states as numbers and caches its transitions. Operations with the same input and output form one
@@ -384,7 +384,7 @@ class Transitions<State, Input, Output> {
   readonly #ids = new Map<string, number>()
   readonly #classes: Int32Array
   readonly #classCount: number
-  readonly #cachedFor: Float64Array
+  readonly #cacheKeys: Float64Array
   readonly #cached: Int32Array
 
   constructor(
@@ -404,8 +404,8 @@ class Transitions<State, Input, Output> {
     })
     this.#classCount = Math.max(1, classes.size)
     let size = 64
-    while (size < this.#classCount * 16 && size < LARGEST_CACHE) size *= 2
-    this.#cachedFor = new Float64Array(size).fill(-1)
+    while (size < this.#classCount * 16 && size < MAX_CACHE_SIZE) size *= 2
+    this.#cacheKeys = new Float64Array(size).fill(-1)
     this.#cached = new Int32Array(size)
     this.#intern(start)
   }
@@ -426,13 +426,13 @@ class Transitions<State, Input, Output> {
 
   /** The state after an operation, or IMPOSSIBLE. */
   step(state: number, operation: number): number {
-    const wanted = state * this.#classCount + this.#classes[operation]!
-    const slot = wanted & (this.#cached.length - 1)
-    if (this.#cachedFor[slot] === wanted) return this.#cached[slot]!
+    const cacheKey = state * this.#classCount + this.#classes[operation]!
+    const slot = cacheKey & (this.#cached.length - 1)
+    if (this.#cacheKeys[slot] === cacheKey) return this.#cached[slot]!
     const { input, output } = this.#operations[operation]!
     const next = this.#model.step(this.#states[state]!, input, output)
     const id = next === undefined ? IMPOSSIBLE : this.#intern(next)
-    this.#cachedFor[slot] = wanted
+    this.#cacheKeys[slot] = cacheKey
     this.#cached[slot] = id
     return id
   }
@@ -490,7 +490,7 @@ class Ceilings {
     while (this.#placed[this.#first] === 1) this.#first++
   }
 
-  takeBack(operation: number): void {
+  unplace(operation: number): void {
     const rank = this.#rank[operation]!
     if (rank < 0) return
     this.#placed[rank] = 0
@@ -499,10 +499,10 @@ class Ceilings {
 }
 
 /** Maximum number of 32-bit words to keep (1 GiB). */
-const MOST_WORDS = 1 << 28
+const MAX_WORDS = 1 << 28
 
 /** A record's header: hash, state, start of the first set, and the number of words in each set. */
-const HEADER = 5
+const HEADER_WORDS = 5
 
 /**
  * The configurations that a search has visited, each a set of linearized operations plus a state. Lookups are exact,
@@ -517,12 +517,12 @@ class VisitedSet {
 
   /** True if the memory limit has been reached. */
   get full(): boolean {
-    return this.#used > MOST_WORDS
+    return this.#used > MAX_WORDS
   }
 
   /** Adds a configuration. Returns false if it was already there. */
   add(state: number, completed: BitWindow, open: BitWindow): boolean {
-    const hash = completed.hash ^ open.hash ^ Math.imul(scatter(state), 31)
+    const hash = completed.hash ^ open.hash ^ Math.imul(mixHash(state), 31)
     const mask = this.#slots.length - 1
     let slot = hash & mask
     for (let at = this.#slots[slot]!; at !== 0; at = this.#slots[slot]!) {
@@ -540,7 +540,7 @@ class VisitedSet {
     const width = Math.max(0, completed.last - completed.first + 1)
     if (arena[at + 1] !== state || arena[at + 2] !== completed.first) return false
     if (arena[at + 3] !== width || arena[at + 4] !== open.last + 1) return false
-    let from = at + HEADER
+    let from = at + HEADER_WORDS
     for (let index = 0; index < width; index++) {
       if (arena[from++] !== completed.words[completed.first + index]) return false
     }
@@ -553,7 +553,7 @@ class VisitedSet {
   #append(hash: number, state: number, completed: BitWindow, open: BitWindow): number {
     const width = Math.max(0, completed.last - completed.first + 1)
     const at = this.#used
-    const end = at + HEADER + width + open.last + 1
+    const end = at + HEADER_WORDS + width + open.last + 1
     if (end > this.#arena.length) {
       const larger = new Int32Array(Math.max(end, this.#arena.length * 2))
       larger.set(this.#arena)
@@ -565,7 +565,7 @@ class VisitedSet {
     arena[at + 2] = completed.first
     arena[at + 3] = width
     arena[at + 4] = open.last + 1
-    let to = at + HEADER
+    let to = at + HEADER_WORDS
     for (let index = 0; index < width; index++) arena[to++] = completed.words[completed.first + index]!
     for (let index = 0; index <= open.last; index++) arena[to++] = open.words[index]!
     this.#used = end
@@ -587,7 +587,7 @@ class VisitedSet {
 }
 
 /** Maps an index to a pseudorandom number for hashing sets, using the MurmurHash3 finalizer. */
-function scatter(index: number): number {
+function mixHash(index: number): number {
   let hash = (index + 1) | 0
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35)
@@ -622,7 +622,7 @@ class BitWindow {
   add(index: number): void {
     const word = index >>> 5
     this.words[word]! |= 1 << (index & 31)
-    this.hash ^= scatter(index ^ this.#salt)
+    this.hash ^= mixHash(index ^ this.#salt)
     if (word > this.last) this.last = word
     while (this.words[this.first] === -1) this.first++
   }
@@ -631,7 +631,7 @@ class BitWindow {
   remove(index: number): void {
     const word = index >>> 5
     this.words[word]! &= ~(1 << (index & 31))
-    this.hash ^= scatter(index ^ this.#salt)
+    this.hash ^= mixHash(index ^ this.#salt)
     if (word < this.first) this.first = word
     while (this.last >= 0 && this.words[this.last] === 0) this.last--
   }

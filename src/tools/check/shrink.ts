@@ -7,13 +7,13 @@ export interface StepBudget {
 }
 
 /** Caps a single search, so that one hard search does not use up the budget of many easy ones. */
-const MOST_STEPS_A_SEARCH = 100_000
+const MAX_STEPS_PER_SEARCH = 100_000
 
 /** The cost of setting up a search, in steps per operation. */
-const STEPS_TO_PREPARE = 10
+const SETUP_STEPS_PER_OPERATION = 10
 
 /** After this many steps, check whether the history is illegal even without the conditions of its open operations. */
-const QUICK = 10_000
+const QUICK_SEARCH_STEPS = 10_000
 
 /**
  * Shrinks an illegal history of one key to a minimal window that shows why: a set of operations that has no legal
@@ -42,8 +42,8 @@ export function shrink<State, Input, Output>(
 ): Window<Input, Output> {
   const sorted = [...history].sort((a, b) => a.call - b.call)
   const shrinker = new Shrinker(model, sorted, budget)
-  const part = shrinker.findAround(furthest) ?? shrinker.shortestBeginning()
-  return shrinker.smallestWindow(part)
+  const part = shrinker.findAround(furthest) ?? shrinker.shortestIllegalPrefix()
+  return shrinker.minimalWindow(part)
 }
 
 /**
@@ -60,7 +60,7 @@ export function findWindow<State, Input, Output>(
   const sorted = [...history].sort((a, b) => a.call - b.call)
   const shrinker = new Shrinker(model, sorted, budget)
   const part = shrinker.findAround(furthest)
-  return part && shrinker.smallestWindow(part)
+  return part && shrinker.minimalWindow(part)
 }
 
 class Shrinker<State, Input, Output> {
@@ -83,13 +83,13 @@ class Shrinker<State, Input, Output> {
   }
 
   /** The minimal window of an illegal part of the history. */
-  smallestWindow({ part, required }: Part<Input, Output>): Window<Input, Output> {
-    const smallest = this.#smallest(part, required)
+  minimalWindow({ part, required }: Subhistory<Input, Output>): Window<Input, Output> {
+    const smallest = this.#minimize(part, required)
     const context = this.#contextOf(smallest.operations, part)
     // Completed optional operations count as executed here, because that gives a more natural order.
     const operations = [...smallest.operations, ...context.operations]
     const search = new Search(this.#model, operations, { start: this.#start })
-    search.run(MOST_STEPS_A_SEARCH)
+    search.run(MAX_STEPS_PER_SEARCH)
     return {
       operations: smallest.operations,
       context: context.operations,
@@ -104,25 +104,25 @@ class Shrinker<State, Input, Output> {
    * Finds a few operations before a return that have no legal order, whatever the key's earlier state. It works
    * backward from that return, doubling their number each time, because searching fewer operations is faster.
    */
-  findAround(furthest: number): Part<Input, Output> | undefined {
-    const beginning = this.#upTo(furthest)
+  findAround(furthest: number): Subhistory<Input, Output> | undefined {
+    const prefix = this.#upTo(furthest)
     const { anything } = this.#model
-    const answered = beginning.required
-    const last = (count: number): Part<Input, Output> => {
-      const since = answered[answered.length - count]!.call
+    const completed = prefix.required
+    const last = (count: number): Subhistory<Input, Output> => {
+      const since = completed[completed.length - count]!.call
       return {
-        part: beginning.part.filter((each) => !isAnswered(each) || each.return >= since),
-        required: answered.filter(({ call }) => call >= since),
+        part: prefix.part.filter((each) => !isCompleted(each) || each.return >= since),
+        required: completed.filter(({ call }) => call >= since),
       }
     }
-    const alone = { ...beginning, required: answered.filter((each) => each.return === furthest) }
-    if (this.#isIllegalAtOnce(alone)) return alone
-    if (anything === undefined || answered.length === 0) return undefined
+    const alone = { ...prefix, required: completed.filter((each) => each.return === furthest) }
+    if (this.#isQuicklyIllegal(alone)) return alone
+    if (anything === undefined || completed.length === 0) return undefined
     this.#start = anything
     let count = 1
-    while (count < answered.length && !this.#isIllegal(last(count)))
-      count = Math.min(2 * count, answered.length)
-    if (count === answered.length && !this.#isIllegal(last(count))) {
+    while (count < completed.length && !this.#isIllegal(last(count)))
+      count = Math.min(2 * count, completed.length)
+    if (count === completed.length && !this.#isIllegal(last(count))) {
       this.#start = this.#model.initial
       return undefined
     }
@@ -136,18 +136,18 @@ class Shrinker<State, Input, Output> {
   }
 
   /** The history up to the first return at which it becomes illegal. */
-  shortestBeginning(): Part<Input, Output> {
-    const returns = this.#history.filter(isAnswered).map((operation) => operation.return)
+  shortestIllegalPrefix(): Subhistory<Input, Output> {
+    const returns = this.#history.filter(isCompleted).map((operation) => operation.return)
     returns.sort((a, b) => a - b)
     let shortest = this.#upTo(Infinity)
     let low = 0
     let high = returns.length - 1
     while (low < high) {
       const middle = (low + high) >>> 1
-      const beginning = this.#upTo(returns[middle]!)
-      if (this.#isIllegal(beginning)) {
+      const prefix = this.#upTo(returns[middle]!)
+      if (this.#isIllegal(prefix)) {
         high = middle
-        shortest = beginning
+        shortest = prefix
       } else {
         low = middle + 1
       }
@@ -156,34 +156,34 @@ class Shrinker<State, Input, Output> {
   }
 
   /** The operations called up to a given time. Those still in flight at that time may or may not have happened. */
-  #upTo(last: number): Part<Input, Output> {
+  #upTo(last: number): Subhistory<Input, Output> {
     const part = this.#history.filter(({ call }) => call <= last)
-    return { part, required: part.filter((each) => isAnswered(each) && each.return <= last) }
+    return { part, required: part.filter((each) => isCompleted(each) && each.return <= last) }
   }
 
   /** True if a short search is enough to prove a part illegal. */
-  #isIllegalAtOnce({ part, required }: Part<Input, Output>): boolean {
-    const search = this.#search(part, without(part.filter(isAnswered), required))
-    return this.#spend(search, QUICK) === 'illegal'
+  #isQuicklyIllegal({ part, required }: Subhistory<Input, Output>): boolean {
+    const search = this.#search(part, without(part.filter(isCompleted), required))
+    return this.#spend(search, QUICK_SEARCH_STEPS) === 'illegal'
   }
 
-  #isIllegal({ part, required }: Part<Input, Output>): boolean {
-    return this.#run(part, without(part.filter(isAnswered), required)).result === 'illegal'
+  #isIllegal({ part, required }: Subhistory<Input, Output>): boolean {
+    return this.#run(part, without(part.filter(isCompleted), required)).result === 'illegal'
   }
 
   /** A minimal set of completed operations with no legal order: omitting any one of them makes the rest legal. */
-  #smallest(
+  #minimize(
     part: readonly Operation<Input, Output>[],
     required: readonly Operation<Input, Output>[],
-  ): Found<Input, Output> {
-    const answered = part.filter(isAnswered)
+  ): ShrinkResult<Input, Output> {
+    const completed = part.filter(isCompleted)
     let needed = required
     let certain = true
     for (let size = Math.ceil(needed.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
       certain = true
       for (let start = 0; start < needed.length;) {
         const fewer = [...needed.slice(0, start), ...needed.slice(start + size)]
-        const { result } = this.#run(part, without(answered, fewer))
+        const { result } = this.#run(part, without(completed, fewer))
         if (result === 'illegal') needed = fewer
         else start += size
         certain &&= result === 'illegal' || result === 'legal'
@@ -199,14 +199,14 @@ class Shrinker<State, Input, Output> {
   #contextOf(
     needed: readonly Operation<Input, Output>[],
     part: readonly Operation<Input, Output>[],
-  ): Found<Input, Output> {
+  ): ShrinkResult<Input, Output> {
     let context: Operation<Input, Output>[] = []
     let certain = true
     for (const one of needed) {
       if (this.#budget.left <= 0) return { operations: context, certain: false }
       if (this.#isLegalWithout(one, needed, context)) continue
       const others = needed.filter((operation) => operation !== one)
-      const { result, order } = this.#run(part, without(part.filter(isAnswered), others))
+      const { result, order } = this.#run(part, without(part.filter(isCompleted), others))
       certain &&= result === 'legal'
       context = [...new Set([...context, ...without(order, needed)])]
     }
@@ -229,60 +229,60 @@ class Shrinker<State, Input, Output> {
   /** @param omitted operations that need not have happened */
   #search(
     history: readonly Operation<Input, Output>[],
-    leftOut: readonly Operation<Input, Output>[],
+    omitted: readonly Operation<Input, Output>[],
   ): Search<State, Input, Output> {
-    this.#budget.left -= history.length * STEPS_TO_PREPARE
-    const optional = new Set(leftOut)
-    const isGone = (operation: Operation<Input, Output>): boolean =>
+    this.#budget.left -= history.length * SETUP_STEPS_PER_OPERATION
+    const optional = new Set(omitted)
+    const isRemoved = (operation: Operation<Input, Output>): boolean =>
       optional.has(operation) && this.#model.observes(operation.input, operation.output)
-    const remaining = history.filter((operation) => !isGone(operation))
+    const remaining = history.filter((operation) => !isRemoved(operation))
     return new Search(this.#model, remaining, { optional, start: this.#start })
   }
 
   #run(
     history: readonly Operation<Input, Output>[],
-    leftOut: readonly Operation<Input, Output>[],
+    omitted: readonly Operation<Input, Output>[],
   ): { result: SearchState; order: readonly Operation<Input, Output>[] } {
     if (this.#budget.left <= 0) return { result: 'running', order: [] }
-    const search = this.#search(history, leftOut)
-    let result = this.#spend(search, QUICK)
-    if (result === 'running' && this.#isIllegalLoosened(history, leftOut)) result = 'illegal'
-    if (result === 'running') result = this.#spend(search, MOST_STEPS_A_SEARCH)
+    const search = this.#search(history, omitted)
+    let result = this.#spend(search, QUICK_SEARCH_STEPS)
+    if (result === 'running' && this.#isIllegalLoosened(history, omitted)) result = 'illegal'
+    if (result === 'running') result = this.#spend(search, MAX_STEPS_PER_SEARCH)
     return { result, order: result === 'legal' ? search.order : [] }
   }
 
   #isIllegalLoosened(
     history: readonly Operation<Input, Output>[],
-    leftOut: readonly Operation<Input, Output>[],
+    omitted: readonly Operation<Input, Output>[],
   ): boolean {
     if (!this.#model.loosen) return false
     const loosened = history.map((each) =>
-      isAnswered(each) ? each : { ...each, input: this.#model.loosen!(each.input) },
+      isCompleted(each) ? each : { ...each, input: this.#model.loosen!(each.input) },
     )
-    return this.#spend(this.#search(loosened, leftOut), MOST_STEPS_A_SEARCH) === 'illegal'
+    return this.#spend(this.#search(loosened, omitted), MAX_STEPS_PER_SEARCH) === 'illegal'
   }
 
-  #spend(search: Search<State, Input, Output>, most: number): SearchState {
+  #spend(search: Search<State, Input, Output>, maxSteps: number): SearchState {
     const before = search.steps
-    const result = search.run(Math.min(most, Math.max(0, this.#budget.left)))
+    const result = search.run(Math.min(maxSteps, Math.max(0, this.#budget.left)))
     this.#budget.left -= search.steps - before
     return result
   }
 }
 
-interface Part<Input, Output> {
+interface Subhistory<Input, Output> {
   readonly part: readonly Operation<Input, Output>[]
   /** The operations in `part` that must have happened. */
   readonly required: readonly Operation<Input, Output>[]
 }
 
-interface Found<Input, Output> {
+interface ShrinkResult<Input, Output> {
   readonly operations: readonly Operation<Input, Output>[]
   /** True if no relevant search ran out of steps. */
   readonly certain: boolean
 }
 
-function isAnswered({ output }: Operation): boolean {
+function isCompleted({ output }: Operation): boolean {
   return output !== undefined
 }
 

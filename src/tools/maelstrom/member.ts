@@ -15,7 +15,7 @@ import { MessageTransport } from './message-transport.ts'
 import type { Body } from './protocol.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
-import { drawIncarnation, newIdentity } from '../../storage/identity.ts'
+import { randomIncarnation, newIdentity } from '../../storage/identity.ts'
 import { MemoryLogStore, MemoryStateStore } from '../../storage/memory-stores.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
 
@@ -31,7 +31,7 @@ interface MemberOptions {
   readonly logger: Logger
   readonly send: (to: NodeId, body: Body) => void
   /** Called when the role, term or leader changes. */
-  readonly changed: () => void
+  readonly onChange: () => void
 }
 
 /** A replica and its transport, which receives the messages from other nodes. */
@@ -44,7 +44,7 @@ export interface Member {
  * Builds a replica as `serve` does, but with Maelstrom messages as the transport and in-memory storage. Does not
  * start it.
  */
-export async function newMember(options: MemberOptions): Promise<Member> {
+export async function createMember(options: MemberOptions): Promise<Member> {
   const { id, members, clock, logger } = options
   const config = configOf(options)
   const directory = await openMemoryDirectory(id, members)
@@ -79,7 +79,7 @@ export async function newMember(options: MemberOptions): Promise<Member> {
       clientAddress: '',
     },
   )
-  replica.onChange(options.changed)
+  replica.onChange(options.onChange)
   return { replica, transport }
 }
 
@@ -99,7 +99,7 @@ function configOf({ id, members, heartbeatMs, electionMs }: MemberOptions): Node
 }
 
 /** Reports enough free space that writes are never rejected. */
-const PLENTY = Object.freeze({ freeBytes: 2 ** 40, totalBytes: 2 ** 40 })
+const AMPLE_SPACE = Object.freeze({ freeBytes: 2 ** 40, totalBytes: 2 ** 40 })
 
 /**
  * An in-memory data directory, lost when the process exits. A node restarted with the same ID is a new node with a
@@ -112,7 +112,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
   const logStore = new MemoryLogStore()
   return {
     path: 'memory',
-    identity: newIdentity({ nodeId, clusterName: CLUSTER_NAME, members }, drawIncarnation()),
+    identity: newIdentity({ nodeId, clusterName: CLUSTER_NAME, members }, randomIncarnation()),
     firstStart: true,
     logStore,
     stateStore,
@@ -127,7 +127,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     },
     // Each incarnation starts only once.
     starts: {
-      begin: async () => [],
+      recordStart: async () => [],
       peers: new Map(),
       remember: async () => {},
       forget: async () => {},
@@ -137,8 +137,8 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     },
     // Maelstrom nodes have no addresses.
     address: { address: undefined, remember: async () => {} },
-    giveUp: async () => {},
-    space: async () => PLENTY,
+    retire: async () => {},
+    space: async () => AMPLE_SPACE,
     usage: async () => ({ logBytes: logStore.bytes, stateBytes: 0 }),
     async close() {
       await stateStore.close()

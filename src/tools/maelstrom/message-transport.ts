@@ -50,14 +50,14 @@ export class MessageTransport implements Transport {
   send(messages: readonly Message[]): void {
     if (this.#handler === undefined) return
     const { incarnation } = this.#options.self
-    for (const [to, group] of byReceiver(messages)) {
+    for (const [to, group] of groupByReceiver(messages)) {
       const frame = Buffer.from(encodePeerFrame(group)).toString('base64')
       this.#options.send(to, { type: RAFT, incarnation, frame })
     }
   }
 
   /** Membership never changes here. */
-  follow(): void {}
+  setPeers(): void {}
 
   /** Never called: the log is never trimmed here, so no node needs a snapshot. */
   sendSnapshot(): SnapshotTransfer {
@@ -111,8 +111,8 @@ export class MessageTransport implements Transport {
     try {
       const { messages } = decodePeerFrame(Buffer.from(frame, 'base64'))
       const { id } = this.#options.self
-      const meant = messages.filter((message) => message.from === from && message.to === id)
-      const fault = handler.receive(meant, from, 0)
+      const addressed = messages.filter((message) => message.from === from && message.to === id)
+      const fault = handler.receive(addressed, from, 0)
       if (fault !== undefined) throw new WireError(fault)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
@@ -122,7 +122,7 @@ export class MessageTransport implements Transport {
 }
 
 /** Groups messages by receiver, preserving their order. */
-function byReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
+function groupByReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
   const groups = new Map<NodeId, Message[]>()
   for (const message of messages) {
     const group = groups.get(message.to)

@@ -4,7 +4,7 @@ import type { Readable, Writable } from 'node:stream'
 import type { Clock } from '../../clock.ts'
 import type { StopError } from '../../errors.ts'
 import type { ReplicaView } from '../../replica/replica.ts'
-import { newMember, type Member } from './member.ts'
+import { createMember, type Member } from './member.ts'
 import { RAFT } from './message-transport.ts'
 import {
   errorBody,
@@ -14,21 +14,21 @@ import {
   type Envelope,
   parseEnvelope,
 } from './protocol.ts'
-import { isForStore } from './requests.ts'
+import { isStoreRequestType } from './requests.ts'
 import { FORWARD, Router } from './router.ts'
-import type { Reads } from './store.ts'
+import type { ReadMode } from './store.ts'
 
 /** How long shutdown waits for pending requests to complete. */
-const LAST_ANSWERS_MS = 1000
+const DRAIN_TIMEOUT_MS = 1000
 
 export interface MaelstromSettings {
-  readonly reads: Reads
+  readonly reads: ReadMode
   readonly heartbeatMs: number
   /** Each election timeout is chosen at random between this value and twice this value. */
   readonly electionMs: number
 }
 
-interface MaelstromNodeParts {
+interface MaelstromNodeDeps {
   readonly settings: MaelstromSettings
   readonly clock: Clock
   readonly logger: Logger
@@ -41,14 +41,14 @@ interface Joined extends Member {
   readonly router: Router
 }
 
-type Answer = (body: Body) => void
+type Respond = (body: Body) => void
 
 /** A Balsa node in Maelstrom's network. It joins the cluster specified by `init` and serves clients. */
 export class MaelstromNode {
-  readonly #parts: MaelstromNodeParts
+  readonly #deps: MaelstromNodeDeps
   #joined: Joined | undefined
-  #unanswered = 0
-  #idle: (() => void) | undefined
+  #pendingRequests = 0
+  #onIdle: (() => void) | undefined
   #fail!: (error: StopError) => void
 
   /** Resolves with the reason if the node has to stop. */
@@ -56,8 +56,8 @@ export class MaelstromNode {
     this.#fail = resolve
   })
 
-  constructor(parts: MaelstromNodeParts) {
-    this.#parts = parts
+  constructor(deps: MaelstromNodeDeps) {
+    this.#deps = deps
   }
 
   /** The node's status. Undefined before `init`. */
@@ -71,27 +71,27 @@ export class MaelstromNode {
    */
   async receive({ src, dest, body }: Envelope): Promise<void> {
     const { type, msg_id } = body
-    if (body.in_reply_to !== undefined) this.#joined?.router.replied(src, body)
+    if (body.in_reply_to !== undefined) this.#joined?.router.handleReply(src, body)
     else if (type === RAFT) this.#joined?.transport.receive(src, body)
-    else if (msg_id === undefined) this.#parts.logger.warn({ src, type }, 'request without msg_id ignored')
+    else if (msg_id === undefined) this.#deps.logger.warn({ src, type }, 'request without msg_id ignored')
     else {
-      const answer = this.#answerTo(src, dest, msg_id)
+      const respond = this.#createResponder(src, dest, msg_id)
       try {
-        await this.#handle(body, answer)
+        await this.#handle(body, respond)
       } catch (error) {
         if (!(error instanceof MalformedRequest)) throw error
-        answer(errorBody(MaelstromError.MalformedRequest, error.message))
+        respond(errorBody(MaelstromError.MalformedRequest, error.message))
       }
     }
   }
 
   /** Stops the node, after waiting briefly for pending requests to complete. */
   async stop(): Promise<void> {
-    const { clock } = this.#parts
-    if (this.#unanswered > 0) {
+    const { clock } = this.#deps
+    if (this.#pendingRequests > 0) {
       await new Promise<void>((resolve) => {
-        const timer = clock.after(LAST_ANSWERS_MS, resolve)
-        this.#idle = () => {
+        const timer = clock.after(DRAIN_TIMEOUT_MS, resolve)
+        this.#onIdle = () => {
           timer.cancel()
           resolve()
         }
@@ -102,43 +102,43 @@ export class MaelstromNode {
   }
 
   /** Returns the function that sends the single reply to a request. */
-  #answerTo(client: string, self: string, request: number): Answer {
-    this.#unanswered++
+  #createResponder(client: string, self: string, requestId: number): Respond {
+    this.#pendingRequests++
     return (body) => {
-      this.#parts.send({
+      this.#deps.send({
         src: this.#joined?.id ?? self,
         dest: client,
-        body: { ...body, in_reply_to: request },
+        body: { ...body, in_reply_to: requestId },
       })
-      this.#unanswered--
-      if (this.#unanswered === 0) this.#idle?.()
+      this.#pendingRequests--
+      if (this.#pendingRequests === 0) this.#onIdle?.()
     }
   }
 
-  async #handle(body: Body, answer: Answer): Promise<void> {
+  async #handle(body: Body, respond: Respond): Promise<void> {
     const { type } = body
-    if (type === 'init') return this.#init(body, answer)
-    if (type === 'echo') return answer({ type: 'echo_ok', echo: body.echo ?? null })
-    const isKnown = type === FORWARD || isForStore(type)
-    if (!isKnown) answer(errorBody(MaelstromError.NotSupported, `"${type}" is not supported`))
+    if (type === 'init') return this.#init(body, respond)
+    if (type === 'echo') return respond({ type: 'echo_ok', echo: body.echo ?? null })
+    const isKnown = type === FORWARD || isStoreRequestType(type)
+    if (!isKnown) respond(errorBody(MaelstromError.NotSupported, `"${type}" is not supported`))
     else if (this.#joined === undefined) {
-      answer(errorBody(MaelstromError.TemporarilyUnavailable, 'this node has not received init yet'))
-    } else if (type === FORWARD) this.#joined.router.serve(body, answer)
-    else this.#joined.router.submit(body, answer)
+      respond(errorBody(MaelstromError.TemporarilyUnavailable, 'this node has not received init yet'))
+    } else if (type === FORWARD) this.#joined.router.serve(body, respond)
+    else this.#joined.router.submit(body, respond)
   }
 
-  async #init({ node_id: id, node_ids: ids }: Body, answer: Answer): Promise<void> {
+  async #init({ node_id: id, node_ids: ids }: Body, respond: Respond): Promise<void> {
     if (this.#joined !== undefined) throw new MalformedRequest('this node is already initialized')
     if (typeof id !== 'string') throw new MalformedRequest('init requires "node_id" to be a string')
     const members = Array.isArray(ids) ? ids.filter((each): each is string => typeof each === 'string') : []
     if (!members.includes(id))
       throw new MalformedRequest('init requires "node_ids" to include this node')
     // Respond immediately, because Maelstrom waits for this before it starts anything else.
-    answer({ type: 'init_ok' })
-    const { clock, logger, settings } = this.#parts
+    respond({ type: 'init_ok' })
+    const { clock, logger, settings } = this.#deps
     const { heartbeatMs, electionMs, reads } = settings
-    const send = (dest: string, body: Body): void => this.#parts.send({ src: id, dest, body })
-    const member = await newMember({
+    const send = (dest: string, body: Body): void => this.#deps.send({ src: id, dest, body })
+    const member = await createMember({
       id,
       members,
       heartbeatMs,
@@ -146,19 +146,19 @@ export class MaelstromNode {
       clock,
       logger,
       send,
-      changed: () => this.#joined?.router.statusChanged(),
+      onChange: () => this.#joined?.router.statusChanged(),
     })
     const { replica } = member
     // An election takes about this long, and clients wait at least a second.
-    const patienceMs = 1.5 * electionMs
-    const parts = { self: id, store: replica.store, status: () => replica.status }
-    this.#joined = { ...member, id, router: new Router({ ...parts, reads, clock, patienceMs, send }) }
+    const leaderTimeoutMs = 1.5 * electionMs
+    const deps = { self: id, store: replica.store, status: () => replica.status }
+    this.#joined = { ...member, id, router: new Router({ ...deps, reads, clock, leaderTimeoutMs, send }) }
     void replica.stopped.then((error) => error && this.#fail(error))
     await replica.start('')
   }
 }
 
-interface MaelstromStreams extends Omit<MaelstromNodeParts, 'send'> {
+interface MaelstromStreams extends Omit<MaelstromNodeDeps, 'send'> {
   readonly input: Readable
   /** The stream for outgoing messages. Nothing else may be written to it. */
   readonly output: Writable
@@ -168,9 +168,9 @@ interface MaelstromStreams extends Omit<MaelstromNodeParts, 'send'> {
  * Runs a node on JSON lines until the input ends and all pending requests have completed.
  * @throws StopError if the node stops on a fatal error
  */
-export async function runMaelstromNode({ input, output, ...parts }: MaelstromStreams): Promise<void> {
+export async function runMaelstromNode({ input, output, ...deps }: MaelstromStreams): Promise<void> {
   const node = new MaelstromNode({
-    ...parts,
+    ...deps,
     send: (envelope) => void output.write(`${JSON.stringify(envelope)}\n`),
   })
   const ended = (async () => {
@@ -178,7 +178,7 @@ export async function runMaelstromNode({ input, output, ...parts }: MaelstromStr
       if (line.trim() === '') continue
       const envelope = parseEnvelope(line)
       if (envelope === undefined)
-        parts.logger.warn({ line: line.slice(0, 200) }, 'ignoring line that is not a valid message')
+        deps.logger.warn({ line: line.slice(0, 200) }, 'ignoring line that is not a valid message')
       else await node.receive(envelope)
     }
   })()

@@ -3,10 +3,10 @@ import { keyAfter } from '../../wire/range.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { canonicalJson, type Json } from './json.ts'
 import { errorBody, MaelstromError, MalformedRequest, type Body } from './protocol.ts'
-import { jsonBytes, read, write, type Reads, type Reply, type StoreRequest } from './store.ts'
+import { jsonBytes, read, write, type ReadMode, type Reply, type StoreRequest } from './store.ts'
 
 /** Parsers for store requests, by type. */
-const REQUESTS: Readonly<Record<string, (body: Body) => StoreRequest>> = Object.freeze({
+const PARSERS: Readonly<Record<string, (body: Body) => StoreRequest>> = Object.freeze({
   read: readRequest,
   write: writeRequest,
   cas: casRequest,
@@ -14,28 +14,28 @@ const REQUESTS: Readonly<Record<string, (body: Body) => StoreRequest>> = Object.
   txn: transactionRequest,
 })
 
-export function isForStore(type: string): boolean {
-  return Object.hasOwn(REQUESTS, type)
+export function isStoreRequestType(type: string): boolean {
+  return Object.hasOwn(PARSERS, type)
 }
 
 /** Parses a store request. Throws MalformedRequest if it is invalid. */
 export function parseStoreRequest(body: Body): StoreRequest {
-  if (!isForStore(body.type)) throw new MalformedRequest(`"${body.type}" is not a store request`)
-  return REQUESTS[body.type]!(body)
+  if (!isStoreRequestType(body.type)) throw new MalformedRequest(`"${body.type}" is not a store request`)
+  return PARSERS[body.type]!(body)
 }
 
 /** Not valid JSON, so it cannot collide with a client's key. */
-const COUNTER = Buffer.from('!unique-ids')
+const COUNTER_KEY = Buffer.from('!unique-ids')
 
 /** Not valid JSON, so no client's key can hold it. */
 const NO_VALUE = Buffer.from('!')
 
 function readRequest(body: Body): StoreRequest {
-  const key = field(body, 'key')
+  const key = requiredField(body, 'key')
   return {
     isRead: true,
     execute(store, reads, reply) {
-      const found = (entry: KeyEntry | undefined): void => reply.answer(readAnswer(body, entry))
+      const found = (entry: KeyEntry | undefined): void => reply.respond(readResponse(body, entry))
       if (reads === 'log') {
         // A compare-and-swap whose condition never holds. Its result contains the key's value at that position in the
         // log.
@@ -51,49 +51,49 @@ function readRequest(body: Body): StoreRequest {
 }
 
 function writeRequest(body: Body): StoreRequest {
-  const operation = { type: 'put', key: field(body, 'key'), value: field(body, 'value') } as const
-  return writing(operation, () => ({ type: 'write_ok' }))
+  const operation = { type: 'put', key: requiredField(body, 'key'), value: requiredField(body, 'value') } as const
+  return writeRequestFor(operation, () => ({ type: 'write_ok' }))
 }
 
 function casRequest(body: Body): StoreRequest {
-  const key = field(body, 'key')
-  const expected = { type: 'value', value: field(body, 'from') } as const
-  const operation = { type: 'cas', key, expected, newValue: field(body, 'to') } as const
-  return writing(operation, (result) => casAnswer(body, result))
+  const key = requiredField(body, 'key')
+  const expected = { type: 'value', value: requiredField(body, 'from') } as const
+  const operation = { type: 'cas', key, expected, newValue: requiredField(body, 'to') } as const
+  return writeRequestFor(operation, (result) => casResponse(body, result))
 }
 
 /** Every put gets a unique revision, which stands in for the term and index of its entry. */
 function generateRequest(): StoreRequest {
-  const operation = { type: 'put', key: COUNTER, value: NO_VALUE } as const
-  return writing(operation, ({ revision }) => ({ type: 'generate_ok', id: revision }))
+  const operation = { type: 'put', key: COUNTER_KEY, value: NO_VALUE } as const
+  return writeRequestFor(operation, ({ revision }) => ({ type: 'generate_ok', id: revision }))
 }
 
-function writing(operation: Operation, answerTo: (result: CommandResult) => Body): StoreRequest {
+function writeRequestFor(operation: Operation, toResponse: (result: CommandResult) => Body): StoreRequest {
   return {
     isRead: false,
     execute: (store, _reads, reply) =>
-      write(store, operation, reply, (result) => reply.answer(answerTo(result))),
+      write(store, operation, reply, (result) => reply.respond(toResponse(result))),
   }
 }
 
-function readAnswer({ key }: Body, entry: KeyEntry | undefined): Body {
-  if (entry === undefined) return missing(key)
+function readResponse({ key }: Body, entry: KeyEntry | undefined): Body {
+  if (entry === undefined) return keyNotFound(key)
   return { type: 'read_ok', value: JSON.parse(Buffer.from(entry.value).toString()) as Json }
 }
 
-function casAnswer({ key, from }: Body, { succeeded, current }: CommandResult): Body {
+function casResponse({ key, from }: Body, { succeeded, current }: CommandResult): Body {
   if (succeeded) return { type: 'cas_ok' }
-  if (current === undefined) return missing(key)
+  if (current === undefined) return keyNotFound(key)
   const text = `expected ${JSON.stringify(from)}, but found ${Buffer.from(current.value).toString()}`
   return errorBody(MaelstromError.PreconditionFailed, text)
 }
 
-function missing(key: Json | undefined): Body {
+function keyNotFound(key: Json | undefined): Body {
   return errorBody(MaelstromError.KeyDoesNotExist, `key ${JSON.stringify(key)} does not exist`)
 }
 
 /** The bytes of a required field. */
-function field(body: Body, name: string): Uint8Array {
+function requiredField(body: Body, name: string): Uint8Array {
   const value = body[name]
   if (value === undefined) throw new MalformedRequest(`${body.type} requires "${name}"`)
   return jsonBytes(name, value)
@@ -103,13 +103,13 @@ function field(body: Body, name: string): Uint8Array {
 type MicroOperation = readonly [type: 'r' | 'append', key: Json, value: Json]
 
 /** A transaction that keeps conflicting is aborted after this many attempts. */
-const MOST_TRIES = 20
+const MAX_ATTEMPTS = 20
 
 /** The size limit of the store's response to a transaction, which needs a few bytes per list written. */
-const ANSWER_BYTES = 64 * 1024
+const MAX_RESPONSE_BYTES = 64 * 1024
 
 /** The stored entry of each list, by name. Undefined if the list does not exist. */
-type Found = ReadonlyMap<string, KeyEntry | undefined>
+type StoredLists = ReadonlyMap<string, KeyEntry | undefined>
 /** Lists, by their key in the store. */
 type Lists = ReadonlyMap<string, readonly Json[]>
 
@@ -126,7 +126,7 @@ function transactionRequest({ txn }: Body): StoreRequest {
   jsonBytes('txn', txn)
   return {
     isRead: txn.every(([type]) => type === 'r'),
-    execute: (store, reads, reply) => attempt(store, txn, reads, reply, MOST_TRIES),
+    execute: (store, reads, reply) => attempt(store, txn, reads, reply, MAX_ATTEMPTS),
   }
 }
 
@@ -139,23 +139,23 @@ function isTransaction(txn: unknown): txn is readonly MicroOperation[] {
 function attempt(
   store: Store,
   txn: readonly MicroOperation[],
-  reads: Reads,
+  reads: ReadMode,
   reply: Reply,
-  triesLeft: number,
+  attemptsLeft: number,
 ): void {
-  const names = [...new Set(txn.map(([, key]) => keyText(key)))]
+  const names = [...new Set(txn.map(([, key]) => listKey(key)))]
   const commits = reads === 'log' || txn.some(([type]) => type === 'append')
   // A transaction that commits can start from stale lists, because its conditions then fail.
   const consistency = commits || reads === 'local' ? 'stale' : 'linearizable'
   read(store, names.map(bytes), consistency, reply, (entries) => {
-    const found = new Map(names.map((name, place) => [name, entries[place]]))
-    const { done, longer } = evaluate(txn, found)
-    const answer = (): void => reply.answer({ type: 'txn_ok', txn: done })
-    if (!commits) return answer()
-    write(store, commitOf(found, longer), reply, ({ succeeded }) => {
-      if (succeeded) answer()
-      else if (triesLeft > 1) attempt(store, txn, reads, reply, triesLeft - 1)
-      else reply.answer(errorBody(MaelstromError.TxnConflict, 'transaction aborted after repeated conflicts'))
+    const found = new Map(names.map((name, index) => [name, entries[index]]))
+    const { done, longer: extended } = evaluate(txn, found)
+    const respond = (): void => reply.respond({ type: 'txn_ok', txn: done })
+    if (!commits) return respond()
+    write(store, commitOperation(found, extended), reply, ({ succeeded }) => {
+      if (succeeded) respond()
+      else if (attemptsLeft > 1) attempt(store, txn, reads, reply, attemptsLeft - 1)
+      else reply.respond(errorBody(MaelstromError.TxnConflict, 'transaction aborted after repeated conflicts'))
     })
   })
 }
@@ -163,22 +163,22 @@ function attempt(
 /** Returns the operations with their read results, and the lists that they appended to. */
 function evaluate(
   txn: readonly MicroOperation[],
-  found: Found,
+  found: StoredLists,
 ): { done: readonly MicroOperation[]; longer: Lists } {
-  const longer = new Map<string, readonly Json[]>()
+  const extended = new Map<string, readonly Json[]>()
   const done = txn.map((operation): MicroOperation => {
     const [type, key, value] = operation
-    const name = keyText(key)
-    const list = longer.get(name) ?? listOf(found.get(name))
+    const name = listKey(key)
+    const list = extended.get(name) ?? listOf(found.get(name))
     if (type === 'r') return [type, key, list]
-    longer.set(name, [...(list ?? []), value])
+    extended.set(name, [...(list ?? []), value])
     return operation
   })
-  return { done, longer }
+  return { done, longer: extended }
 }
 
 /** Writes the extended lists if no list has changed since it was read. A missing key has revision 0. */
-function commitOf(found: Found, longer: Lists): Operation {
+function commitOperation(found: StoredLists, extended: Lists): Operation {
   return {
     type: 'transaction',
     conditions: Array.from(found, ([name, entry]) => ({
@@ -188,19 +188,19 @@ function commitOf(found: Found, longer: Lists): Operation {
       comparison: 'equal',
       with: entry?.modRevision ?? 0,
     })),
-    then: Array.from(longer, ([name, list]) => ({
+    then: Array.from(extended, ([name, list]) => ({
       type: 'put',
       key: bytes(name),
       value: bytes(JSON.stringify(list)),
       previous: false,
     })),
     otherwise: [],
-    maxAnswerBytes: ANSWER_BYTES,
+    maxAnswerBytes: MAX_RESPONSE_BYTES,
   }
 }
 
 /** A list's key in the store. It is not valid JSON, so it cannot collide with a lin-kv register. */
-function keyText(key: Json): string {
+function listKey(key: Json): string {
   return `!list ${canonicalJson(key)}`
 }
 

@@ -9,12 +9,12 @@ import { MalformedRequest, type Body } from './protocol.ts'
  * The read modes. `index`: confirmed by a majority (§6.4). `log`: through a log entry. `local`: from the entries that
  * the receiving node has applied, which is not linearizable.
  */
-export type Reads = 'index' | 'log' | 'local'
-export const READS: readonly Reads[] = Object.freeze(['index', 'log', 'local'])
+export type ReadMode = 'index' | 'log' | 'local'
+export const READ_MODES: readonly ReadMode[] = Object.freeze(['index', 'log', 'local'])
 
 /** Receives the result of a request. Exactly one of the two methods is called, once. */
 export interface Reply {
-  answer(body: Body): void
+  respond(body: Body): void
   fail(detail: ErrorDetail): void
 }
 
@@ -23,7 +23,7 @@ export interface StoreRequest {
   /** True if it changes nothing, and so is safe to execute twice. */
   readonly isRead: boolean
   /** Executes the request against this node's store. */
-  readonly execute: (store: Store, reads: Reads, reply: Reply) => void
+  readonly execute: (store: Store, reads: ReadMode, reply: Reply) => void
 }
 
 /** Reads keys atomically. `onEntries` receives their entries in the same order. */
@@ -32,11 +32,11 @@ export function read(
   keys: readonly Uint8Array[],
   consistency: ReadRequest['consistency'],
   reply: Reply,
-  found: (entries: readonly (KeyEntry | undefined)[]) => void,
+  onEntries: (entries: readonly (KeyEntry | undefined)[]) => void,
 ): void {
   store.read({
     body: { keys, consistency, revision: 0 },
-    succeed: ({ entries }) => found([...entries]),
+    succeed: ({ entries }) => onEntries([...entries]),
     fail: (detail) => reply.fail(detail),
   })
 }
@@ -46,10 +46,10 @@ export function write(
   store: Store,
   operation: Operation,
   reply: Reply,
-  written: (result: CommandResult) => void,
+  onResult: (result: CommandResult) => void,
 ): void {
   const command = { session: 0, sequence: 0, firstUnacked: 0, operation }
-  store.write(command, { succeed: written, fail: (detail) => reply.fail(detail) })
+  store.write(command, { succeed: onResult, fail: (detail) => reply.fail(detail) })
 }
 
 /** Encodes a value as canonical JSON. Throws MalformedRequest, mentioning `name`, if it cannot be stored. */

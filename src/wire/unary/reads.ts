@@ -4,7 +4,7 @@ import { WHOLE_RANGE } from '../range.ts'
 import {
   keyEntry,
   READ_REQUEST,
-  type ReadAnswer,
+  type ReadResponse,
   type ReadRequest,
   readRequest,
   readResult,
@@ -39,7 +39,7 @@ export const getResponse: Codec<GetResponse> = message<GetResponse>({
 
 export const getManyRequest: Codec<ReadRequest> = readRequest
 
-export const getManyResponse: Codec<ReadResult, ReadAnswer> = readResult as Codec<ReadResult, ReadAnswer>
+export const getManyResponse: Codec<ReadResult, ReadResponse> = readResult as Codec<ReadResult, ReadResponse>
 
 /** RangeRequest has the fields of ReadRequest, without keys. */
 export const rangeRequest: Codec<ReadRequest> = converted<ReadRequest, ReadRequest>(
@@ -52,4 +52,4 @@ export const rangeRequest: Codec<ReadRequest> = converted<ReadRequest, ReadReque
 )
 
 /** RangeResponse has the fields of ReadResult. */
-export const rangeResponse: Codec<ReadResult, ReadAnswer> = readResult as Codec<ReadResult, ReadAnswer>
+export const rangeResponse: Codec<ReadResult, ReadResponse> = readResult as Codec<ReadResult, ReadResponse>

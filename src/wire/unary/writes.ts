@@ -13,7 +13,7 @@ import {
   PUT_MANY,
   transactionOperation,
 } from '../operations.ts'
-import { assertFew, keyEntry } from '../reads.ts'
+import { assertRequestRoom, keyEntry } from '../reads.ts'
 import { encodable } from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
@@ -22,7 +22,7 @@ import { commandOf, type CommandOf, commandRequest, header, type Header } from '
  * The maximum response size of a transaction that sets no limit: what gRPC clients accept by default, minus some
  * headroom.
  */
-export const DEFAULT_ANSWER_BYTES = 4 * 1024 * 1024 - 64 * 1024
+export const DEFAULT_MAX_RESPONSE_BYTES = 4 * 1024 * 1024 - 64 * 1024
 
 export const putRequest = commandRequest<'put'>(PUT, 3)
 export const deleteRequest = commandRequest<'delete'>(DELETE, 2)
@@ -31,7 +31,7 @@ export const compactRequest = commandRequest<'compact'>(COMPACT, 2)
 
 /** A request has a lower limit on pairs than an entry that is already in the log. */
 export const putManyRequest = commandRequest<'putMany'>(
-  { ...PUT_MANY, puts: [1, list(pair, 'pairs', assertFew), Level.First] },
+  { ...PUT_MANY, puts: [1, list(pair, 'pairs', assertRequestRoom), Level.First] },
   2,
 )
 
@@ -44,7 +44,7 @@ export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
   (request) =>
     commandOf(
       request.header,
-      transactionOperation({ ...request, maxAnswerBytes: request.maxAnswerBytes || DEFAULT_ANSWER_BYTES }),
+      transactionOperation({ ...request, maxAnswerBytes: request.maxAnswerBytes || DEFAULT_MAX_RESPONSE_BYTES }),
     ),
 )
 

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { byGrpc } from '../../etcd/support/etcd-client.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
-import { Dice } from '../../../campaigns/sim/engine/dice.ts'
-import { Comparison, toldDifference, type Difference } from '../../../campaigns/compare-etcd/comparison.ts'
-import { drawRequest, type Request } from '../../../campaigns/compare-etcd/requests.ts'
+import { Rng } from '../../../campaigns/sim/engine/dice.ts'
+import { Comparison, formatDifference, type Difference } from '../../../campaigns/compare-etcd/comparison.ts'
+import { randomRequest, type Request } from '../../../campaigns/compare-etcd/requests.ts'
 
 const put = (key: string): Request => ({ method: 'KV.Put', fields: { key, value: '1' } })
 
@@ -26,10 +26,10 @@ describe('the comparison with etcd', () => {
       await compare(async (comparison) => {
         const differences: (Difference | undefined)[] = []
         for (let step = 0; step < 100; step++)
-          differences.push(await comparison.ask(drawRequest(Dice.of(1, `${step}`), comparison.situation)))
+          differences.push(await comparison.send(randomRequest(Rng.of(1, `${step}`), comparison.situation)))
         differences.push(await comparison.settle())
         assert.deepEqual(new Set(differences), new Set([undefined]))
-        asked.push(comparison.asked)
+        asked.push(comparison.sent)
       })
     }
     assert.ok(asked[0]!.length >= 100)
@@ -40,10 +40,10 @@ describe('the comparison with etcd', () => {
     await compare(async (comparison, [, second]) => {
       using ask = byGrpc(second)
       await ask('Lease.LeaseGrant', { ID: 7, TTL: 600 })
-      assert.equal(await comparison.ask(put('a')), undefined)
-      const difference = await comparison.ask({ method: 'Lease.LeaseGrant', fields: { ID: 7, TTL: 600 } })
+      assert.equal(await comparison.send(put('a')), undefined)
+      const difference = await comparison.send({ method: 'Lease.LeaseGrant', fields: { ID: 7, TTL: 600 } })
       assert.equal(
-        toldDifference(difference!),
+        formatDifference(difference!),
         [
           'Lease.LeaseGrant { ID: 7, TTL: 600 }',
           "  etcd:  { header: { revision: '2' }, ID: '7', TTL: '600' }",
@@ -56,13 +56,13 @@ describe('the comparison with etcd', () => {
   it("reports a differing event, even if all responses match", async () => {
     await compare(async (comparison, addresses) => {
       const create = { create_request: { key: 'a', range_end: 'c' } }
-      assert.equal(await comparison.ask({ method: 'Watch.Watch', fields: create, stream: 0 }), undefined)
+      assert.equal(await comparison.send({ method: 'Watch.Watch', fields: create, stream: 0 }), undefined)
       for (const [i, address] of addresses.entries()) {
         using ask = byGrpc(address)
         await ask('KV.Put', { key: Buffer.from(['a', 'b'][i]!).toString('base64') })
       }
       assert.equal(
-        toldDifference((await comparison.settle())!),
+        formatDifference((await comparison.settle())!),
         [
           'watch 0 of stream 0, word 2',
           "  etcd:  { kv: { key: 'a', create_revision: '2', mod_revision: '2', version: '1' } }",

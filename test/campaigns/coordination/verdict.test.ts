@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { Delivery } from '../../../campaigns/coordination/deliveries.ts'
 import { Registers } from '../../../campaigns/coordination/registers.ts'
 import type { Tenure } from '../../../campaigns/coordination/tenures.ts'
-import { judge, type Seen } from '../../../campaigns/coordination/verdict.ts'
+import { evaluate, type RunRecord } from '../../../campaigns/coordination/verdict.ts'
 
 const LOCK = 'register 1'
 
@@ -13,7 +13,7 @@ function tenure(from: number, until: number, token?: number, holder = `p${from}`
 
 const change = (revision: number): Delivery => ({ revision, changes: [`${revision}: a = 1`] })
 
-const RIGHT: Seen = {
+const VALID: RunRecord = {
   watches: [{ name: 'a watch', found: [change(1), change(2)], expected: [change(1), change(2)] }],
   tenures: [tenure(0, 10, 1), tenure(10, 20, 2), tenure(3, 5), tenure(5, 9)],
   stalls: new Map(),
@@ -28,15 +28,15 @@ const RIGHT: Seen = {
 }
 
 /** The names of the guarantees that are violated when some of the observations are replaced. */
-function broken(part: Partial<Seen>): string[] {
-  const checks = judge({ ...RIGHT, ...part })
+function broken(part: Partial<RunRecord>): string[] {
+  const checks = evaluate({ ...VALID, ...part })
   return checks.filter(({ problems }) => problems.length > 0).map(({ name }) => name)
 }
 
 const WATCH = ['each watch delivers every change once, in order']
 const ONE_HOLDER = ['locks and the election have one holder at a time, with increasing tokens']
 const TOKENS = ['tokens protect registers']
-const GO_ON = ['locks and the election recover when a holder dies']
+const FAILOVER = ['locks and the election recover when a holder dies']
 
 describe('the verdict of the coordination campaign', () => {
   it("accepts a correct run", () => assert.deepEqual(broken({}), []))
@@ -77,8 +77,8 @@ describe('the verdict of the coordination campaign', () => {
 
   it("finds a lock that is never acquired", () => {
     const late = { tenures: [tenure(0, 10, 1), tenure(6000, 6001, 2)], end: 6001 }
-    assert.deepEqual(broken(late), GO_ON)
-    assert.deepEqual(broken({ end: 6000 }), GO_ON)
+    assert.deepEqual(broken(late), FAILOVER)
+    assert.deepEqual(broken({ end: 6000 }), FAILOVER)
     const slow = { from: 20, until: 1000, token: 2 }
     assert.deepEqual(broken({ ...late, observations: [slow] }), [], 'everything is slow')
     const quiet = [{ from: 0, until: 3000 }]
@@ -87,15 +87,15 @@ describe('the verdict of the coordination campaign', () => {
 
   it('finds writes that were overwritten, and holders that were refused', () => {
     const registers = new Registers()
-    for (const token of [5, 6]) assert.equal(registers.visit(LOCK, token, undefined, 0), 0)
-    assert.equal(registers.visit(LOCK, 5, 1, 15), undefined)
-    assert.equal(registers.visit(LOCK, 6, 1, 16), 1)
+    for (const token of [5, 6]) assert.equal(registers.access(LOCK, token, undefined, 0), 0)
+    assert.equal(registers.access(LOCK, 5, 1, 15), undefined)
+    assert.equal(registers.access(LOCK, 6, 1, 16), 1)
     assert.deepEqual(registers.lostWrites(), [])
     const { refusals } = registers
     assert.deepEqual(broken({ refusals }), [])
     assert.deepEqual(broken({ refusals, tenures: [tenure(0, 20, 5)] }), TOKENS)
     assert.deepEqual(broken({ refusals, tenures: [tenure(0, 10, 5)] }), [])
-    registers.visit(LOCK, 6, 1, 17)
+    registers.access(LOCK, 6, 1, 17)
     assert.deepEqual(broken({ lostWrites: registers.lostWrites() }), TOKENS)
   })
 

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { injected, injectionObstacle, type InjectedError } from '../../cluster/support/injection.ts'
 import { Writer } from '../../cluster/support/writer.ts'
-import { TestCluster, type Surroundings, type TestNode } from '../../support/cluster.ts'
+import { TestCluster, type ProcessOptions, type TestNode } from '../../support/cluster.ts'
 
 /** Makes every sync on a node fail with `error`, starting with the `nth`. */
-function failingSync(error: InjectedError, nth: number): Surroundings {
+function failingSync(error: InjectedError, nth: number): ProcessOptions {
   return injected({ call: 'fdatasync', error, nth })
 }
 
@@ -19,13 +19,13 @@ describe("a failing disk", { skip }, () => {
     const [victim] = cluster.othersThan(leader.id)
     await victim!.stop()
     victim!.start({}, failingSync('EIO', 25))
-    await goesOnWithout(cluster, victim!, 5, /Input\/output error|EIO/)
+    await continuesWithout(cluster, victim!, 5, /Input\/output error|EIO/)
   })
 
   it("ENOSPC on the leader: it exits with 6, no acknowledged write is lost, and the client fails over", async () => {
     await using cluster = await TestCluster.start()
     const victim = await leaderUnder(cluster, failingSync('ENOSPC', 40))
-    await goesOnWithout(cluster, victim, 6, /no space left on device\. Free up/)
+    await continuesWithout(cluster, victim, 6, /no space left on device\. Free up/)
   })
 
   it("EIO on first start: it exits with 5, and the next start recreates the directory", async () => {
@@ -39,7 +39,7 @@ describe("a failing disk", { skip }, () => {
 })
 
 /** Writes until the victim exits, then while it is down, and again after it rejoins. */
-async function goesOnWithout(
+async function continuesWithout(
   cluster: TestCluster,
   victim: TestNode,
   code: number,
@@ -58,7 +58,7 @@ async function goesOnWithout(
 }
 
 /** Restarts the nodes, one of them with the fault injected, so that this one becomes leader. */
-async function leaderUnder(cluster: TestCluster, surroundings: Surroundings): Promise<TestNode> {
+async function leaderUnder(cluster: TestCluster, surroundings: ProcessOptions): Promise<TestNode> {
   const [victim, ...others] = cluster.nodes
   await Promise.all(cluster.nodes.map((node) => node.stop()))
   const own = async () => (await cluster.statuses()).find(({ id }) => id === victim!.id)

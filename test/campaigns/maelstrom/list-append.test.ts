@@ -46,7 +46,7 @@ describe("list transactions", () => {
       await nodes.start()
       const values = Array.from({ length: 9 }, (_, value) => value)
       const requests = values.map((value) =>
-        nodes.ask(nodes.ids[value % 3]!, txn(append('x', value), r('x'))),
+        nodes.sendRequest(nodes.ids[value % 3]!, txn(append('x', value), r('x'))),
       )
       await nodes.clock.advance(1000)
       const seen = requests.map((request) => outcome(nodes.replyTo(request)) as [Json, [Json, Json, Json[]]])
@@ -66,7 +66,7 @@ describe("list transactions", () => {
   it("fail with error 30 if they keep losing to other transactions", async () => {
     const nodes = new Nodes(1)
     await nodes.start()
-    const requests = Array.from({ length: 30 }, (_, value) => nodes.ask('n0', txn(append('x', value))))
+    const requests = Array.from({ length: 30 }, (_, value) => nodes.sendRequest('n0', txn(append('x', value))))
     await nodes.clock.advance(1000)
     const outcomes = requests.map((request) => outcome(nodes.replyTo(request)))
     const refused = outcomes.filter((each) => each === MaelstromError.TxnConflict)
@@ -79,8 +79,8 @@ describe("list transactions", () => {
     const nodes = new Nodes(3)
     const { leader } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== leader && dest !== leader
-    const appending = nodes.ask(leader, txn(append('x', 1)))
-    const reading = nodes.ask(leader, txn(r('x')))
+    const appending = nodes.sendRequest(leader, txn(append('x', 1)))
+    const reading = nodes.sendRequest(leader, txn(r('x')))
     await nodes.clock.advance(4 * ELECTION_MS)
     assert.equal(outcome(nodes.replyTo(appending)), MaelstromError.Crash)
     assert.equal(outcome(nodes.replyTo(reading)), MaelstromError.TemporarilyUnavailable)

@@ -24,9 +24,9 @@ function error(code: MaelstromError): unknown {
 describe("a single node", () => {
   it("sends init_ok before anything else can happen", () => {
     const nodes = new Nodes(1)
-    const request = nodes.ask('n0', { type: 'init', node_id: 'n0', node_ids: ['n0'] })
+    const request = nodes.sendRequest('n0', { type: 'init', node_id: 'n0', node_ids: ['n0'] })
     assert.deepEqual(gist(nodes.replyTo(request)), { type: 'init_ok' })
-    assert.equal(nodes.answers[0]!.src, 'n0')
+    assert.equal(nodes.clientMessages[0]!.src, 'n0')
   })
 
   it('reads, writes, compares and swaps', async () => {
@@ -65,7 +65,7 @@ describe("a single node", () => {
       type: 'echo_ok',
       echo: { a: [1] },
     })
-    const requests = Array.from({ length: 20 }, () => nodes.ask('n0', { type: 'generate' }))
+    const requests = Array.from({ length: 20 }, () => nodes.sendRequest('n0', { type: 'generate' }))
     await nodes.clock.advance(100)
     const ids = requests.map((request) => nodes.replyTo(request)!.id)
     assert.ok(ids.every((id) => id !== undefined))
@@ -102,13 +102,13 @@ describe("a single node", () => {
   it("ignores unexpected replies and requests without a message ID", async () => {
     const nodes = new Nodes(1)
     await nodes.start()
-    const before = nodes.answers.length
+    const before = nodes.clientMessages.length
     nodes.send({ src: 'n7', dest: 'n0', body: { type: 'forward_ok', in_reply_to: 1 } })
     nodes.send({ src: 'n7', dest: 'n0', body: { type: 'error', in_reply_to: 99, code: 0 } })
     nodes.send({ src: 'c1', dest: 'n0', body: { type: 'read', key: 1 } })
     nodes.send({ src: 'n7', dest: 'n0', body: { type: 'raft', incarnation: 1, frame: '????' } })
     await nodes.clock.advance(100)
-    assert.equal(nodes.answers.length, before)
+    assert.equal(nodes.clientMessages.length, before)
   })
 })
 
@@ -160,13 +160,13 @@ describe('three nodes', () => {
     const { follower } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== follower && dest !== follower
     await nodes.clock.advance(3 * ELECTION_MS)
-    const requests = [write('x', 1), read('x'), cas('x', 1, 2)].map((body) => nodes.ask(follower, body))
+    const requests = [write('x', 1), read('x'), cas('x', 1, 2)].map((body) => nodes.sendRequest(follower, body))
     await nodes.clock.advance(2 * ELECTION_MS)
     for (const request of requests) {
       assert.deepEqual(gist(nodes.replyTo(request)), error(MaelstromError.TemporarilyUnavailable))
     }
     nodes.passes = () => true
-    const late = nodes.ask(follower, write('x', 3))
+    const late = nodes.sendRequest(follower, write('x', 3))
     await nodes.clock.advance(2 * ELECTION_MS)
     assert.deepEqual(gist(nodes.replyTo(late)), { type: 'write_ok' })
   })
@@ -175,8 +175,8 @@ describe('three nodes', () => {
     const nodes = new Nodes(3)
     const { leader } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== leader && dest !== leader
-    const request = nodes.ask(leader, write('x', 1))
-    const lonely = nodes.ask(leader, read('x'))
+    const request = nodes.sendRequest(leader, write('x', 1))
+    const lonely = nodes.sendRequest(leader, read('x'))
     await nodes.clock.advance(4 * ELECTION_MS)
     assert.deepEqual(gist(nodes.replyTo(request)), error(MaelstromError.Crash))
     assert.deepEqual(gist(nodes.replyTo(lonely)), error(MaelstromError.TemporarilyUnavailable))
@@ -190,7 +190,7 @@ describe('three nodes', () => {
       if (body.type === 'forward') forwarded.push(dest)
       return src !== leader && dest !== leader
     }
-    const request = nodes.ask(follower, write('x', 1))
+    const request = nodes.sendRequest(follower, write('x', 1))
     await nodes.clock.advance(5000)
     assert.notEqual(nodes.leader, leader)
     assert.equal(nodes.replyTo(request), undefined)
@@ -204,7 +204,7 @@ describe('three nodes', () => {
     const { leader, follower } = await nodes.start()
     await nodes.reply(leader, write('x', 1))
     nodes.passes = ({ src, dest }) => src !== leader && dest !== leader
-    const request = nodes.ask(follower, read('x'))
+    const request = nodes.sendRequest(follower, read('x'))
     await nodes.clock.advance(4 * ELECTION_MS)
     assert.deepEqual(gist(nodes.replyTo(request)), { type: 'read_ok', value: 1 })
   })
@@ -216,7 +216,7 @@ describe('three nodes', () => {
     await nodes.reply(leader, write('x', 1))
     nodes.restart(follower)
     nodes.passes = ({ src, dest }) => src !== other && dest !== other
-    const request = nodes.ask(leader, write('x', 2))
+    const request = nodes.sendRequest(leader, write('x', 2))
     await nodes.clock.advance(4 * ELECTION_MS)
     assert.deepEqual(gist(nodes.replyTo(request)), error(MaelstromError.Crash))
   })
@@ -226,9 +226,9 @@ describe('three nodes', () => {
     const { leader, follower } = await nodes.start()
     nodes.passes = () => false
     const requests = [
-      [nodes.ask(leader, write('x', 1)), MaelstromError.Crash],
-      [nodes.ask(follower, write('x', 2)), MaelstromError.Timeout],
-      [nodes.ask(follower, read('x')), MaelstromError.TemporarilyUnavailable],
+      [nodes.sendRequest(leader, write('x', 1)), MaelstromError.Crash],
+      [nodes.sendRequest(follower, write('x', 2)), MaelstromError.Timeout],
+      [nodes.sendRequest(follower, read('x')), MaelstromError.TemporarilyUnavailable],
     ] as const
     const stopped = Promise.all([leader, follower].map((id) => nodes.nodes.get(id)!.stop()))
     await nodes.clock.advance(0)

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { Places } from '../../../campaigns/mutants/places.ts'
+import { SourceLocator } from '../../../campaigns/mutants/places.ts'
 import { MUTANTS } from '../../../campaigns/mutants/table.ts'
 
 /** Bugs that the table must always include. */
@@ -47,7 +47,7 @@ const CLASSICS: Readonly<Record<string, string>> = {
   'a snapshot that revives an old member': 'snapshot-revives-old-member',
 }
 
-const places = new Places(fileURLToPath(new URL('../../..', import.meta.url)))
+const places = new SourceLocator(fileURLToPath(new URL('../../..', import.meta.url)))
 
 describe("the mutant table", () => {
   it("includes every classic bug, and has unique names", () => {
@@ -92,11 +92,11 @@ describe('docs/testing.md', () => {
 describe('an edit', () => {
   const root = temporaryFolder()
 
-  const source = (files: Readonly<Record<string, string>>): Places => {
+  const source = (files: Readonly<Record<string, string>>): SourceLocator => {
     rmSync(join(root, 'src'), { recursive: true, force: true })
     mkdirSync(join(root, 'src'))
     for (const [name, text] of Object.entries(files)) writeFileSync(join(root, 'src', name), text)
-    return new Places(root)
+    return new SourceLocator(root)
   }
   const edit = { file: 'src/a.ts', find: 'if (old(term)) return\n', replace: 'if (!old(term)) return\n' }
 

@@ -13,8 +13,8 @@ import { Invariants } from '../../../campaigns/sim/invariants.ts'
 import { Ledger } from '../../../campaigns/sim/ledger.ts'
 import type { StoredChange } from '../../../campaigns/sim/stored.ts'
 import { problemOf } from '../../../campaigns/sim/verdict.ts'
-import type { Recorded } from '../../../campaigns/sim/workload/client.ts'
-import type { Asked } from '../../../campaigns/sim/workload/operation.ts'
+import type { RecordedOp } from '../../../campaigns/sim/workload/client.ts'
+import type { ClientRequest } from '../../../campaigns/sim/workload/operation.ts'
 
 const TICKS: readonly Input[] = [{ type: 'tick' }]
 
@@ -214,7 +214,7 @@ describe("the invariants detect", () => {
 
 describe("the ledger detects", () => {
   const START = { revision: 1, compacted: 0, promised: [] }
-  const put = (key: string, value: string): Asked => ({ type: 'put', key, value })
+  const put = (key: string, value: string): ClientRequest => ({ type: 'put', key, value })
 
   function entryOf(index: number, sequence: number, key: string, value: string, session = 7): LogEntry {
     const operation = { type: 'put', key: Buffer.from(key), value: Buffer.from(value) } as const
@@ -231,7 +231,7 @@ describe("the ledger detects", () => {
 
   it("a missing acknowledged write", () => {
     const { ledger: books, broken } = ledger()
-    books.answered(put('k', 'v'), { revision: 2 }, START)
+    books.responded(put('k', 'v'), { revision: 2 }, START)
     assert.deepEqual(broken, ['acknowledged writes'])
   })
 
@@ -253,11 +253,11 @@ describe("the ledger detects", () => {
 
   it("a read that misses an acknowledged but unapplied fast write", () => {
     const { ledger: books, broken } = ledger()
-    books.counted(put('k', 'v'), START)
+    books.fastWriteAcknowledged(put('k', 'v'), START)
     const nothing = { revision: 1, entries: [undefined] }
-    books.answered({ type: 'get', keys: ['other'], stale: false }, nothing, books.now)
+    books.responded({ type: 'get', keys: ['other'], stale: false }, nothing, books.now)
     assert.deepEqual(broken, [])
-    books.answered({ type: 'get', keys: ['k'], stale: false }, nothing, books.now)
+    books.responded({ type: 'get', keys: ['k'], stale: false }, nothing, books.now)
     assert.deepEqual(broken, ['real-time order'])
   })
 
@@ -271,14 +271,14 @@ describe("the ledger detects", () => {
   it("a stale read", () => {
     const { ledger: books, broken } = ledger()
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
-    books.answered(put('k', 'v'), { revision: 2 }, START)
-    books.answered(
+    books.responded(put('k', 'v'), { revision: 2 }, START)
+    books.responded(
       { type: 'get', keys: ['k'], stale: true },
       { revision: 1, entries: [undefined] },
       books.now,
     )
     assert.deepEqual(broken, [])
-    books.answered(
+    books.responded(
       { type: 'get', keys: ['k'], stale: false },
       { revision: 1, entries: [undefined] },
       books.now,
@@ -290,7 +290,7 @@ describe("the ledger detects", () => {
     const { ledger: books, broken } = ledger()
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
     const seen = { value: 'w', createRevision: 2, modRevision: 2, version: 1 }
-    books.answered({ type: 'get', keys: ['k'], stale: false }, { revision: 2, entries: [seen] }, START)
+    books.responded({ type: 'get', keys: ['k'], stale: false }, { revision: 2, entries: [seen] }, START)
     assert.deepEqual(broken, ['acknowledged writes'])
   })
 
@@ -301,7 +301,7 @@ describe("the ledger detects", () => {
       modRevision,
       version: modRevision - 1,
     })
-    const at = (revision: number): Asked => ({ type: 'get', keys: ['k'], stale: false, revision })
+    const at = (revision: number): ClientRequest => ({ type: 'get', keys: ['k'], stale: false, revision })
 
     function written() {
       const books = ledger()
@@ -315,8 +315,8 @@ describe("the ledger detects", () => {
 
     it("nothing when the read is correct", () => {
       const { ledger: books, broken } = written()
-      books.answered(at(3), { revision: 3, entries: [entry('b', 3)] }, books.now)
-      books.answered(at(2), { revision: 2, entries: [entry('a', 2)] }, START)
+      books.responded(at(3), { revision: 3, entries: [entry('b', 3)] }, books.now)
+      books.responded(at(2), { revision: 2, entries: [entry('a', 2)] }, START)
       books.refused(at(2), 'COMPACTED')
       assert.deepEqual(broken, [])
     })
@@ -328,14 +328,14 @@ describe("the ledger detects", () => {
         { revision: 4, entries: [entry('c', 4)] },
       ]) {
         const { ledger: books, broken } = written()
-        books.answered(at(3), answer, books.now)
+        books.responded(at(3), answer, books.now)
         assert.deepEqual(broken, ['history'], JSON.stringify(answer))
       }
     })
 
     it("a compacted revision that is served, and an uncompacted one that is refused", () => {
       const { ledger: books, broken } = written()
-      books.answered(at(2), { revision: 2, entries: [entry('a', 2)] }, books.now)
+      books.responded(at(2), { revision: 2, entries: [entry('a', 2)] }, books.now)
       books.refused(at(3), 'COMPACTED')
       books.refused(at(3), 'INVALID_ARGUMENT')
       assert.deepEqual(broken, ['history', 'history', 'history'])
@@ -386,29 +386,29 @@ describe("the ledger detects", () => {
 })
 
 describe('the verdict', () => {
-  const written: Recorded = {
+  const written: RecordedOp = {
     process: 'c1',
-    asked: { type: 'put', key: 'k', value: 'v' },
-    outcome: { type: 'ok', answer: { revision: 1 } },
-    began: 1,
+    request: { type: 'put', key: 'k', value: 'v' },
+    outcome: { type: 'ok', response: { revision: 1 } },
+    startedAt: 1,
     ended: 2,
   }
-  const read: Recorded = {
+  const read: RecordedOp = {
     process: 'c2',
-    asked: { type: 'get', keys: ['k'], stale: false },
-    outcome: { type: 'ok', answer: { revision: 0, entries: [undefined] } },
-    began: 3,
+    request: { type: 'get', keys: ['k'], stale: false },
+    outcome: { type: 'ok', response: { revision: 0, entries: [undefined] } },
+    startedAt: 3,
     ended: 4,
   }
 
   it("rejects a read that misses an acknowledged write, unless it is a stale read", () => {
     assert.match(problemOf([written, read])!, /not linearizable|violation/i)
-    const stale: Recorded = { ...read, asked: { type: 'get', keys: ['k'], stale: true } }
+    const stale: RecordedOp = { ...read, request: { type: 'get', keys: ['k'], stale: true } }
     assert.equal(problemOf([written, stale]), undefined)
   })
 
   it("allows a write with an unknown outcome to be applied or not", () => {
-    const unknown: Recorded = {
+    const unknown: RecordedOp = {
       ...written,
       outcome: { type: 'unknown', code: 'OUTCOME_UNKNOWN', message: '' },
     }

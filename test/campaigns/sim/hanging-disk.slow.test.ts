@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Calm } from '../../../campaigns/sim/calm.ts'
-import { Dice } from '../../../campaigns/sim/engine/dice.ts'
+import { CalmCluster } from '../../../campaigns/sim/calm.ts'
+import { Rng } from '../../../campaigns/sim/engine/dice.ts'
 import type { DiskImage } from '../../../campaigns/sim/engine/disk.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 
@@ -12,22 +12,22 @@ describe('a leader whose disk hangs', () => {
   it("is replaced within a few election timeouts, and clients are served", () =>
     outsidePromises(() => {
       for (const seed of [2]) {
-        const calm = Calm.underLoad(seed, 3)
+        const calm = CalmCluster.underLoad(seed, 3)
         const { world } = calm
-        calm.pass(4000)
+        calm.advance(4000)
         const old = world.leader
         assert.ok(old !== undefined)
-        world.node(old).disk.temper.hangs = true
+        world.node(old).disk.behavior.hangs = true
         // Two timeouts until it gives up, two until the others notice, one for the election, and a few more for a
         // split vote.
-        calm.pass(10 * world.plan.electionMs)
+        calm.advance(10 * world.plan.electionMs)
         assert.notEqual(world.leader, old, `seed ${seed}`)
         const from = world.history.length
-        calm.pass(3000)
+        calm.advance(3000)
         assert.ok(calm.outcomesSince(from).includes('ok'), `seed ${seed}: nobody is served`)
         const next = world.leader
-        world.node(old).disk.temper.hangs = false
-        calm.pass(2500)
+        world.node(old).disk.behavior.hangs = false
+        calm.advance(2500)
         assert.equal(world.leader, next, `seed ${seed}: its return disturbs the new leader`)
       }
     }))
@@ -36,40 +36,40 @@ describe('a leader whose disk hangs', () => {
 describe('a leader that is low on disk space', () => {
   it("refuses writes with a definite error, and accepts them again once there is space", () =>
     outsidePromises(() => {
-      const calm = Calm.underLoad(4, 3)
+      const calm = CalmCluster.underLoad(4, 3)
       const { world } = calm
-      calm.pass(4000)
-      for (const node of world.nodes) node.disk.temper.freeBytes = 100 * MiB
-      calm.pass(2500)
+      calm.advance(4000)
+      for (const node of world.nodes) node.disk.behavior.freeBytes = 100 * MiB
+      calm.advance(2500)
       const from = world.history.length
-      calm.pass(4000)
+      calm.advance(4000)
       const during = world.history.slice(from)
-      const puts = during.filter(({ asked }) => asked.type === 'put' || asked.type === 'cas')
+      const puts = during.filter(({ request }) => request.type === 'put' || request.type === 'cas')
       assert.ok(puts.length > 0)
       // Followers may hold a copy of each client's first fast write. Once that is refused, the client sends no more
       // fast writes.
       const uncertain = new Set<string>()
-      for (const { process, asked, outcome } of puts) {
+      for (const { process, request, outcome } of puts) {
         const client = process.split('.')[0]!
-        const isFirst = 'fast' in asked && asked.fast === true && !uncertain.has(client)
+        const isFirst = 'fast' in request && request.fast === true && !uncertain.has(client)
         if (isFirst && outcome.type === 'unknown') uncertain.add(client)
         else assert.equal(outcome.type === 'failed' && outcome.code, 'RESOURCE_EXHAUSTED')
       }
-      const others = during.filter(({ asked }) => asked.type === 'get' || asked.type === 'delete')
+      const others = during.filter(({ request }) => request.type === 'get' || request.type === 'delete')
       const served = others.filter(({ outcome }) => outcome.type === 'ok')
-      assert.ok(served.some(({ asked }) => asked.type === 'get'))
-      assert.ok(served.some(({ asked }) => asked.type === 'delete'))
+      assert.ok(served.some(({ request }) => request.type === 'get'))
+      assert.ok(served.some(({ request }) => request.type === 'delete'))
       for (const { outcome } of others) {
         assert.notEqual(outcome.type !== 'ok' && outcome.code, 'RESOURCE_EXHAUSTED')
       }
-      for (const node of world.nodes) node.disk.temper.freeBytes = 1000 * MiB
-      calm.pass(3000)
+      for (const node of world.nodes) node.disk.behavior.freeBytes = 1000 * MiB
+      calm.advance(3000)
       const after = world.history.length
-      calm.pass(3000)
+      calm.advance(3000)
       assert.ok(
         world.history
           .slice(after)
-          .some(({ asked, outcome }) => asked.type === 'put' && outcome.type === 'ok'),
+          .some(({ request, outcome }) => request.type === 'put' && outcome.type === 'ok'),
       )
     }))
 })
@@ -78,10 +78,10 @@ describe("a node whose disk is rolled back", () => {
   it("does not participate if a running peer knows of its newer state, and no acknowledged write is lost", () =>
     outsidePromises(() => {
       for (const seed of [4, 6, 16, 36]) {
-        const calm = Calm.underLoad(seed, 3)
+        const calm = CalmCluster.underLoad(seed, 3)
         const { world } = calm
-        const dice = Dice.of(seed, 'older copies')
-        calm.pass(dice.between(1500, 4000))
+        const dice = Rng.of(seed, 'older copies')
+        calm.advance(dice.between(1500, 4000))
         const [node, ignorant] = dice.shuffled(world.nodes)
         const copy = node!.disk.image()
         // The node that was down while the copied node advanced cannot tell that the copy is old.
@@ -90,15 +90,15 @@ describe("a node whose disk is rolled back", () => {
           node!.crash(dice.chance(0.5))
           node!.start()
         }
-        calm.pass(dice.between(1000, 4000))
+        calm.advance(dice.between(1000, 4000))
         node!.crash(dice.chance(0.5))
-        calm.pass(dice.between(0, 500))
+        calm.advance(dice.between(0, 500))
         ignorant!.start()
         const from = world.history.length
         node!.startOnOlderCopy(copy)
-        calm.pass(4 * world.plan.electionMs + 2000)
+        calm.advance(4 * world.plan.electionMs + 2000)
         assert.equal(node!.onOlderCopy, false, `seed ${seed}: it was not noticed`)
-        calm.pass(3000)
+        calm.advance(3000)
         assert.ok(calm.outcomesSince(from).includes('ok'), `seed ${seed}: nobody is served`)
       }
     }))
@@ -108,20 +108,20 @@ describe('two of three nodes that lose their disks', () => {
   it("do not form a new cluster without the third node's data", () =>
     outsidePromises(() => {
       for (const thirdRuns of [true, false]) {
-        const calm = new Calm(1, 3)
+        const calm = new CalmCluster(1, 3)
         const { world } = calm
         const empty = EMPTY_DISK
-        calm.done(calm.client('a').put('a', '1'))
+        calm.waitFor(calm.client('a').put('a', '1'))
         const [one, two, three] = world.nodes
         one!.crash(false)
         two!.crash(false)
         if (!thirdRuns) three!.crash(false)
         // Messages they sent earlier must not be attributed to the empty disks.
-        calm.pass(20 * world.plan.latencyMs)
+        calm.advance(20 * world.plan.latencyMs)
         for (const node of [one!, two!]) node.startOnOlderCopy(empty)
-        calm.pass(10 * world.plan.electionMs)
+        calm.advance(10 * world.plan.electionMs)
         three!.start()
-        calm.pass(10 * world.plan.electionMs)
+        calm.advance(10 * world.plan.electionMs)
         assert.equal(world.leader, undefined)
         assert.deepEqual(
           [one!, two!].map(({ replica }) => replica!.view().term),

@@ -3,18 +3,18 @@ import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { AbortedError } from '../../../src/errors.ts'
 import { Outcome } from '../../support/manual-clock.ts'
-import { Calm } from '../../../campaigns/sim/calm.ts'
+import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { type Grant, WatchedLock } from '../../../campaigns/sim/locks/watched-lock.ts'
 import { DEFAULT_PLAN, planOf } from '../../../campaigns/sim/plan.ts'
 import { run } from '../../../campaigns/sim/run.ts'
 
 describe('a lock', () => {
-  const inCalm = (test: (calm: Calm) => void) => () =>
+  const inCalm = (test: (calm: CalmCluster) => void) => () =>
     outsidePromises(() => {
-      const calm = new Calm(1, 1)
+      const calm = new CalmCluster(1, 1)
       // There is a leader by then.
-      calm.pass(1000)
+      calm.advance(1000)
       test(calm)
     })
 
@@ -26,25 +26,25 @@ describe('a lock', () => {
         BalsaClient,
         BalsaClient,
       ]
-      const first = calm.done(one.lock('work'))
+      const first = calm.waitFor(one.lock('work'))
       const patience = new AbortController()
       const second = new Outcome(two.lock('work', { signal: patience.signal }))
-      calm.pass(100)
+      calm.advance(100)
       const third = new Outcome(three.lock('work'))
-      calm.pass(100)
+      calm.advance(100)
       patience.abort()
-      calm.pass(1000)
+      calm.advance(1000)
       assert.ok(second.error instanceof AbortedError)
       assert.equal(third.settled, false)
-      assert.equal(calm.done(one.count({ prefix: 'work/' })), 2, 'who gives up leaves no place behind')
-      calm.done(first.release())
+      assert.equal(calm.waitFor(one.count({ prefix: 'work/' })), 2, 'who gives up leaves no place behind')
+      calm.waitFor(first.release())
       assert.ok(first.signal.aborted)
-      calm.pass(100)
+      calm.advance(100)
       const { key, token, signal } = third.value!
       assert.ok(token > first.token)
-      assert.equal(calm.done(one.get(key))?.createRevision, token)
-      calm.done(first.release())
-      calm.pass(1000)
+      assert.equal(calm.waitFor(one.get(key))?.createRevision, token)
+      calm.waitFor(first.release())
+      calm.advance(1000)
       assert.equal(signal.aborted, false, 'to release it once more takes it from nobody')
     }),
   )
@@ -54,13 +54,13 @@ describe('a lock', () => {
     inCalm((calm) => {
       const [one, two] = [calm.client('a'), calm.client('b')]
       for (let ms = 0; ms < 40; ms++) {
-        const first = calm.done(one.lock('work'))
+        const first = calm.waitFor(one.lock('work'))
         const second = new Outcome(two.lock('work'))
-        calm.pass(ms)
+        calm.advance(ms)
         void first.release()
-        calm.pass(200)
+        calm.advance(200)
         assert.ok(second.value, `the holder left after ${ms} ms`)
-        calm.done(second.value.release())
+        calm.waitFor(second.value.release())
       }
     }),
   )
@@ -70,7 +70,7 @@ describe('a lock', () => {
     inCalm((calm) => {
       const asked = ['a', 'b', 'c'].map((name) => new Outcome(calm.client(name).lock('work')))
       for (let turn = 1; turn <= 3; turn++) {
-        calm.pass(200)
+        calm.advance(200)
         const [holder, ...others] = asked.filter(({ value }) => value !== undefined && !value.signal.aborted)
         assert.ok(holder !== undefined && others.length === 0, `${others.length} others in turn ${turn}`)
         void holder.value!.release()
@@ -86,23 +86,23 @@ describe('a lock', () => {
         BalsaClient,
         BalsaClient,
       ]
-      const first = calm.done(one.lock('work'))
+      const first = calm.waitFor(one.lock('work'))
       const second = new Outcome(two.lock('work'))
-      calm.pass(100)
+      calm.advance(100)
       const { network } = calm.world
       for (const name of ['a', 'b']) {
         network.block(name, 'n1')
         network.reset(name, 'n1')
       }
-      calm.done(other.put('x', '1'))
-      const { revision } = calm.done(other.put('x', '2'))
-      calm.done(other.compact(revision))
+      calm.waitFor(other.put('x', '1'))
+      const { revision } = calm.waitFor(other.put('x', '2'))
+      calm.waitFor(other.compact(revision))
       for (const name of ['a', 'b']) network.unblock(name, 'n1')
-      calm.pass(20_000)
+      calm.advance(20_000)
       assert.equal(first.signal.aborted, false)
       assert.equal(second.settled, false, String(second.error))
-      calm.done(first.release())
-      calm.pass(100)
+      calm.waitFor(first.release())
+      calm.advance(100)
       assert.ok(second.value)
     }),
   )
@@ -111,12 +111,12 @@ describe('a lock', () => {
     "is one of several that a client may hold, and is lost if its key is deleted",
     inCalm((calm) => {
       const client = calm.client('a')
-      const [one, other] = [calm.done(client.lock('one')), calm.done(client.lock('other'))]
-      calm.done(one.release())
-      calm.pass(1000)
+      const [one, other] = [calm.waitFor(client.lock('one')), calm.waitFor(client.lock('other'))]
+      calm.waitFor(one.release())
+      calm.advance(1000)
       assert.equal(other.signal.aborted, false)
-      calm.done(client.delete(other.key))
-      calm.pass(100)
+      calm.waitFor(client.delete(other.key))
+      calm.advance(100)
       assert.ok(other.signal.aborted)
     }),
   )
@@ -154,15 +154,15 @@ describe("the lock rules detect", () => {
     change(lock, 'work/3', 3, '')
     const first = grant(2, { signal })
     lock.granted(first)
-    lock.writeOutside(first)
+    lock.writeExternal(first)
     change(lock, lock.guarded, 4, '2')
     signal.aborted = true
     change(lock, 'work/2', 5)
     lock.deposed(first)
     lock.granted(grant(3))
-    lock.writeOutside(grant(3))
-    lock.writeOutside(first)
-    lock.answered(first, false)
+    lock.writeExternal(grant(3))
+    lock.writeExternal(first)
+    lock.writeCompleted(first, false)
     change(lock, lock.guarded, 6, '3')
     assert.deepEqual(broken, [])
   })
@@ -212,15 +212,15 @@ describe("the lock rules detect", () => {
         /a write by t2 .* was refused/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
-          lock.answered(grant(2), false)
+          lock.writeCompleted(grant(2), false)
         },
       ],
       [
         'a token that is lower than that of a former holder',
         /t2 .* was rejected by the external store, which has seen token 3/,
         ({ lock, grant }) => {
-          lock.writeOutside(grant(3, { signal: aborted }))
-          lock.writeOutside(grant(2))
+          lock.writeExternal(grant(3, { signal: aborted }))
+          lock.writeExternal(grant(2))
         },
       ],
       [

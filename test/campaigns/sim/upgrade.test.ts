@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
-import { Calm } from '../../../campaigns/sim/calm.ts'
+import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 
@@ -9,7 +9,7 @@ describe('a rolling upgrade', () => {
   // The simulator fails if a node on the older release has to apply an entry from the newer one.
   it("raises the feature level once every node supports it, and only then changes membership", () =>
     outsidePromises(() => {
-      const calm = new Calm(1, 3, ['n2', 'n3'])
+      const calm = new CalmCluster(1, 3, ['n2', 'n3'])
       const { world } = calm
       const client = calm.client('a')
       const levels = () => world.nodes.map(({ replica }) => replica?.view().featureLevel)
@@ -20,29 +20,29 @@ describe('a rolling upgrade', () => {
         const changes = [{ ...change, incarnation: 0, featureLevel: 0 }]
         return (await memberChanges.change({ changes, force: true }))?.message
       }
-      calm.done(client.put('x', '1'))
-      calm.pass(5000)
-      assert.match(calm.done(demote())!, /older release .* runs on n/)
+      calm.waitFor(client.put('x', '1'))
+      calm.advance(5000)
+      assert.match(calm.waitFor(demote())!, /older release .* runs on n/)
       world.node('n2').upgrade()
-      calm.pass(5000)
+      calm.advance(5000)
       assert.deepEqual(levels(), [0, 0, 0])
-      assert.match(calm.done(demote())!, /n3 runs an older release /)
-      const { revision } = calm.done(client.put('x', '2'))
+      assert.match(calm.waitFor(demote())!, /n3 runs an older release /)
+      const { revision } = calm.waitFor(client.put('x', '2'))
       world.node('n3').upgrade()
-      calm.pass(5000)
+      calm.advance(5000)
       assert.deepEqual(levels(), [NEWEST_LEVEL, NEWEST_LEVEL, NEWEST_LEVEL])
-      assert.equal(calm.done(client.put('x', '3')).revision, revision + 1, 'the level takes no revision')
-      assert.equal(calm.done(demote()), undefined)
-      calm.pass(1000)
+      assert.equal(calm.waitFor(client.put('x', '3')).revision, revision + 1, 'the level takes no revision')
+      assert.equal(calm.waitFor(demote()), undefined)
+      calm.advance(1000)
     }))
 
   it("terminates: an idle cluster writes one entry for the feature level", () =>
     outsidePromises(() => {
-      const calm = new Calm(1, 3)
-      calm.pass(1500)
+      const calm = new CalmCluster(1, 3)
+      calm.advance(1500)
       const { replica } = calm.world.node('n1')
       const { featureLevel, lastIndex } = replica!.view()
-      calm.pass(500)
+      calm.advance(500)
       assert.deepEqual([featureLevel, replica!.view().lastIndex - lastIndex], [NEWEST_LEVEL, 0])
     }))
 })

@@ -12,7 +12,7 @@ export function op<Input, Output>(
 }
 
 /** A seeded pseudorandom number generator (mulberry32). */
-export class Chance {
+export class Rng {
   #state: number
 
   constructor(seed: number) {

@@ -2,14 +2,14 @@ import type { AppendInput, AppendOutput } from '../../../src/tools/check/models/
 import type { KvInput, KvOutput } from '../../../src/tools/check/models/kv.ts'
 import type { RegisterInput, RegisterOutput } from '../../../src/tools/check/models/register.ts'
 import type { Operation } from '../../../src/tools/check/types.ts'
-import type { Chance } from './builder.ts'
+import type { Rng } from './builder.ts'
 import type { Machine } from './oracle.ts'
 
 /** How to generate random inputs, and how to corrupt an output. */
 export interface Workload<State, Input, Output> {
   readonly machine: Machine<State, Input, Output>
-  ask(chance: Chance): Input
-  spoil(chance: Chance, input: Input, output: Output): Output
+  ask(chance: Rng): Input
+  spoil(chance: Rng, input: Input, output: Output): Output
 }
 
 /**
@@ -17,9 +17,9 @@ export interface Workload<State, Input, Output> {
  * return.
  * @param unknown the fraction of outcomes that are unknown; two thirds of those take effect
  */
-export function really<State, Input, Output>(
+export function linearizableHistory<State, Input, Output>(
   workload: Workload<State, Input, Output>,
-  chance: Chance,
+  chance: Rng,
   count: number,
   clients: number,
   unknown = 0.15,
@@ -53,9 +53,9 @@ export function really<State, Input, Output>(
 }
 
 /** The history with one output changed, if there is one to change. */
-export function spoiled<State, Input, Output>(
+export function corrupted<State, Input, Output>(
   workload: Workload<State, Input, Output>,
-  chance: Chance,
+  chance: Rng,
   history: readonly Operation<Input, Output>[],
 ): Operation<Input, Output>[] {
   const target = chance.pick(history)
@@ -69,7 +69,7 @@ export function spoiled<State, Input, Output>(
 export function registerWorkload(
   machine: Workload<unknown, RegisterInput, RegisterOutput>['machine'],
 ): Workload<unknown, RegisterInput, RegisterOutput> {
-  const value = (chance: Chance): number => chance.below(3)
+  const value = (chance: Rng): number => chance.below(3)
   return {
     machine,
     ask(chance) {
@@ -106,7 +106,7 @@ export function appendWorkload(
 export function kvWorkload(
   machine: Workload<unknown, KvInput, KvOutput>['machine'],
 ): Workload<unknown, KvInput, KvOutput> {
-  const value = (chance: Chance): string => chance.pick(['a', 'b', 'c'])
+  const value = (chance: Rng): string => chance.pick(['a', 'b', 'c'])
   return {
     machine,
     ask(chance) {

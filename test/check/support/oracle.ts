@@ -17,7 +17,7 @@ export interface Machine<State, Input, Output> {
    * Every state and output that an operation can produce. Given the observed output, it may omit results that do not
    * match.
    */
-  run(state: State, input: Input, told: Output | undefined): readonly { state: State; output: Output }[]
+  run(state: State, input: Input, observed: Output | undefined): readonly { state: State; output: Output }[]
 }
 
 export const registerMachine: Machine<RegisterValue, RegisterInput, RegisterOutput> = {
@@ -50,10 +50,10 @@ interface Store {
 export function kvMachine(others: number): Machine<Store, KvInput, KvOutput> {
   return {
     initial: { revision: 0, entry: null },
-    run(state, input, told) {
+    run(state, input, observed) {
       const results: { state: Store; output: KvOutput }[] = []
-      const last = told?.revision ?? state.revision + others
-      const first = Math.max(state.revision, told?.revision === undefined ? 0 : told.revision - 1)
+      const last = observed?.revision ?? state.revision + others
+      const first = Math.max(state.revision, observed?.revision === undefined ? 0 : observed.revision - 1)
       // Other clients have advanced the store to this revision.
       for (let revision = first; revision <= last; revision++) {
         results.push(runOnce({ ...state, revision }, input))

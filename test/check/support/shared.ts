@@ -6,22 +6,22 @@ import type { RegisterInput, RegisterOutput } from '../../../src/tools/check/mod
 import type { Operation } from '../../../src/tools/check/types.ts'
 
 const SHARED = process.env.BALSA_SHARED ?? fileURLToPath(new URL('../../../../shared', import.meta.url))
-const FOLDER = join(SHARED, 'data', 'linearizability')
+const DIR = join(SHARED, 'data', 'linearizability')
 
 /** Why the tests on recorded histories cannot run, or false. */
-export const absent: string | false = existsSync(FOLDER)
+export const absent: string | false = existsSync(DIR)
   ? false
-  : `there are no recorded histories in ${FOLDER}: set BALSA_SHARED to the folder that has data/linearizability`
+  : `there are no recorded histories in ${DIR}: set BALSA_SHARED to the folder that has data/linearizability`
 
 /** The names of the histories in a directory. */
-export function recorded(folder: string, ending: string): string[] {
-  return readdirSync(join(FOLDER, folder))
-    .filter((name) => name.endsWith(ending))
+export function recorded(dir: string, suffix: string): string[] {
+  return readdirSync(join(DIR, dir))
+    .filter((name) => name.endsWith(suffix))
     .sort()
 }
 
-export function readRecorded(folder: string, name: string): string {
-  return readFileSync(join(FOLDER, folder, name), 'utf8')
+export function readRecorded(dir: string, name: string): string {
+  return readFileSync(join(DIR, dir, name), 'utf8')
 }
 
 const DONE = Object.freeze({})

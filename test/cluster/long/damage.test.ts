@@ -112,7 +112,7 @@ describe('a node with damaged data', () => {
     )
     const state = stateOf(node)
     const file = flip(node, state, /\.ldb$/)
-    await toStop(cluster, node)
+    await waitForExit(cluster, node)
     assert.deepEqual(await node.ended, { code: 4, signal: null })
     assert.match(node.log, /scrubbing found damage/)
     assert.ok(node.log.includes(file), node.log)
@@ -128,7 +128,7 @@ describe('a node with damaged data', () => {
     await node.stop()
     await forge(node, 'key 1', 'not what was written')
     node.start()
-    await toStop(cluster, node)
+    await waitForExit(cluster, node)
     assert.deepEqual(await node.ended, { code: 4, signal: null })
     assert.match(node.log, /a majority disagrees with it/)
     const second = await balsa(...recover, '--rebuild', '--yes')
@@ -139,7 +139,7 @@ describe('a node with damaged data', () => {
 })
 
 /** Waits until the node stops on its own, and reports the nodes' logs if it does not. */
-async function toStop(cluster: TestCluster, node: TestNode): Promise<void> {
+async function waitForExit(cluster: TestCluster, node: TestNode): Promise<void> {
   await cluster.until(`${node.id} to stop`, () => (node.running ? undefined : true))
 }
 

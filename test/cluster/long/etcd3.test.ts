@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Etcd3 } from 'etcd3'
 import { TestCluster } from '../../support/cluster.ts'
-import { letGo } from '../support/etcd3.ts'
+import { releaseTimers } from '../support/etcd3.ts'
 
 describe("the npm etcd client", () => {
   it('keeps its keys, its watch, its lease and its lock while the leader is killed', async () => {
@@ -55,7 +55,7 @@ describe("the npm etcd client", () => {
       await lease.revoke()
       assert.equal(await etcd.get('service').string(), null)
     } finally {
-      letGo()
+      releaseTimers()
       etcd.close()
     }
   })

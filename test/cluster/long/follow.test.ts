@@ -203,7 +203,7 @@ describe('a standby', { timeout: 240_000 }, () => {
   })
 
   it('logs in to a source with TLS, as a user who may only read the prefix', async () => {
-    const { flags, authority, folder } = await ClusterCertificates.create()
+    const { flags, authority, dir } = await ClusterCertificates.create()
     await using source = await TestCluster.start({ nodes: 1, flags, tls: { ca: authority.ca } })
     const there = source.client()
     const last = await there.put('a/secret', 'x', { ttlMs: 600_000 })
@@ -214,7 +214,7 @@ describe('a standby', { timeout: 240_000 }, () => {
     await there.changeRights({ action: 'grantPermission', role: 'reader', range: PREFIX, read: true })
     await there.changeRights({ action: 'grantRole', user: 'west', role: 'reader' })
     await there.changeRights({ action: 'enable' })
-    const file = join(folder, 'password')
+    const file = join(dir, 'password')
     await writeFile(file, 'wrong\n')
     await using standby = await startStandby(1, {
       '--follow-tls-ca': flags['--tls-ca']!,

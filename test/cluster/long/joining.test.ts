@@ -5,7 +5,7 @@ import type { BalsaClient } from '../../../src/index.ts'
 import { TestCluster } from '../../support/cluster.ts'
 
 /** The members by role, such as `n1 n2 n3 (n4)` with n4 as a learner. */
-async function told(client: BalsaClient): Promise<string> {
+async function memberSummary(client: BalsaClient): Promise<string> {
   const members = await client.members()
   return members.map(({ id, voter }) => (voter ? id : `(${id})`)).join(' ')
 }
@@ -17,7 +17,7 @@ describe("membership changes", () => {
     for (let i = 0; i < 100; i++) await client.put(`k${i}`, `v${i}`)
     const [host] = cluster.nodes
     const joined = await cluster.join('n4', host!)
-    await cluster.until('n4 to vote', async () => ((await told(client)) === 'n1 n2 n3 n4' ? true : undefined))
+    await cluster.until('n4 to vote', async () => ((await memberSummary(client)) === 'n1 n2 n3 n4' ? true : undefined))
     await cluster.converged()
     assert.equal((await cluster.client({ nodes: [joined] }).get('k99'))?.text(), 'v99')
 
@@ -51,6 +51,6 @@ describe("membership changes", () => {
       client.changeMembers([{ action: 'voter', id: victim!.id }]).catch(() => undefined),
     )
     await cluster.converged()
-    assert.equal(await told(client).then((words) => words.split(' ').sort().join(' ')), 'n1 n2 n3')
+    assert.equal(await memberSummary(client).then((words) => words.split(' ').sort().join(' ')), 'n1 n2 n3')
   })
 })

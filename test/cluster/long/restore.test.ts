@@ -6,7 +6,7 @@ import { Etcd3 } from 'etcd3'
 import { balsa } from '../../cli/support/balsa.ts'
 import { TestCluster } from '../../support/cluster.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { letGo } from '../support/etcd3.ts'
+import { releaseTimers } from '../support/etcd3.ts'
 
 /** Tracks a key as etcd clients do: lists, watches from there, and starts over when the watch fails. */
 class Follower {
@@ -66,7 +66,7 @@ describe('a cluster that is restored at the same addresses', () => {
       assert.equal(follower.failures.length, 1)
       await cluster.converged()
     } finally {
-      letGo()
+      releaseTimers()
       etcd.close()
     }
   })

@@ -28,7 +28,7 @@ class Program {
   watch: Watch
   readonly #client: BalsaClient
   readonly #done: Promise<unknown>
-  #isOver = false
+  #isStopped = false
 
   private constructor(client: BalsaClient, mirror: Mirror, lock: Lock) {
     this.#client = client
@@ -44,7 +44,7 @@ class Program {
   }
 
   async #watch(): Promise<void> {
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       try {
         for await (const { entry } of this.watch) this.watched.push(entry!.text())
       } catch (error) {
@@ -55,7 +55,7 @@ class Program {
   }
 
   async #write(): Promise<void> {
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       const put = this.#client.put(`writes/${this.writes.length + 1}`, '')
       this.writes.push(
         await put.then(
@@ -68,7 +68,7 @@ class Program {
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true
+    this.#isStopped = true
     await this.#client.close()
     await this.#done
   }

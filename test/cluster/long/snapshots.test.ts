@@ -9,7 +9,7 @@ const KiB = 1024
 const FLAGS = { '--checkpoint-interval-ms': '100', '--log-keep-bytes': '16KiB', '--log-tail-bytes': '16KiB' }
 
 const SENDING = /sending a snapshot to (n\d)/
-const IN_FORCE = /replaced the state with a snapshot/
+const INSTALLED = /replaced the state with a snapshot/
 
 /** Fills the store while `away` is down, until no log reaches back to its last entry. */
 async function leaveBehind(cluster: TestCluster, away: TestNode, keys: number): Promise<void> {
@@ -36,7 +36,7 @@ describe("a node that was down while the log was trimmed (§5)", () => {
     await leaveBehind(cluster, away!, 1000)
     const writer = new Writer(cluster.client({ timeoutMs: 20_000 }), { prefix: 'meanwhile', inFlight: 8 })
     away!.start()
-    await cluster.until('the snapshot', () => IN_FORCE.test(away!.log) || undefined)
+    await cluster.until('the snapshot', () => INSTALLED.test(away!.log) || undefined)
     await writer.more(100)
     await writer.stop()
     await cluster.converged()

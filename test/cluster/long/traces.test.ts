@@ -52,7 +52,7 @@ describe('traces', () => {
 
   async function sendOne(): Promise<void> {
     const tracer = (await start())!
-    tracer.begin('the last span', undefined)!.end(1, undefined, {})
+    tracer.startSpan('the last span', undefined)!.end(1, undefined, {})
     await tracer.close()
   }
 
@@ -182,10 +182,10 @@ describe('traces', () => {
     const tracer = (await start())!
     let now = Date.now()
     t.mock.method(Date, 'now', () => now)
-    assert.equal(Array.from({ length: 300 }, () => tracer.begin('a', undefined)).filter(Boolean).length, 50)
-    assert.ok(tracer.begin('a', { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` }))
+    assert.equal(Array.from({ length: 300 }, () => tracer.startSpan('a', undefined)).filter(Boolean).length, 50)
+    assert.ok(tracer.startSpan('a', { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` }))
     now += 1000
-    assert.ok(tracer.begin('a', undefined))
+    assert.ok(tracer.startSpan('a', undefined))
     await tracer.close()
   })
 

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import type { Surroundings } from '../../support/cluster.ts'
+import type { ProcessOptions } from '../../support/cluster.ts'
 
 /** The error that the kernel is made to return. */
 export type InjectedError = 'EIO' | 'ENOSPC'
@@ -17,7 +17,7 @@ export interface Injection {
 }
 
 /** Runs a node with a failing disk. Uses one pool thread, because strace counts calls per thread. */
-export function injected({ call, error, nth, paths = [], output = '/dev/null' }: Injection): Surroundings {
+export function injected({ call, error, nth, paths = [], output = '/dev/null' }: Injection): ProcessOptions {
   const inject = ['-e', `trace=${call}`, '-e', `inject=${call}:error=${error}:when=${nth}+`]
   const where = paths.flatMap((path) => ['-P', path])
   return {

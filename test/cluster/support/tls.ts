@@ -5,24 +5,24 @@ import { Authority, pathsOf, writeFiles } from '../../support/tls/authority.ts'
 
 /** A cluster's certificates, in their own directory. All nodes share one certificate, which names them all. */
 export class ClusterCertificates {
-  readonly folder: string
+  readonly dir: string
   readonly authority: Authority
 
-  private constructor(folder: string, authority: Authority) {
-    this.folder = folder
+  private constructor(dir: string, authority: Authority) {
+    this.dir = dir
     this.authority = authority
   }
 
   static async create(): Promise<ClusterCertificates> {
-    const folder = temporaryFolder()
-    const certificates = new ClusterCertificates(folder, await Authority.create())
+    const dir = temporaryFolder()
+    const certificates = new ClusterCertificates(dir, await Authority.create())
     await certificates.renew()
     return certificates
   }
 
   /** The flags of `serve` for TLS on both ports. */
   get flags(): Flags {
-    const files = pathsOf(this.folder, 'nodes')
+    const files = pathsOf(this.dir, 'nodes')
     return {
       ...{ '--tls-cert': files.cert, '--tls-key': files.key, '--tls-ca': files.ca },
       ...{ '--peer-tls-cert': files.cert, '--peer-tls-key': files.key, '--peer-tls-ca': files.ca },
@@ -37,7 +37,7 @@ export class ClusterCertificates {
   /** Writes a certificate, and returns the flags that make a node present it to its peers. */
   async write(name: string, names: readonly string[]): Promise<Flags> {
     const issued = await this.authority.issue(name, { names })
-    const { cert, key } = await writeFiles(this.folder, name, issued, this.authority.ca)
+    const { cert, key } = await writeFiles(this.dir, name, issued, this.authority.ca)
     return { '--peer-tls-cert': cert, '--peer-tls-key': key }
   }
 

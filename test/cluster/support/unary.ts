@@ -3,7 +3,7 @@ import { decodeErrorDetail, type ErrorDetail } from '../../../src/wire/error-det
 import { loadProtos } from '../../../src/wire/proto.ts'
 
 /** The result of a unary call: the response, or the gRPC status with Balsa's error detail, if any. */
-export type UnaryAnswer =
+export type UnaryResult =
   | { readonly response: Record<string, unknown> }
   | { readonly status: number; readonly detail: ErrorDetail | undefined }
 
@@ -15,7 +15,7 @@ export async function callUnary(
   method: string,
   request: object,
   options: { metadata?: Record<string, string>; timeoutMs?: number } = {},
-): Promise<UnaryAnswer> {
+): Promise<UnaryResult> {
   const service = packageDefinition['balsa.v1.Kv'] as unknown as Record<
     string,
     {

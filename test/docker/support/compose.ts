@@ -131,7 +131,7 @@ export class ComposeCluster {
   until(holds: (status: ClusterStatus) => boolean, what: string): Promise<ClusterStatus> {
     let status: ClusterStatus
     const ask = async () => holds((status = await this.status())) && status
-    return until(what, ask, { patienceMs: PATIENCE_MS, evidence: () => `; ${JSON.stringify(status)}` })
+    return until(what, ask, { timeoutMs: PATIENCE_MS, evidence: () => `; ${JSON.stringify(status)}` })
   }
 
   /** Resolves when all nodes hold the same state, that of the same last entry. */
@@ -154,7 +154,7 @@ export class ComposeCluster {
     let said = ''
     const ask = async () => pattern.test((said = await this.docker('logs', container))) && said
     return until(`${container} to log ${pattern}`, ask, {
-      patienceMs: PATIENCE_MS,
+      timeoutMs: PATIENCE_MS,
       evidence: () => `: ${said}`,
     })
   }

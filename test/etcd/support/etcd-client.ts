@@ -2,7 +2,7 @@ import { connect } from 'node:http2'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import { PROTOS } from '../../../src/wire/proto.ts'
 import { PlainClient } from '../../services/support/plain-client.ts'
-import { askByHttp2 } from '../../support/http2-requests.ts'
+import { http2Request } from '../../support/http2-requests.ts'
 
 /** etcd's API as programs in other languages see it: bytes are base64 here, as in JSON. */
 export const ETCD_PROTOS = loadSync(['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'], {
@@ -66,7 +66,7 @@ export function byJsonOverHttp2(address: string): Ask & Disposable {
   const session = connect(`http://${address}`)
   const ask: Ask = async (method, request) => {
     const asked = { ':method': 'POST', ':path': pathOf(method) }
-    const { body } = await askByHttp2(session, asked, JSON.stringify(request))
+    const { body } = await http2Request(session, asked, JSON.stringify(request))
     return JSON.parse(body.toString()) as object
   }
   return Object.assign(ask, { [Symbol.dispose]: () => session.destroy() })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { KeyQueue, Patient } from '../../../src/etcd/coordination/key-queue.ts'
+import { KeyQueue, BlockingCaller } from '../../../src/etcd/coordination/key-queue.ts'
 import type { EtcdNode } from '../../../src/etcd/node.ts'
 import { KeySpace } from '../../../src/kv/key-space.ts'
 import { findNeighbors, type QueueQuery } from '../../../src/wire/lock-queue.ts'
@@ -72,7 +72,7 @@ describe('a long queue', () => {
       return Promise.resolve(range === undefined ? { entries } : encodedRead(encoded(replica, range)))
     }
     const queue = new KeyQueue({ isCurrent: true, store: { read } } as unknown as EtcdNode, bytes('q'))
-    const caller = await Patient.of({}, { userOf: () => undefined })
+    const caller = await BlockingCaller.of({}, { userOf: () => undefined })
     const places = Array.from({ length: WAITERS }, (_, i) => {
       if (i % 100 === 0) for (let other = 0; other < 100; other++) replica.put('other', '')
       return join(replica, i + 1)

@@ -29,7 +29,7 @@ function run(steps: Iterable<void>): number {
 /** Sorts keys by the index's way and by Node's. */
 function checkSort(keys: readonly Buffer[]): number {
   const cells = new KeyCells()
-  const list = Uint32Array.from(keys, (each) => cells.make(each))
+  const list = Uint32Array.from(keys, (each) => cells.allocate(each))
   const yields = run(sortByKey(cells, list))
   const sorted = [...keys].sort((a, b) => a.compare(b))
   assert.equal(new Set(list).size, keys.length)
@@ -71,15 +71,15 @@ describe('cells of keys', () => {
             live.delete(cell)
             continue
           }
-          const cell = cells.make(each.key)
+          const cell = cells.allocate(each.key)
           assert.ok(cell > 0 && !live.has(cell))
-          const fresh = [cells.revision(cell), cells.version(cell), cells.place(cell), cells.replaced(cell)]
+          const fresh = [cells.revision(cell), cells.version(cell), cells.location(cell), cells.undoRef(cell)]
           assert.deepEqual([...fresh, cells.cached(cell), cells.valueLength(cell)], [0, 0, 0, 0, 0, 0])
           const { place, valueLength, checksum, line, cached, ...rest } = each.known
           if (each.isDeletion) cells.delete(cell, place, rest.revision)
           else cells.put(cell, place, rest, valueLength, checksum)
           assert.equal(cells.cached(cell), 0)
-          cells.setReplaced(cell, line)
+          cells.setUndoRef(cell, line)
           cells.setCached(cell, cached)
           live.set(cell, { ...each })
         }
@@ -90,10 +90,10 @@ describe('cells of keys', () => {
             revision: cells.revision(cell),
             createRevision: cells.createRevision(cell),
             version: cells.version(cell),
-            place: cells.place(cell),
+            place: cells.location(cell),
             valueLength: cells.valueLength(cell),
             checksum: cells.checksum(cell),
-            line: cells.replaced(cell),
+            line: cells.undoRef(cell),
             cached: cells.cached(cell),
           }
           const ofDeletion = { createRevision: 0, version: 0, valueLength: 2 ** 32 - 1, checksum: 0 }
@@ -107,13 +107,13 @@ describe('cells of keys', () => {
   it('use freed memory again, for keys of about the same length', () => {
     const cells = new KeyCells()
     for (let i = 0; i < 300_000; i++) {
-      const cell = cells.make(Buffer.alloc(i % 100, i))
+      const cell = cells.allocate(Buffer.alloc(i % 100, i))
       cells.free(cell)
     }
     assert.equal(cells.bytes, MIB)
-    const one = cells.make(Buffer.alloc(MIB, 1))
-    const other = cells.make(Buffer.alloc(3 * MIB, 2))
-    const small = cells.make(Buffer.from('small'))
+    const one = cells.allocate(Buffer.alloc(MIB, 1))
+    const other = cells.allocate(Buffer.alloc(3 * MIB, 2))
+    const small = cells.allocate(Buffer.from('small'))
     for (const [cell, length, fill] of [
       [one, MIB, 1],
       [other, 3 * MIB, 2],
@@ -122,12 +122,12 @@ describe('cells of keys', () => {
     }
     assert.equal(cells.key(small).toString(), 'small')
     cells.free(one)
-    assert.equal(cells.make(Buffer.alloc(MIB, 3)), one)
+    assert.equal(cells.allocate(Buffer.alloc(MIB, 3)), one)
   })
 
   it('take about 60 bytes beside the key', () => {
     const cells = new KeyCells()
-    for (let i = 0; i < 100_000; i++) cells.make(Buffer.alloc(35, i))
+    for (let i = 0; i < 100_000; i++) cells.allocate(Buffer.alloc(35, i))
     assert.ok(cells.bytes < 100_000 * 100, `${cells.bytes} bytes`)
   })
 })
@@ -146,7 +146,7 @@ describe('the table of keys', () => {
       const cell = table.find(key)
       assert.equal(cell, known.get(name) ?? 0)
       if (cell === 0) {
-        const made = cells.make(key)
+        const made = cells.allocate(key)
         table.add(made, key)
         known.set(name, made)
       } else if (i % 3 > 0) {
@@ -220,7 +220,7 @@ describe('the index of keys', () => {
           assert.equal(index.size, known.size)
         }
         for (const each of before) apply(each, false)
-        run(index.putInOrder())
+        run(index.sortKeys())
         for (const each of after) apply(each, true)
         apply({ type: 'from', key: Buffer.alloc(0) }, true)
       }),
@@ -237,7 +237,7 @@ describe('the index of keys', () => {
         return Buffer.from(number.toString().padStart(6, '0'))
       }
       for (let i = 0; i < 1000; i++) index.add(keyOf(i))
-      run(index.putInOrder())
+      run(index.sortKeys())
       for (let i = 1000; i < count; i++) index.add(keyOf(i))
       const names = (from = ''): string[] =>
         [...index.within({ from: Buffer.from(from), to: undefined }, false, true)].flatMap((cells) =>

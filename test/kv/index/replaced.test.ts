@@ -1,53 +1,53 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Replaced } from '../../../src/kv/index/replaced.ts'
+import { UndoLog } from '../../../src/kv/index/replaced.ts'
 
 /** Lines are kept in pieces of this many. */
 const PIECE = 2 ** 14
 
 interface Line {
   readonly cell: number
-  place: number
+  location: number
   readonly revision: number
   readonly number: number
 }
 
 /** The queue beside a plain list. Each change is of one of a few keys. */
 class Twin {
-  readonly replaced: Replaced
+  readonly replaced: UndoLog
   readonly lines: Line[] = []
   /** For each key its newest line, as `push` returned it. */
   readonly newest = new Map<number, number>()
   revision = 1
 
   constructor(start?: number) {
-    this.replaced = new Replaced(start)
+    this.replaced = new UndoLog(start)
   }
 
-  push(cell: number, place: number, isNext: boolean): void {
+  push(cell: number, location: number, isNext: boolean): void {
     if (isNext) this.revision++
     const { replaced, revision } = this
-    const line = replaced.push(cell, place, revision, this.newest.get(cell) ?? 0)
+    const line = replaced.push(cell, location, revision, this.newest.get(cell) ?? 0)
     assert.ok(line > 0 && line < 2 ** 32)
     this.newest.set(cell, line)
-    this.lines.push({ cell, place, revision, number: replaced.end - 1 })
+    this.lines.push({ cell, location, revision, number: replaced.end - 1 })
   }
 
   shift(): void {
     // The queue may have a line more, of no key, where numbers begin anew.
     while (this.replaced.head < this.lines[0]!.number) this.replaced.shift()
     const { number, cell } = this.lines.shift()!
-    if (this.replaced.isLine(number, this.newest.get(cell)!)) this.newest.delete(cell)
+    if (this.replaced.hasRef(number, this.newest.get(cell)!)) this.newest.delete(cell)
     this.replaced.shift()
   }
 
   /** Moves what a line of a key leads to. */
-  move(cell: number, back: number, place: number): void {
+  move(cell: number, back: number, location: number): void {
     const line = this.chain(cell)[back]
     if (line === undefined) return
-    this.replaced.setPlace(line, place)
-    this.lines.filter((each) => each.cell === cell).at(-1 - back)!.place = place
+    this.replaced.setLocation(line, location)
+    this.lines.filter((each) => each.cell === cell).at(-1 - back)!.location = location
   }
 
   /** The lines of a key from the newest on. */
@@ -62,25 +62,25 @@ class Twin {
     for (const { number, ...line } of this.lines) assert.deepEqual(replaced.record(number), line)
     for (const cell of new Set([...this.lines.map((line) => line.cell), ...this.newest.keys()])) {
       assert.deepEqual(
-        this.chain(cell).map((line) => [replaced.revision(line), replaced.place(line)]),
+        this.chain(cell).map((line) => [replaced.revision(line), replaced.location(line)]),
         this.lines
           .filter((line) => line.cell === cell)
           .reverse()
-          .map(({ revision, place }) => [revision, place]),
+          .map(({ revision, location }) => [revision, location]),
       )
     }
   }
 }
 
 const cell = fc.integer({ min: 1, max: 5 })
-const place = fc.nat(2 ** 32 - 1)
+const location = fc.nat(2 ** 32 - 1)
 const step = fc.oneof(
   {
     weight: 6,
-    arbitrary: fc.record({ type: fc.constant('push' as const), cell, place, isNext: fc.boolean() }),
+    arbitrary: fc.record({ type: fc.constant('push' as const), cell, place: location, isNext: fc.boolean() }),
   },
   { weight: 4, arbitrary: fc.constant({ type: 'shift' as const }) },
-  { weight: 1, arbitrary: fc.record({ type: fc.constant('move' as const), cell, back: fc.nat(4), place }) },
+  { weight: 1, arbitrary: fc.record({ type: fc.constant('move' as const), cell, back: fc.nat(4), place: location }) },
 )
 
 describe('what was replaced', () => {

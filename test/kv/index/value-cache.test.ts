@@ -18,7 +18,7 @@ class Fixture {
 
   cell(name: string): number {
     let cell = this.#names.get(name)
-    if (cell === undefined) this.#names.set(name, (cell = this.cells.make(Buffer.from(name))))
+    if (cell === undefined) this.#names.set(name, (cell = this.cells.allocate(Buffer.from(name))))
     return cell
   }
 

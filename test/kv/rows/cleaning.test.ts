@@ -274,7 +274,7 @@ describe('cleaning', () => {
       for (let i = 0; i < 6; i++) replica.put(`key${(round + i) % 23}`, 'later')
       if (round % 3 === 0) compact(replica, machine.revision)
       while (machine.tidy());
-      const marks = machine.presentRows()
+      const marks = machine.liveRows()
       const present = new Set<string>()
       for (const [key, row] of store.under('r')) {
         const bits = marks.of(keyNumber(key))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { bitsIn, MOST_CHANGES, ROW_BYTES, RowDirectory } from '../../../src/kv/rows/row-directory.ts'
+import { countBits, MAX_ROW_CHANGES, ROW_BYTES, RowDirectory } from '../../../src/kv/rows/row-directory.ts'
 
 interface Row {
   readonly number: number
@@ -40,7 +40,7 @@ describe('the directory of rows', () => {
           const { changes } = rows.get(slot)!
           // In KiB beyond 32 KiB, so that the counted sizes are exact.
           const bytes = revision % 5 === 0 ? 1024 * (32 + (revision % 5000)) : revision % 30_000
-          assert.equal(directory.addChange(slot, revision, bytes), slot * MOST_CHANGES + changes.length)
+          assert.equal(directory.addChange(slot, revision, bytes), slot * MAX_ROW_CHANGES + changes.length)
           changes.push({ revision, bytes, isNeeded: false, isPresent: false, isGuard: false })
         }
         for (const { type, row, change: position, revision } of steps) {
@@ -49,33 +49,33 @@ describe('the directory of rows', () => {
             add(revision)
             continue
           }
-          const place = slot * MOST_CHANGES + position
+          const place = slot * MAX_ROW_CHANGES + position
           const found = known.changes[position]
           if (type === 'remove' && known.isLeaving) {
             directory.remove(slot)
             rows.delete(slot)
           }
           if (known.isLeaving) continue
-          if (type === 'change' && known.changes.length < MOST_CHANGES) change(slot, revision)
+          if (type === 'change' && known.changes.length < MAX_ROW_CHANGES) change(slot, revision)
           else if (type === 'leave') {
-            directory.leave(slot)
+            directory.retire(slot)
             known.isLeaving = true
             for (const each of known.changes) each.isNeeded = each.isGuard = false
           } else if (type === 'dismiss') {
-            directory.dismissGuards(slot)
+            directory.dropTombstones(slot)
             for (const each of known.changes) if (each.isGuard) each.isNeeded = each.isGuard = false
           } else if (found !== undefined) {
             if (type === 'need') directory.need(place)
             else if (type === 'release' && !found.isGuard) directory.release(place)
-            else if (type === 'present' || type === 'absent') directory.setPresent(place, type === 'present')
-            else if (type === 'guard' && found.isNeeded && !found.isGuard) directory.guard(place)
+            else if (type === 'present' || type === 'absent') directory.setLive(place, type === 'present')
+            else if (type === 'guard' && found.isNeeded && !found.isGuard) directory.markTombstone(place)
             else continue
             if (type === 'need' || type === 'release') found.isNeeded = type === 'need'
             else if (type === 'guard') found.isGuard = true
             else found.isPresent = type === 'present'
           }
         }
-        const marks = directory.presentRows()
+        const marks = directory.liveRows()
         let guards = 0
         for (const [slot, { number, changes, isLeaving }] of rows) {
           assert.equal(directory.number(slot), number)
@@ -86,10 +86,10 @@ describe('the directory of rows', () => {
           assert.equal(directory.isUpTo(slot, newest - 1), false)
           let bits = 0
           for (const [i, each] of changes.entries()) {
-            const place = slot * MOST_CHANGES + i
+            const place = slot * MAX_ROW_CHANGES + i
             const { isNeeded, isPresent, isGuard } = each
             assert.deepEqual(
-              [directory.isNeeded(place), directory.isPresent(place), directory.isGuard(place)],
+              [directory.isNeeded(place), directory.isLive(place), directory.isTombstone(place)],
               [isNeeded, isPresent, isGuard],
             )
             if (isPresent) bits |= 1 << i
@@ -97,7 +97,7 @@ describe('the directory of rows', () => {
           }
           assert.equal(marks.of(number), bits)
         }
-        assert.equal(directory.guards, guards)
+        assert.equal(directory.tombstoneCount, guards)
         const all = [...rows.values()]
         const bytesOf = (changes: Row['changes']): number =>
           changes.reduce((sum, { bytes }) => sum + bytes, 0)
@@ -126,15 +126,15 @@ describe('the directory of rows', () => {
     const places = Array.from({ length: 100 }, (_, i) =>
       directory.addChange(directory.add(i + 1), i + 2, 100),
     )
-    for (const place of places.slice(0, 50)) directory.setPresent(place, true)
-    const marks = directory.presentRows()
+    for (const place of places.slice(0, 50)) directory.setLive(place, true)
+    const marks = directory.liveRows()
     for (const place of places) {
-      directory.setPresent(place, false)
-      directory.leave(place >>> 4)
+      directory.setLive(place, false)
+      directory.retire(place >>> 4)
       directory.remove(place >>> 4)
     }
     for (let i = 0; i < 100; i++)
-      directory.setPresent(directory.addChange(directory.add(i + 500), 1000, 100), true)
+      directory.setLive(directory.addChange(directory.add(i + 500), 1000, 100), true)
     for (let i = 0; i < 100; i++) assert.equal(marks.of(i + 1), i < 50 ? 1 : 0)
     assert.equal(marks.of(500), 0)
     assert.equal(directory.end, 101, 'slots are used again')
@@ -143,7 +143,7 @@ describe('the directory of rows', () => {
   it('counts bits', () => {
     for (let bits = 0; bits < 2 ** 16; bits++) {
       const ones = bits.toString(2).replaceAll('0', '').length
-      if (bitsIn(bits) !== ones) assert.equal(bitsIn(bits), ones, `${bits}`)
+      if (countBits(bits) !== ones) assert.equal(countBits(bits), ones, `${bits}`)
     }
   })
 })

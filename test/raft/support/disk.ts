@@ -8,7 +8,7 @@ import {
   type Term,
 } from '../../../src/raft/types.ts'
 import { configurationIn } from '../../../src/wire/configuration.ts'
-import type { PlacedConfiguration } from '../../../src/raft/configuration.ts'
+import type { IndexedConfiguration } from '../../../src/raft/configuration.ts'
 import type { InitialState } from '../../../src/raft/state.ts'
 import type { Write } from '../../../src/raft/boundary.ts'
 
@@ -88,7 +88,7 @@ export class Disk {
 }
 
 /** The configurations of a log, in order. */
-export function configurationsIn(log: readonly LogEntry[]): PlacedConfiguration[] {
+export function configurationsIn(log: readonly LogEntry[]): IndexedConfiguration[] {
   return log.flatMap((entry) => configurationIn(entry) ?? [])
 }
 

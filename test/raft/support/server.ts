@@ -76,8 +76,8 @@ export class ModelServer {
     return this.#running().view()
   }
 
-  get hasCommitNews(): boolean {
-    return this.#running().hasCommitNews
+  get hasUnsentCommit(): boolean {
+    return this.#running().hasUnsentCommit
   }
 
   /** Messages that wait until what they promise is on disk. */

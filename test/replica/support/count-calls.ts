@@ -22,8 +22,8 @@ import { Writer } from '../../../src/wire/protobuf.ts'
 import { forwardMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 import { simulatedChannel } from '../../../campaigns/sim/engine/channel.ts'
-import { Dice } from '../../../campaigns/sim/engine/dice.ts'
-import { SimulatedDisk, soundDisk } from '../../../campaigns/sim/engine/disk.ts'
+import { Rng } from '../../../campaigns/sim/engine/dice.ts'
+import { SimulatedDisk, healthyDisk } from '../../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../../campaigns/sim/engine/events.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { Network } from '../../../campaigns/sim/engine/network.ts'
@@ -62,7 +62,7 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
     disk: disk.mount(process),
     clock,
     logger,
-    drawIncarnation: () => 1,
+    pickIncarnation: () => 1,
   })
   const { identity } = loaded.directory
   const { clusterId, incarnation } = identity
@@ -199,7 +199,7 @@ class SteadyNetwork extends Network {
 const ignore = (): void => {}
 const counter = new CallCounter()
 const events = new Events()
-const network = new SteadyNetwork(events, new Dice(1), NETWORK_MS, { delivered: ignore, lost: ignore })
+const network = new SteadyNetwork(events, new Rng(1), NETWORK_MS, { delivered: ignore, lost: ignore })
 
 function runFor(milliseconds: number): void {
   const end = events.now + milliseconds
@@ -210,10 +210,10 @@ function startCluster(): Node[] {
   const nodes: Node[] = []
   IDS.forEach((id, i) => {
     const process = new CountedProcess(id, events)
-    const temper = soundDisk(SYNC_MS * (i + 1), SYNC_MS * (i + 1))
-    const disk = new SimulatedDisk(events, new Dice(1), temper, {
+    const temper = healthyDisk(SYNC_MS * (i + 1), SYNC_MS * (i + 1))
+    const disk = new SimulatedDisk(events, new Rng(1), temper, {
       written: ignore,
-      did: ignore,
+      traced: ignore,
       crashed: ignore,
     })
     events.after(
@@ -237,11 +237,11 @@ function send(node: Node, method: string, request: Uint8Array, milliseconds = RE
       forwarded: false,
       deadline: Infinity,
       congested: false,
-      answer: () => void (isAnswered = true),
+      respond: () => void (isAnswered = true),
       fail({ details }) {
         throw new Error(`${method} failed: ${details}`)
       },
-      whenCancelled: ignore,
+      onCancel: ignore,
     })
   })
   runFor(milliseconds)

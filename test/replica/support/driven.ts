@@ -25,7 +25,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
-import type { ReadAnswer, ReadRequest } from '../../../src/wire/reads.ts'
+import type { ReadResponse, ReadRequest } from '../../../src/wire/reads.ts'
 import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
 
 export const TICK_MS = 10
@@ -93,7 +93,7 @@ export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
   readonly kind = EntryKind.Command
   readonly data: Uint8Array
   readonly takesSpace: boolean
-  readonly answers: (CommandResult | ErrorDetail)[] = []
+  readonly responses: (CommandResult | ErrorDetail)[] = []
 
   constructor(key: string, value: string | Uint8Array = 'v', takesSpace = true) {
     this.takesSpace = takesSpace
@@ -102,32 +102,32 @@ export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
   }
 
   succeed(result: CommandResult): void {
-    this.answers.push(result)
+    this.responses.push(result)
   }
 
   fail(error: ErrorDetail): void {
-    this.answers.push(error)
+    this.responses.push(error)
   }
 
   /** The error, or undefined if there is no response yet. Throws if the write succeeded or got two responses. */
   get failure(): ErrorDetail | undefined {
-    assert.ok(this.answers.length <= 1, 'answered more than once')
-    const [answer] = this.answers
+    assert.ok(this.responses.length <= 1, 'answered more than once')
+    const [answer] = this.responses
     if (answer === undefined) return undefined
     assert.ok('code' in answer, 'it succeeded')
     return answer
   }
 
   get succeeded(): boolean {
-    assert.ok(this.answers.length <= 1, 'answered more than once')
-    return this.answers.length === 1 && 'revision' in this.answers[0]!
+    assert.ok(this.responses.length <= 1, 'answered more than once')
+    return this.responses.length === 1 && 'revision' in this.responses[0]!
   }
 }
 
 /** A read and its outcome. */
 export class RecordedRead implements PendingRead {
   readonly body: ReadRequest
-  readonly answers: (string | undefined | ErrorDetail)[] = []
+  readonly responses: (string | undefined | ErrorDetail)[] = []
 
   /** @param error the error to throw when the state is read */
   constructor(key: string, error?: Error, consistency: ReadRequest['consistency'] = 'linearizable') {
@@ -138,24 +138,24 @@ export class RecordedRead implements PendingRead {
     this.body = { consistency, revision: 0, keys: Object.defineProperty<Uint8Array[]>([], 0, { get }) }
   }
 
-  succeed({ entries }: ReadAnswer): void {
+  succeed({ entries }: ReadResponse): void {
     const [entry] = entries as readonly (KeyEntry | undefined)[]
-    this.answers.push(entry === undefined ? undefined : Buffer.from(entry.value).toString())
+    this.responses.push(entry === undefined ? undefined : Buffer.from(entry.value).toString())
   }
 
   fail(error: ErrorDetail): void {
-    this.answers.push(error)
+    this.responses.push(error)
   }
 
   /** The error code, if the read failed. */
   get code(): string | undefined {
-    const [answer] = this.answers
+    const [answer] = this.responses
     return typeof answer === 'object' ? answer.code : undefined
   }
 }
 
 /** A driver whose log, state, network and clock are controlled by the test. */
-export class Driven {
+export class DriverFixture {
   readonly clock = new ManualClock()
   readonly log = new GatedLog()
   /** The diagnostic lines logged so far. */
@@ -237,13 +237,13 @@ export class Driven {
         applied: new AppliedLog(state),
         randomBytes: (count) => new Uint8Array(count),
         lineageChanged() {},
-        standing: { refusal: undefined },
+        servingGuard: { refusal: undefined },
         fastWrites: this.fastWrites,
         checkpointer: new Checkpointer({ machine }, store, this.clock, limits),
         transport: {
           start: async () => {},
           send: (messages) => void this.#sent.push(...messages),
-          follow: () => {},
+          setPeers: () => {},
           sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
           close: async () => {},
         },
@@ -275,17 +275,17 @@ export class Driven {
   static async create(
     voters: readonly NodeId[] = ['n1'],
     settings: Partial<DriverSettings> = {},
-  ): Promise<Driven> {
+  ): Promise<DriverFixture> {
     const store = new MemoryStateStore()
     await store.open()
-    const driven = new Driven(voters, await KvStateMachine.restore(store), store, settings)
+    const driven = new DriverFixture(voters, await KvStateMachine.restore(store), store, settings)
     await driven.log.open({ tailBytes: 0, anchorIndex: 0 })
     return driven
   }
 
   /** Like `create`, but waits until the node is leader and has applied its first commit. */
-  static async leading(voters?: readonly NodeId[], settings?: Partial<DriverSettings>): Promise<Driven> {
-    const driven = await Driven.create(voters, settings)
+  static async leading(voters?: readonly NodeId[], settings?: Partial<DriverSettings>): Promise<DriverFixture> {
+    const driven = await DriverFixture.create(voters, settings)
     for (let i = 0; i < 40 && driven.#raft.view().lastApplied === 0; i++) {
       await driven.clock.advance(TICK_MS)
       await driven.agree()

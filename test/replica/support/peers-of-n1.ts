@@ -45,7 +45,7 @@ export class Fixture {
   #draws = 0
   peers!: Peers
 
-  static async begin(): Promise<Fixture> {
+  static async create(): Promise<Fixture> {
     const fixture = new Fixture()
     await fixture.restart()
     return fixture
@@ -54,12 +54,12 @@ export class Fixture {
   /** Restarts n1 from its persisted state. */
   async restart(): Promise<void> {
     this.peers = new Peers(this.members, ELECTION_MS, {
-      standing: { connected() {}, leaderChanged() {}, rejected() {} },
+      servingGuard: { connected() {}, leaderChanged() {}, rejected() {} },
       clock: this.clock,
       logger: { error: this.#log, info: this.#log },
       isNew: this.isNew,
       diskBytes: () => 0,
-      transport: { follow: (peers) => void (this.followed = [...peers.keys()]) },
+      transport: { setPeers: (peers) => void (this.followed = [...peers.keys()]) },
       state: { machine: this.machine as StateMachine },
       featureLevel: 1,
       directory: {
@@ -73,19 +73,19 @@ export class Fixture {
       },
     })
     this.peers.onFailure((error) => void this.failures.push(error))
-    await this.peers.begin(1)
+    await this.peers.recordStart(1)
   }
 
   /** Admits and connects n2. */
   async meet(own: readonly Start[]): Promise<void> {
     assert.equal(await this.peers.admit(n2(7, own)), undefined)
     this.peers.connected(n2(7, own))
-    await this.hear(own.at(-1)!.logBatch)
+    await this.receiveLogBatch(own.at(-1)!.logBatch)
   }
 
   /** Makes n2 participate. */
-  async hear(logBatch: number): Promise<void> {
-    this.peers.heard('n2', PROMISE, logBatch, () => {})
+  async receiveLogBatch(logBatch: number): Promise<void> {
+    this.peers.receive('n2', PROMISE, logBatch, () => {})
     await this.clock.settle()
   }
 

@@ -9,7 +9,7 @@ import { frame, framesOf, MemorySocket, REQUEST, settings, turn, uint32, type Fr
 
 const RESPONSE = encodeHeaders([[':status', '200']])
 
-const DEAF: StreamListener = { headers() {}, data() {}, ended() {}, closed() {} }
+const NOOP_LISTENER: StreamListener = { headers() {}, data() {}, ended() {}, closed() {} }
 
 /** The client side of a connection. The test acts as the server. */
 class Dialed {
@@ -21,7 +21,7 @@ class Dialed {
   }
 
   request(last = true): Http2Stream {
-    return this.connection.request(REQUEST, last, DEAF)
+    return this.connection.request(REQUEST, last, NOOP_LISTENER)
   }
 
   greet(...pairs: [number, number][]): void {
@@ -43,7 +43,7 @@ describe("an HTTP/2 client connection", () => {
   it("sends nothing more on a stream that both sides have ended", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
-    const listener = { ...DEAF, ended: () => stream.reset(ErrorCode.Cancel) }
+    const listener = { ...NOOP_LISTENER, ended: () => stream.reset(ErrorCode.Cancel) }
     const stream: Http2Stream = client.connection.request(REQUEST, true, listener)
     client.greet()
     client.connection.receive(frame(FrameType.Headers, Flag.EndHeaders | Flag.EndStream, 1, RESPONSE))
@@ -90,7 +90,7 @@ describe("an HTTP/2 client connection", () => {
     stream.data(new Uint8Array(0), new Uint8Array(100))
     await turn()
     client.socket.stuck = true
-    client.connection.request(encodeHeaders([['x', 'x'.repeat(150_000)]]), true, DEAF)
+    client.connection.request(encodeHeaders([['x', 'x'.repeat(150_000)]]), true, NOOP_LISTENER)
     stream.end()
     client.greet([Setting.InitialWindowSize, 0])
     await turn()
@@ -134,7 +134,7 @@ describe("an HTTP/2 client connection", () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     const block = encodeHeaders([['token', 'x'.repeat(40_000)]])
-    client.connection.request(block, true, DEAF)
+    client.connection.request(block, true, NOOP_LISTENER)
     await turn()
     assert.deepEqual(client.sent, ['Headers 1', 'Continuation 1', 'Continuation 1'])
     assert.deepEqual(

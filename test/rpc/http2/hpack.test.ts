@@ -150,8 +150,8 @@ describe('HPACK', () => {
     decoded(decoder, `4001610a${'62'.repeat(10)}`)
     assert.equal(decoded(decoder, 'bebe', 2 * (11 + 32)).length, 2)
     const three = Buffer.from('bebebe', 'hex')
-    const { fields, isCut } = decoder.decode(three, 0, three.length, 2 * (11 + 32))
-    assert.deepEqual([fields.length, isCut], [2, true])
+    const { fields, isTruncated } = decoder.decode(three, 0, three.length, 2 * (11 + 32))
+    assert.deepEqual([fields.length, isTruncated], [2, true])
   })
 
   it('knows the Huffman code of every byte', () => {

@@ -44,7 +44,7 @@ describe("an HTTP/2 server", () => {
     // Entries that the truncated headers added to the dynamic table are still there.
     accepted.receive(request(5, Buffer.concat([REQUEST, Buffer.of(0x80 | 62)])))
     assert.deepEqual(
-      accepted.streams.map(({ request }) => [request.isCut, request.get(':path'), request.get('x')?.length]),
+      accepted.streams.map(({ request }) => [request.isTruncated, request.get(':path'), request.get('x')?.length]),
       [
         [false, '/', 1000 - 157],
         [true, '/', 1],
@@ -113,7 +113,7 @@ describe("an HTTP/2 server", () => {
     }
     for (const [name, one] of Object.entries(kinds)) {
       it(name, () => {
-        const accepted = server({ uselessFrames: 20 }, { clock: new ManualClock() })
+        const accepted = server({ overheadFrames: 20 }, { clock: new ManualClock() })
         accepted.receive(request(1))
         let sent = 0
         while (!accepted.isClosed && sent < 100) accepted.receive(one(sent++))
@@ -124,7 +124,7 @@ describe("an HTTP/2 server", () => {
 
     it("resetting the count every ten seconds", () => {
       const clock = new ManualClock()
-      const accepted = server({ uselessFrames: 20 }, { clock })
+      const accepted = server({ overheadFrames: 20 }, { clock })
       for (let round = 0; round < 10; round++) {
         for (let i = 0; i < 19; i++) accepted.receive(frame(Ping, 0, 0, Buffer.alloc(8)))
         clock.pass(10_000)
@@ -134,7 +134,7 @@ describe("an HTTP/2 server", () => {
 
     it("but allows as many as its calls need", async () => {
       const accepted = new Accepted(
-        { limits: { ...CONNECTION_LIMITS, uselessFrames: 20 }, clock: new ManualClock() },
+        { limits: { ...CONNECTION_LIMITS, overheadFrames: 20 }, clock: new ManualClock() },
         ({ stream }) => {
           stream.headers(REQUEST, false)
           stream.data(new Uint8Array(5), new Uint8Array(10))
@@ -185,7 +185,7 @@ it("sends the reason for a disconnect, even while the client keeps sending", asy
       Connection.accept(
         socket,
         { closed: () => {} },
-        { limits: { ...CONNECTION_LIMITS, uselessFrames: 100 } },
+        { limits: { ...CONNECTION_LIMITS, overheadFrames: 100 } },
       )
     })
     server.listen(0, '127.0.0.1')

@@ -56,7 +56,7 @@ async function listen(server: Server): Promise<number> {
 }
 
 /** Sends a request with Node's client, and checks the response. */
-async function ask(session: ClientHttp2Session, round: number, bytes: number): Promise<void> {
+async function requestWithNodeClient(session: ClientHttp2Session, round: number, bytes: number): Promise<void> {
   const odd = oddHeaders(round)
   const stream = session.request({ ':method': 'POST', ':path': '/', ...odd })
   const body = Buffer.alloc(bytes, `${round} `)
@@ -72,7 +72,7 @@ async function ask(session: ClientHttp2Session, round: number, bytes: number): P
 }
 
 /** Sends a request with our client, and resolves to the response. */
-function askByOurs(
+function requestWithOurClient(
   connection: Connection,
   fields: Field[],
   body: Buffer,
@@ -112,8 +112,8 @@ describe("interoperability with Node's HTTP/2", () => {
       const port = await listen(createServer(accept))
       const session = connectHttp2(`http://127.0.0.1:${port}`, { maxDeflateDynamicTableSize: table })
       closing.push(() => session.destroy())
-      for (let round = 0; round < 60; round++) await ask(session, round, round)
-      await Promise.all(Array.from({ length: 20 }, (_, i) => ask(session, i, i * 20_000)))
+      for (let round = 0; round < 60; round++) await requestWithNodeClient(session, round, round)
+      await Promise.all(Array.from({ length: 20 }, (_, i) => requestWithNodeClient(session, i, i * 20_000)))
     })
   }
 
@@ -121,10 +121,10 @@ describe("interoperability with Node's HTTP/2", () => {
     const port = await listen(createServer(accept))
     const session = connectHttp2(`http://127.0.0.1:${port}`, { settings: { headerTableSize: 0 } })
     closing.push(() => session.destroy())
-    await ask(session, 1, 1)
+    await requestWithNodeClient(session, 1, 1)
     for (const headerTableSize of [8192, 100, 4096, 0]) {
       await new Promise((resolve) => session.settings({ headerTableSize }, resolve))
-      await Promise.all([2, 3].map((round) => ask(session, round, round)))
+      await Promise.all([2, 3].map((round) => requestWithNodeClient(session, round, round)))
     }
   })
 
@@ -137,7 +137,7 @@ describe("interoperability with Node's HTTP/2", () => {
     connection.attach(connect(await listen(server), '127.0.0.1'))
     closing.push(() => connection.destroy())
     for (let round = 0; round < 3; round++) {
-      const { headers } = await askByOurs(connection, [], Buffer.alloc(0))
+      const { headers } = await requestWithOurClient(connection, [], Buffer.alloc(0))
       assert.equal(headers[0]!.get(':status'), '200')
     }
   })
@@ -156,7 +156,7 @@ describe("interoperability with Node's HTTP/2", () => {
     const one = async (round: number, bytes: number): Promise<void> => {
       const odd = oddHeaders(round)
       const sent = Buffer.alloc(bytes, `${round} `)
-      const { headers, body } = await askByOurs(connection, Object.entries(odd), sent)
+      const { headers, body } = await requestWithOurClient(connection, Object.entries(odd), sent)
       assert.equal(headers.length, 2)
       for (const [name, value] of Object.entries(odd)) {
         if (name !== 'cookie') assert.equal(headers[0]!.get(name), value, name)
@@ -172,7 +172,7 @@ describe("interoperability with Node's HTTP/2", () => {
     const port = await listen(createTlsServer({ key: key!, cert: cert!, ALPNProtocols: ['h2'] }, accept))
     const session = connectHttp2(`https://localhost:${port}`, { ca: cert! })
     closing.push(() => session.destroy())
-    await Promise.all([1, 2, 3].map((i) => ask(session, i, i * 100_000)))
+    await Promise.all([1, 2, 3].map((i) => requestWithNodeClient(session, i, i * 100_000)))
 
     const connection = Connection.dial({ closed: () => {} }, {})
     closing.push(() => connection.destroy())
@@ -180,7 +180,7 @@ describe("interoperability with Node's HTTP/2", () => {
     await once(socket, 'secureConnect')
     connection.attach(socket)
     const sent = Buffer.alloc(200_000, 'secret ')
-    const answers = await Promise.all([1, 2, 3].map(() => askByOurs(connection, [['x-a', 'b']], sent)))
+    const answers = await Promise.all([1, 2, 3].map(() => requestWithOurClient(connection, [['x-a', 'b']], sent)))
     for (const { headers, body } of answers) {
       assert.equal(headers[0]!.get('x-a'), 'b')
       assert.ok(body.equals(sent))

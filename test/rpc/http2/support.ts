@@ -1,6 +1,6 @@
 import { Duplex } from 'node:stream'
 import { Connection, type ConnectionOptions } from '../../../src/rpc/http2/connection.ts'
-import { encodeSettings, ErrorCode, FrameType, HEAD_BYTES, PREFACE } from '../../../src/rpc/http2/frames.ts'
+import { encodeSettings, ErrorCode, FrameType, FRAME_HEADER_BYTES, PREFACE } from '../../../src/rpc/http2/frames.ts'
 import type { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders } from '../../../src/rpc/http2/hpack.ts'
 import type { Http2Stream, StreamListener } from '../../../src/rpc/http2/stream.ts'
@@ -20,7 +20,7 @@ export function frame(
   stream: number,
   payload: Uint8Array = Buffer.alloc(0),
 ): Buffer {
-  const head = Buffer.alloc(HEAD_BYTES)
+  const head = Buffer.alloc(FRAME_HEADER_BYTES)
   head.writeUIntBE(payload.length, 0, 3)
   head[3] = type
   head[4] = flags
@@ -32,9 +32,9 @@ export function frame(
 export function framesOf(bytes: Buffer): Frame[] {
   const frames: Frame[] = []
   for (let at = 0; at < bytes.length;) {
-    const end = at + HEAD_BYTES + bytes.readUIntBE(at, 3)
+    const end = at + FRAME_HEADER_BYTES + bytes.readUIntBE(at, 3)
     if (end > bytes.length) throw new Error('a frame is cut off')
-    const payload = bytes.subarray(at + HEAD_BYTES, end)
+    const payload = bytes.subarray(at + FRAME_HEADER_BYTES, end)
     frames.push({ type: bytes[at + 3]!, flags: bytes[at + 4]!, stream: bytes.readUInt32BE(at + 5), payload })
     at = end
   }
@@ -101,7 +101,7 @@ export class MemorySocket extends Duplex {
 }
 
 /** Records the events on one side of a stream. */
-export class Heard implements StreamListener {
+export class StreamRecorder implements StreamListener {
   readonly events: string[] = []
 
   headers(headers: Headers): void {
@@ -125,7 +125,7 @@ export class Heard implements StreamListener {
 }
 
 /** A stream's request and events, as seen by the server. */
-export class Requested extends Heard {
+export class RequestRecorder extends StreamRecorder {
   readonly stream: Http2Stream
   readonly request: Headers
 
@@ -139,17 +139,17 @@ export class Requested extends Heard {
 /** The server side of a connection, which the test writes to directly. */
 export class Accepted {
   readonly socket = new MemorySocket()
-  readonly streams: Requested[] = []
+  readonly streams: RequestRecorder[] = []
   readonly connection: Connection
 
   /** @param onRequest called as each request starts */
-  constructor(options: ConnectionOptions = {}, heard?: (heard: Requested) => void) {
+  constructor(options: ConnectionOptions = {}, onRequest?: (heard: RequestRecorder) => void) {
     const listener = {
       closed: () => {},
       requested: (stream: Http2Stream, headers: Headers) => {
-        const one = new Requested(stream, headers)
+        const one = new RequestRecorder(stream, headers)
         this.streams.push(one)
-        heard?.(one)
+        onRequest?.(one)
         return one
       },
     }
@@ -161,8 +161,8 @@ export class Accepted {
   }
 
   /** Feeds in bytes as if they came from the socket. */
-  receive(...pieces: Uint8Array[]): void {
-    this.connection.receive(Buffer.concat(pieces))
+  receive(...chunks: Uint8Array[]): void {
+    this.connection.receive(Buffer.concat(chunks))
   }
 
   /** The error code name and message sent in GOAWAY. Undefined while the connection is open. */

@@ -44,7 +44,7 @@ describe("a port's certificates", () => {
   it("are reloaded once all files have changed", async () => {
     const { credentials, files } = await load('old')
     let renewals = 0
-    credentials.renewed = () => renewals++
+    credentials.onReload = () => renewals++
     const { cert, key } = await authority.issue('new')
     await check()
     await writeFile(files.cert, cert)

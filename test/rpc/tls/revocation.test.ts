@@ -18,7 +18,7 @@ import { closeAll, closeLater, dial, testServer } from '../support.ts'
 
 /** Responds with the client's name, and leaves the stream open. */
 function greet(stream: IncomingStream): void {
-  stream.hear({ message() {}, ended() {}, closed() {} })
+  stream.listen({ message() {}, ended() {}, closed() {} })
   stream.send(Buffer.from(`${stream.peerName}`))
 }
 
@@ -55,7 +55,7 @@ describe("a certificate revocation list", () => {
 
   async function serve(credentials: Credentials): Promise<string> {
     const listening = testServer({ tls: new TlsAcceptor(credentials, 'required') })
-    listening.answerStreams(new Map([[exchangeMethod.path, greet]]))
+    listening.addStreamHandlers(new Map([[exchangeMethod.path, greet]]))
     closeLater(() => listening.destroy())
     return `127.0.0.1:${await listening.listen('127.0.0.1', 0)}`
   }
@@ -149,12 +149,12 @@ describe("a certificate revocation list", () => {
   it("is interpreted as OpenSSL interprets it", async () => {
     const pairs = await Promise.all(Array.from({ length: 8 }, (_, i) => authority.issue(`c${i}`)))
     const [revoked, good] = [pairs.slice(0, 6), pairs.slice(6)]
-    const [list] = RevocationList.allIn(await authority.list(revoked, 10))
+    const [list] = RevocationList.parseAll(await authority.list(revoked, 10))
     const isIn = ({ cert }: Pair): boolean => list!.has(new X509Certificate(cert))
     assert.ok(revoked.every(isIn) && !good.some(isIn))
     assert.ok(Math.abs(list!.expiresAt - Date.now() - 10 * 24 * 3_600_000) < 60_000)
     // Another CA may have issued the same serial number.
-    const [foreign] = RevocationList.allIn(await (await Authority.create()).list(revoked))
+    const [foreign] = RevocationList.parseAll(await (await Authority.create()).list(revoked))
     assert.equal(foreign!.has(new X509Certificate(revoked[0]!.cert)), false)
     const bytes = list!.pem.replaceAll(/-----.*?-----|\s/g, '')
     for (let length = 0; length < bytes.length; length += 4)

@@ -6,7 +6,7 @@ import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
 import type { Store } from '../../../src/replica/store.ts'
 import { type ClientHost, ExchangeService } from '../../../src/services/exchange-service.ts'
 import { RequestObserver } from '../../../src/services/observer.ts'
-import { Router, type RouterParts } from '../../../src/services/router.ts'
+import { Router, type RouterDeps } from '../../../src/services/router.ts'
 import { TestLog } from './applied.ts'
 
 export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
@@ -14,14 +14,14 @@ export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestByte
 export const CLUSTER = Buffer.from('cluster')
 
 /** The node that hosts a router. By default it is n1, has no users, and knows no leader or other node. */
-export interface NodeParts extends Partial<Omit<RouterParts, 'replica'>> {
+export interface NodeDeps extends Partial<Omit<RouterDeps, 'replica'>> {
   readonly id?: string
   readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
   readonly applied?: TestLog
   readonly leader?: () => LeaderHint | undefined
   readonly ancestors?: Uint8Array[]
-  readonly peerHas?: RouterParts['replica']['peerHas']
-  readonly learnCommit?: RouterParts['replica']['learnCommit']
+  readonly peerHas?: RouterDeps['replica']['peerHas']
+  readonly learnCommit?: RouterDeps['replica']['learnCommit']
 }
 
 function observerOf(id: string, clock: Clock): RequestObserver {
@@ -30,23 +30,23 @@ function observerOf(id: string, clock: Clock): RequestObserver {
 }
 
 /** Builds the dependencies of a node's router and streams. */
-export function hostOf(parts: NodeParts): ClientHost & { readonly router: Router } {
+export function hostOf(deps: NodeDeps): ClientHost & { readonly router: Router } {
   const {
     id = 'n1',
     clock = systemClock(),
     leader = () => undefined,
     observer = observerOf(id, clock),
-  } = parts
-  const { callers = { userOf: () => undefined, hasToken: () => false } } = parts
-  const { channels = { to: () => assert.fail('there is no other node') } } = parts
+  } = deps
+  const { callers = { userOf: () => undefined, hasToken: () => false } } = deps
+  const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
-    store: parts.store as Store,
-    applied: parts.applied ?? new TestLog(),
-    cluster: { clusterId: CLUSTER, ancestors: parts.ancestors ?? [] },
+    store: deps.store as Store,
+    applied: deps.applied ?? new TestLog(),
+    cluster: { clusterId: CLUSTER, ancestors: deps.ancestors ?? [] },
     memberChanges: { clientAddresses: () => [] } as unknown as ClientHost['replica']['memberChanges'],
     leaderHint: leader,
-    peerHas: parts.peerHas ?? (() => false),
-    learnCommit: parts.learnCommit ?? (() => {}),
+    peerHas: deps.peerHas ?? (() => false),
+    learnCommit: deps.learnCommit ?? (() => {}),
     get status() {
       const hint = leader()
       return {
@@ -62,15 +62,15 @@ export function hostOf(parts: NodeParts): ClientHost & { readonly router: Router
     channels,
     observer,
     clock,
-    ...(parts.budget && { budget: parts.budget }),
+    ...(deps.budget && { budget: deps.budget }),
   })
   return { id, replica, router, callers, channels, clock }
 }
 
-export function routerOf(parts: NodeParts): Router {
-  return hostOf(parts).router
+export function routerOf(deps: NodeDeps): Router {
+  return hostOf(deps).router
 }
 
-export function exchangesOf(parts: NodeParts): ExchangeService {
-  return new ExchangeService(hostOf(parts))
+export function exchangesOf(deps: NodeDeps): ExchangeService {
+  return new ExchangeService(hostOf(deps))
 }

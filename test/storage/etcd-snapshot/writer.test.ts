@@ -3,7 +3,7 @@ import { open, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import {
-  EMPTY,
+  EMPTY_META,
   encodeMeta,
   type Meta,
   META_KEY,
@@ -35,11 +35,11 @@ async function written(changes: readonly string[], state: Partial<Meta>): Promis
     reserveBytes: 0,
     signal: new AbortController().signal,
   })
-  const meta = encodeMeta({ ...EMPTY, ...state })
+  const meta = encodeMeta({ ...EMPTY_META, ...state })
   writer.begin(meta)
   await writer.destination.store.write([...changes.map(rowOf), [META_KEY, meta]])
   const path = join(directory, 'db')
-  await writeFile(path, writer.pieces())
+  await writeFile(path, writer.chunks())
   await using file = await open(path)
   const snapshot = await readEtcdSnapshot(file, path, () => {})
   return {

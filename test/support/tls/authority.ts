@@ -33,7 +33,7 @@ export class Authority {
 
   static async create(): Promise<Authority> {
     const key = newKey()
-    const ca = await Issuer.found(key, inDays(3650))
+    const ca = await Issuer.createSelfSigned(key, inDays(3650))
     return new Authority(ca, await Issuer.of(ca, key))
   }
 

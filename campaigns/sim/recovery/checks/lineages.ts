@@ -29,7 +29,7 @@ export class LineageChecks {
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
   readonly #earlySessions = new Map<Cluster, number[]>()
   /** True once a cluster has followed or succeeded another while either was below the `Identity` level. */
-  #hasOldHeir = false
+  #hasOldSuccessor = false
   /** Keyed by value. */
   readonly #writes = new Map<string, Write>()
   /** For each client, the newest cluster with an identity that has acknowledged one of its writes. */
@@ -44,7 +44,7 @@ export class LineageChecks {
    *
    * @param known the highest revision in its backup, archive or data directory
    */
-  succeeds(cluster: Cluster, known: number): void {
+  recordSuccessor(cluster: Cluster, known: number): void {
     const byClock = this.#lineageOf(cluster).filter(
       (other) => !this.#unclocked.some((each) => other.descendsFrom(each)),
     )
@@ -70,8 +70,8 @@ export class LineageChecks {
 
   stepped(cluster: Cluster, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
     const { revision, keys, leases } = after.state
-    const isHeir = cluster.parents.size > 0 && before.featureLevel < Level.Identity
-    this.#hasOldHeir ||= isHeir || [...cluster.parents].some(({ step }) => !step?.isIdentified)
+    const isOldSuccessor = cluster.parents.size > 0 && before.featureLevel < Level.Identity
+    this.#hasOldSuccessor ||= isOldSuccessor || [...cluster.parents].some(({ step }) => !step?.isIdentified)
     const isFollowing = after.mirroring.following !== undefined
     const early = this.#earlySessions.get(cluster) ?? []
     if ('session' in result && result.session > 0) {
@@ -118,7 +118,7 @@ export class LineageChecks {
    * had an identity: such an ancestor is known only by its name, which other clusters may share.
    */
   #mayMove(from: Cluster, to: Cluster): boolean {
-    return to.descendsFrom(from) || (this.#hasOldHeir && !from.descendsFrom(to))
+    return to.descendsFrom(from) || (this.#hasOldSuccessor && !from.descendsFrom(to))
   }
 
   /** All clusters that share an ancestor with this one. */

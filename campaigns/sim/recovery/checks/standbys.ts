@@ -6,7 +6,7 @@ import type { RecoveryWorld } from '../world.ts'
 const UNKNOWN_TTL_MS = 24 * 3_600_000
 
 /** The tracked state of one standby. */
-interface Following {
+interface StandbyRecord {
   /** The sites that it was pointed at, and the clusters that have run there since. */
   readonly sites: Set<string>
   readonly sources: Set<Cluster>
@@ -23,7 +23,7 @@ interface Following {
 /** Checks that a standby holds a prefix of its source's history, or has stopped for a valid reason. */
 export class StandbyChecks {
   readonly #world: RecoveryWorld
-  readonly #standbys = new Map<Cluster, Following>()
+  readonly #standbys = new Map<Cluster, StandbyRecord>()
 
   constructor(world: RecoveryWorld) {
     this.#world = world
@@ -95,7 +95,7 @@ export class StandbyChecks {
     return isCopy ? undefined : { from: source.history, prefix }
   }
 
-  #checkTtls(standby: Cluster, source: Cluster, { copiedAt }: Following, state: State): void {
+  #checkTtls(standby: Cluster, source: Cluster, { copiedAt }: StandbyRecord, state: State): void {
     for (const { text, lease, modRevision } of state.keys) {
       const real = lease === 0n ? undefined : source.history.at(state.revision)[0]?.leases?.get(lease)
       if (real === undefined) continue
@@ -112,17 +112,17 @@ export class StandbyChecks {
    * A standby may stop only if its source was replaced, has diverged, or has compacted the history needed to prove
    * otherwise.
    */
-  #stopped(standby: Cluster, { sources, kept, sinceMs }: Following, continuing: readonly Cluster[]): void {
+  #stopped(standby: Cluster, { sources, kept, sinceMs }: StandbyRecord, continuing: readonly Cluster[]): void {
     const inOrder = [...sources]
     const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
     const differs = isReplaced || continuing.length < sources.size || (kept === undefined && sources.size > 1)
-    const cannotTell = continuing.some(
+    const isUnprovable = continuing.some(
       (source) =>
         (sources.size > 1 || this.#world.isEtcd(source.site) || source.identifiedAtMs > sinceMs) &&
         source.step!.compactedRevision > (kept?.revision ?? 0),
     )
     this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
-    if (!differs && !cannotTell)
+    if (!differs && !isUnprovable)
       standby.broken('standbys', `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`)
   }
 

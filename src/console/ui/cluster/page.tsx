@@ -1,27 +1,27 @@
 import './cluster.css'
 import {
   conditionOf,
-  CURES,
-  type Figure,
-  figureOf,
+  REMEDIES,
+  type ActivityMetric,
+  metricOf,
   formatBytes,
   formatCount,
-  formatFigure,
+  formatMetric,
   summaryOf,
 } from '../../../overview.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { Plots, Swatch } from './plots.tsx'
-import { type Seen, useCluster } from './use-cluster.ts'
+import { type ClusterState, useCluster } from './use-cluster.ts'
 
 /** The Cluster page: the nodes, their health and their load. */
 export function ClusterPage() {
   const { overview, error } = useCluster()
-  const isLost = overview !== undefined && error?.code === 'DISCONNECTED'
+  const isDisconnected = overview !== undefined && error?.code === 'DISCONNECTED'
   return (
     <div class="cluster">
       <h1>Cluster</h1>
-      {isLost ? <Lost overview={overview} /> : <Problem error={error} />}
+      {isDisconnected ? <DisconnectedNotice overview={overview} /> : <ErrorNotice error={error} />}
       {overview && !error && <Summary overview={overview} />}
       {overview && (
         <div class={error && 'cluster-stale'}>
@@ -37,7 +37,7 @@ export function ClusterPage() {
   )
 }
 
-function Summary({ overview }: { readonly overview: Seen }) {
+function Summary({ overview }: { readonly overview: ClusterState }) {
   const leader = overview.nodes.find(({ id, reachable }) => id === overview.leader && reachable)
   const tone = overview.problems.length === 0 ? 'good' : 'warn'
   // Node-specific problems are shown on the node's card.
@@ -56,7 +56,7 @@ function Summary({ overview }: { readonly overview: Seen }) {
   )
 }
 
-function Lost({ overview: { self, nodes, at } }: { readonly overview: Seen }) {
+function DisconnectedNotice({ overview: { self, nodes, at } }: { readonly overview: ClusterState }) {
   const others = nodes.filter(({ id, clientAddress }) => id !== self && clientAddress !== '')
   return (
     <p class="notice bad cluster-lost" role="alert">
@@ -77,17 +77,17 @@ function NodeCard({
 }: {
   readonly node: NodeOverview
   readonly index: number
-  readonly overview: Seen
+  readonly overview: ClusterState
 }) {
   const { id, details, lag } = node
   const condition = conditionOf(node)
   const tone = condition === 'serving' ? 'good' : condition === 'connected' ? 'warn' : 'bad'
   const problems = overview.problems.filter((problem) => problem.node === id)
-  const leads = id === overview.leader && node.reachable
-  const role = leads ? 'leader' : node.isLearner ? 'learner' : details?.role.replace('preC', 'pre-c')
-  const figure = (name: Figure) => formatFigure(name, figureOf(overview.samples.get(id)?.at(-1), name))
+  const isLeader = id === overview.leader && node.reachable
+  const role = isLeader ? 'leader' : node.isLearner ? 'learner' : details?.role.replace('preC', 'pre-c')
+  const figure = (name: ActivityMetric) => formatMetric(name, metricOf(overview.samples.get(id)?.at(-1), name))
   const disk = details?.disk
-  const facts = {
+  const stats = {
     ...((details || lag !== undefined) && {
       Lag: lag === undefined ? undefined : `${formatCount(lag)} ${lag === 1 ? 'entry' : 'entries'}`,
     }),
@@ -99,13 +99,13 @@ function NodeCard({
       Version: details.version,
     }),
   }
-  const cure = CURES[condition]
+  const remedy = REMEDIES[condition]
   return (
-    <section class={`card cluster-node ${tone} ${leads ? 'leads' : ''}`} aria-label={`Node ${id}`}>
+    <section class={`card cluster-node ${tone} ${isLeader ? 'leads' : ''}`} aria-label={`Node ${id}`}>
       <header>
         <Swatch index={index} />
         <h2>{id}</h2>
-        {role && <span class={leads ? 'badge accent' : 'badge'}>{role}</span>}
+        {role && <span class={isLeader ? 'badge accent' : 'badge'}>{role}</span>}
         <span class={`badge ${tone}`}>{condition}</span>
       </header>
       <p class="muted">
@@ -115,11 +115,11 @@ function NodeCard({
       {problems.map(({ kind, message }) => (
         <p class={`notice ${kind === 'certificate' ? 'warn' : tone}`}>{message}</p>
       ))}
-      {cure && (
-        <p class="muted">{cure.split('`').map((part, i) => (i % 2 === 1 ? <code>{part}</code> : part))}</p>
+      {remedy && (
+        <p class="muted">{remedy.split('`').map((part, i) => (i % 2 === 1 ? <code>{part}</code> : part))}</p>
       )}
       <dl>
-        {Object.entries(facts).map(([name, value]) => (
+        {Object.entries(stats).map(([name, value]) => (
           <div>
             <dt>{name}</dt>
             <dd>{value ?? '-'}</dd>

@@ -1,9 +1,9 @@
 import { useState } from 'preact/hooks'
-import { ACTIVITY_KEPT_MS, type Figure, figureOf, formatFigure } from '../../../overview.ts'
+import { ACTIVITY_RETENTION_MS, type ActivityMetric, metricOf, formatMetric } from '../../../overview.ts'
 import type { Sample } from '../../cluster/messages.ts'
-import type { Seen } from './use-cluster.ts'
+import type { ClusterState } from './use-cluster.ts'
 
-const TITLES: Readonly<Record<Figure, string>> = Object.freeze({
+const TITLES: Readonly<Record<ActivityMetric, string>> = Object.freeze({
   readsPerSecond: 'Reads per second',
   writesPerSecond: 'Writes per second',
   requestP50Micros: 'Request latency, median',
@@ -20,14 +20,14 @@ const MINUTE_MS = 60_000
 const GAP_MS = 3500
 
 /** The number of line styles in cluster.css. */
-const STYLES = 7
+const LINE_STYLES = 7
 
 /** Plots each metric with one line per node. Hovering over a point in time shows its values in all plots. */
-export function Plots({ overview }: { readonly overview: Seen }) {
+export function Plots({ overview }: { readonly overview: ClusterState }) {
   // For a new cluster, a five-minute plot would be nearly empty.
   const [spanMs, setSpanMs] = useState(() =>
     [...overview.samples.values()].some(([first]) => first && overview.at - first.at > 2 * MINUTE_MS)
-      ? ACTIVITY_KEPT_MS
+      ? ACTIVITY_RETENTION_MS
       : MINUTE_MS,
   )
   const [hoverAgeMs, onHover] = useState<number>()
@@ -44,11 +44,11 @@ export function Plots({ overview }: { readonly overview: Seen }) {
           onChange={(event) => setSpanMs(Number(event.currentTarget.value))}
         >
           <option value={MINUTE_MS}>Last minute</option>
-          <option value={ACTIVITY_KEPT_MS}>Last 5 minutes</option>
+          <option value={ACTIVITY_RETENTION_MS}>Last 5 minutes</option>
         </select>
       </div>
       <div class="cluster-plots">
-        {(Object.keys(TITLES) as Figure[]).map((figure) => (
+        {(Object.keys(TITLES) as ActivityMetric[]).map((figure) => (
           <Plot {...{ figure, overview, spanMs, hoverAgeMs, onHover }} />
         ))}
       </div>
@@ -66,12 +66,12 @@ export function Swatch({ index }: { readonly index: number }) {
 }
 
 function lineClass(index: number): string {
-  return `cluster-line style-${index % STYLES}`
+  return `cluster-line style-${index % LINE_STYLES}`
 }
 
 interface PlotProps {
-  readonly figure: Figure
-  readonly overview: Seen
+  readonly figure: ActivityMetric
+  readonly overview: ClusterState
   readonly spanMs: number
   readonly hoverAgeMs: number | undefined
   readonly onHover: (ageMs: number | undefined) => void
@@ -80,15 +80,15 @@ interface PlotProps {
 function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
   const series = [...overview.samples].map(([id, all]) => ({
     id,
-    samples: all.filter((sample) => sample.at >= overview.at - spanMs && figureOf(sample, figure) !== undefined),
+    samples: all.filter((sample) => sample.at >= overview.at - spanMs && metricOf(sample, figure) !== undefined),
   }))
   const values = series.flatMap(({ samples }) => samples.map((sample) => sample[figure]))
   const peak = values.length === 0 ? undefined : Math.max(...values)
-  const top = peak === undefined ? undefined : axisEnd(peak, figure)
+  const top = peak === undefined ? undefined : axisMax(peak, figure)
   const x = (at: number) => (100 - (100 * (overview.at - at)) / spanMs).toFixed(2)
   const step = (sample: Sample, i: number, all: readonly Sample[]): string => {
-    const place = `${x(sample.at)} ${(100 - (100 * sample[figure]) / top!).toFixed(1)}`
-    return i > 0 && sample.at - all[i - 1]!.at < GAP_MS ? `L${place}` : `M${place}h0`
+    const coordinates = `${x(sample.at)} ${(100 - (100 * sample[figure]) / top!).toFixed(1)}`
+    return i > 0 && sample.at - all[i - 1]!.at < GAP_MS ? `L${coordinates}` : `M${coordinates}h0`
   }
   const shownAt = overview.at - (hoverAgeMs ?? 0)
   const shown = (samples: readonly Sample[]) =>
@@ -96,12 +96,12 @@ function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
   return (
     <div class="card cluster-plot">
       <h3>{TITLES[figure]}</h3>
-      <div class="cluster-axis">{top === undefined ? 'No data' : formatFigure(figure, top)}</div>
+      <div class="cluster-axis">{top === undefined ? 'No data' : formatMetric(figure, top)}</div>
       <svg
         viewBox="0 0 100 100"
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${TITLES[figure]}: ${peak === undefined ? 'no data' : `peak ${formatFigure(figure, peak)}`}`}
+        aria-label={`${TITLES[figure]}: ${peak === undefined ? 'no data' : `peak ${formatMetric(figure, peak)}`}`}
         onPointerMove={({ clientX, currentTarget }) => {
           const { right, width } = currentTarget.getBoundingClientRect()
           onHover(((right - clientX) / width) * spanMs)
@@ -124,7 +124,7 @@ function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
             <span class="muted">
               <Swatch index={index} /> {id}
             </span>{' '}
-            {formatFigure(figure, shown(samples)?.[figure])}
+            {formatMetric(figure, shown(samples)?.[figure])}
           </li>
         ))}
       </ul>
@@ -133,9 +133,9 @@ function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
 }
 
 /** Rounds up to a convenient axis maximum. */
-function axisEnd(peak: number, figure: Figure): number {
-  const least = Math.max(peak, 10)
-  if (figure === 'memoryBytes') return 2 ** Math.ceil(Math.log2(least))
-  const power = 10 ** Math.floor(Math.log10(least))
-  return power * [1, 2, 3, 5, 10].find((factor) => factor * power >= least)!
+function axisMax(peak: number, figure: ActivityMetric): number {
+  const min = Math.max(peak, 10)
+  if (figure === 'memoryBytes') return 2 ** Math.ceil(Math.log2(min))
+  const power = 10 ** Math.floor(Math.log10(min))
+  return power * [1, 2, 3, 5, 10].find((factor) => factor * power >= min)!
 }

@@ -6,49 +6,49 @@ import { call, type CallError, nextPoll } from '../calls.ts'
 const POLL_MS = 800
 
 /** The serving node is considered disconnected if it does not respond within this time. */
-const LOST_MS = 3000
+const TIMEOUT_MS = 3000
 
 /** Requests overlap by this much, so that a slow network leaves no gaps in the plots. */
 const OVERLAP_MS = 300
 
 /** The latest response, with the activity accumulated from all responses. */
-export interface Seen extends ClusterOverview {
+export interface ClusterState extends ClusterOverview {
   /** In milliseconds since the Unix epoch. */
   readonly at: number
   readonly samples: ReadonlyMap<string, readonly Sample[]>
 }
 
 /** Polls the cluster. After the first response, it requests only new activity. */
-export function useCluster(): { readonly overview?: Seen; readonly error?: CallError } {
+export function useCluster(): { readonly overview?: ClusterState; readonly error?: CallError } {
   const [state, setState] = useState<ReturnType<typeof useCluster>>({})
   useEffect(() => {
-    let isOpen = true
+    let isMounted = true
     const poll = async (): Promise<void> => {
-      let overview: Seen | undefined
-      while (isOpen) {
+      let overview: ClusterState | undefined
+      while (isMounted) {
         // The clock was set back.
         if (overview && overview.at > Date.now()) overview = undefined
         try {
-          const answer = await (overview
-            ? call('cluster', { sinceMs: Date.now() - overview.at + OVERLAP_MS }, AbortSignal.timeout(LOST_MS))
+          const response = await (overview
+            ? call('cluster', { sinceMs: Date.now() - overview.at + OVERLAP_MS }, AbortSignal.timeout(TIMEOUT_MS))
             : call('cluster', {}))
-          overview = withAnswer(overview, answer, Date.now())
+          overview = mergeResponse(overview, response, Date.now())
           setState({ overview })
         } catch (error) {
-          setState((before) => ({ ...before, error: error as CallError }))
+          setState((previous) => ({ ...previous, error: error as CallError }))
         }
         await nextPoll(POLL_MS)
       }
     }
     void poll()
-    return () => (isOpen = false)
+    return () => (isMounted = false)
   }, [])
   return state
 }
 
-function withAnswer(overview: Seen | undefined, answer: ClusterOverview, at: number): Seen {
+function mergeResponse(overview: ClusterState | undefined, response: ClusterOverview, at: number): ClusterState {
   const samples = new Map(
-    answer.nodes.map(({ id, activity }) => [id, withActivity(overview?.samples.get(id) ?? [], activity, at)]),
+    response.nodes.map(({ id, activity }) => [id, withActivity(overview?.samples.get(id) ?? [], activity, at)]),
   )
-  return { ...answer, at, samples }
+  return { ...response, at, samples }
 }

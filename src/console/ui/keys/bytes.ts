@@ -31,8 +31,8 @@ export function textOf(value: Bytes): string | undefined {
 }
 
 /** Formats each byte as two hex digits, preceded by `prefix`. */
-export function hexOf(bytes: Bytes, before = ''): string {
-  return bytes.replace(/[^]/g, (byte) => before + byte.charCodeAt(0).toString(16).padStart(2, '0'))
+export function hexOf(bytes: Bytes, prefix = ''): string {
+  return bytes.replace(/[^]/g, (byte) => prefix + byte.charCodeAt(0).toString(16).padStart(2, '0'))
 }
 
 /** Parses pairs of hex digits, ignoring whitespace. Returns undefined for invalid input. */

@@ -4,17 +4,17 @@ import { hexOf, INVISIBLE, utf8Of } from './bytes.ts'
 // The POSIX shell commands that are equivalent to the buttons.
 
 /** A command, with a note on how it differs from the button. */
-export interface Equivalent {
+export interface EquivalentCommand {
   readonly line: string
   readonly note?: string | undefined
 }
 
 /** Values larger than this are left out of the command. */
-const LONGEST_VALUE = 16 * 1024
+const MAX_VALUE_BYTES = 16 * 1024
 
 /** Sets a key if it has not changed since it was seen. */
-export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined): Equivalent {
-  const isLong = value.length > LONGEST_VALUE
+export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined): EquivalentCommand {
+  const isLong = value.length > MAX_VALUE_BYTES
   if (seen?.lease !== undefined && !isLong && isTypable(key) && isTypable(value))
     return transaction(seen, { put: utf8Of(key), value: utf8Of(value), leaseId: seen.lease })
   const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}`
@@ -24,34 +24,34 @@ export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined
 }
 
 /** Deletes a key if it has not changed since it was seen. */
-export function deleteCommand(seen: KeyState): Equivalent {
+export function deleteCommand(seen: KeyState): EquivalentCommand {
   if (isTypable(seen.key)) return transaction(seen, { delete: utf8Of(seen.key) })
   const note = 'Unlike the button, this command deletes the key even if it has changed.'
   return { line: command('delete', seen.key), note }
 }
 
 /** Deletes all keys with a prefix. */
-export function deleteTreeCommand(prefix: Bytes): Equivalent {
-  const option = isTypable(prefix) ? `--prefix=${quoted(utf8Of(prefix)!)}` : `--hex --prefix=${hexOf(prefix)}`
+export function deleteTreeCommand(prefix: Bytes): EquivalentCommand {
+  const option = isTypable(prefix) ? `--prefix=${shellQuote(utf8Of(prefix)!)}` : `--hex --prefix=${hexOf(prefix)}`
   return { line: `balsa delete ${option}` }
 }
 
 /** Copies all keys with a prefix. */
-export function copyTreeCommand(prefix: Bytes, to: Bytes): Equivalent {
+export function copyTreeCommand(prefix: Bytes, to: Bytes): EquivalentCommand {
   return { line: command('copy', prefix, to) }
 }
 
-function transaction({ key, modRevision }: KeyState, step: object): Equivalent {
+function transaction({ key, modRevision }: KeyState, step: object): EquivalentCommand {
   const body = { if: [{ key: utf8Of(key), modRevision }], then: [step] }
-  return { line: `balsa transaction ${quoted(JSON.stringify(body))}` }
+  return { line: `balsa transaction ${shellQuote(JSON.stringify(body))}` }
 }
 
 function command(head: string, ...operands: Bytes[]): string {
-  const words = operands.every(isTypable)
+  const args = operands.every(isTypable)
     ? operands.map((each) => utf8Of(each)!)
     : ['--hex', ...operands.map((each) => hexOf(each))]
-  if (operands.every(isTypable) && words.some((word) => word.startsWith('-'))) words.unshift('--')
-  return `balsa ${head} ${words.map(quoted).join(' ')}`
+  if (operands.every(isTypable) && args.some((arg) => arg.startsWith('-'))) args.unshift('--')
+  return `balsa ${head} ${args.map(shellQuote).join(' ')}`
 }
 
 /** True if the bytes can be pasted into a terminal as is. A single dash would mean standard input. */
@@ -59,6 +59,6 @@ function isTypable(bytes: Bytes): boolean {
   return bytes !== '-' && utf8Of(bytes)?.replaceAll('\n', '').search(INVISIBLE) === -1
 }
 
-function quoted(word: string): string {
-  return /^[\w./:@-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+function shellQuote(arg: string): string {
+  return /^[\w./:@-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", `'\\''`)}'`
 }

@@ -1,23 +1,23 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { CallError } from '../calls.ts'
-import { Dialog, Problem } from '../components.tsx'
-import type { Equivalent } from './commands.ts'
+import { Dialog, ErrorNotice } from '../components.tsx'
+import type { EquivalentCommand } from './commands.ts'
 
 /** The callbacks for closing a dialog that modifies keys. */
-export interface Ending {
+export interface DialogCallbacks {
   /** Called after keys were modified, with a message that describes the change. */
   readonly onDone: (message: string) => void
   readonly onClose: () => void
 }
 
-interface ConfirmProps extends Ending {
+interface ConfirmProps extends DialogCallbacks {
   readonly title: string
   /** The button label. */
   readonly action: string
   readonly isDestructive?: boolean
   /** Undefined while the change cannot be made. */
-  readonly command: Equivalent | undefined
+  readonly command: EquivalentCommand | undefined
   /** Applies the change. Resolves to a message, or to undefined if the user has to review it again. */
   readonly run: () => Promise<string | undefined>
   readonly children: ComponentChildren
@@ -52,7 +52,7 @@ export function Confirm({
     <Dialog title={title} onClose={onClose}>
       <div class="keys-stack">
         {children}
-        <Problem error={error} />
+        <ErrorNotice error={error} />
         {error?.outcomeUnknown && <p class="notice warn">The change may have been applied anyway.</p>}
         <div class="keys-bar">
           <div class="keys-grow keys-command">

@@ -3,14 +3,14 @@ import type { KeyValue } from '../../keys/types.ts'
 import { call } from '../calls.ts'
 import { escapeKey } from './bytes.ts'
 import { deleteCommand } from './commands.ts'
-import { Confirm, type Ending } from './confirm.tsx'
-import { Difference } from './difference.tsx'
+import { Confirm, type DialogCallbacks } from './confirm.tsx'
+import { Diff } from './difference.tsx'
 
 /**
  * A dialog that deletes a key if it has not changed. Otherwise, it shows what changed and asks for confirmation
  * again.
  */
-export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue }) {
+export function DeleteKey({ seen: first, ...callbacks }: DialogCallbacks & { seen: KeyValue }) {
   const [seen, setSeen] = useState(first)
   const run = async (): Promise<string | undefined> => {
     const { succeeded, revision, current } = await call('deleteKey', {
@@ -22,7 +22,7 @@ export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue 
   }
   return (
     <Confirm
-      {...ending}
+      {...callbacks}
       title="Delete key"
       action="Delete"
       isDestructive
@@ -38,7 +38,7 @@ export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue 
           <p class="notice warn" role="alert">
             Nothing was deleted: someone else modified this key at revision {seen.modRevision}.
           </p>
-          <Difference before={atob(first.base64)} after={atob(seen.base64)} label="Their change" />
+          <Diff before={atob(first.base64)} after={atob(seen.base64)} label="Their change" />
         </>
       )}
     </Confirm>

@@ -2,22 +2,22 @@ import { structuredPatch } from 'diff'
 import { useMemo } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
 import { textOf } from './bytes.ts'
-import { formatted, hexDump } from './formats.ts'
-import { counted } from './words.ts'
+import { formatValue, hexDump } from './formats.ts'
+import { pluralize } from './words.ts'
 
 /** Limits that keep the tab responsive: changed lines, and total characters. */
-const MOST_CHANGES = 1000
-const MOST_CHARACTERS = 100_000
+const MAX_CHANGED_LINES = 1000
+const MAX_CHARACTERS = 100_000
 
 /** A line diff of two values, with context. */
-export function Difference({ before, after, label }: { before: Bytes; after: Bytes; label: string }) {
+export function Diff({ before, after, label }: { before: Bytes; after: Bytes; label: string }) {
   const lines = useMemo(() => linesOf(before, after), [before, after])
   if (before === after) return <p class="keys-empty">The values are identical.</p>
   if (lines === undefined)
     return (
       <p class="keys-empty">
-        The diff is too large to show: {counted(before.length, 'byte')} before,{' '}
-        {counted(after.length, 'byte')} after.
+        The diff is too large to show: {pluralize(before.length, 'byte')} before,{' '}
+        {pluralize(after.length, 'byte')} after.
       </p>
     )
   return (
@@ -31,13 +31,13 @@ export function Difference({ before, after, label }: { before: Bytes; after: Byt
 }
 
 function linesOf(before: Bytes, after: Bytes): string[] | undefined {
-  const [old = '', now = ''] = comparable([before, after]).map((text) => text && `${text}\n`)
-  const patch = structuredPatch('', '', old, now, '', '', { context: 3, maxEditLength: MOST_CHANGES })
+  const [oldText = '', newText = ''] = comparable([before, after]).map((text) => text && `${text}\n`)
+  const patch = structuredPatch('', '', oldText, newText, '', '', { context: 3, maxEditLength: MAX_CHANGED_LINES })
   const lines = patch?.hunks.flatMap((hunk) => [
     ...(hunk.newStart > 1 ? [`⋯line ${hunk.newStart}`] : []),
     ...hunk.lines,
   ])
-  return lines && lines.join('').length <= MOST_CHARACTERS ? lines : undefined
+  return lines && lines.join('').length <= MAX_CHARACTERS ? lines : undefined
 }
 
 /** JSON is often one long line, so it is formatted before diffing, unless that would hide the entire change. */
@@ -45,7 +45,7 @@ function comparable(values: Bytes[]): (string | undefined)[] {
   const texts = values.map(textOf)
   if (texts.includes(undefined)) return values.map((value) => hexDump(value).slice(0, -1))
   const json = values.flatMap((value) => {
-    const result = formatted(value, value === '' ? 'Text' : 'JSON')
+    const result = formatValue(value, value === '' ? 'Text' : 'JSON')
     return 'text' in result ? [result.text] : []
   })
   return json.length === 2 && json[0] !== json[1] ? json : texts

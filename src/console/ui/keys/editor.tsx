@@ -3,13 +3,13 @@ import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { call } from '../calls.ts'
 import { bytesOf, fromHex, hexOf, unescapeKey, escapeKey, textOf } from './bytes.ts'
 import { saveCommand } from './commands.ts'
-import { Confirm, type Ending } from './confirm.tsx'
-import { Difference } from './difference.tsx'
-import { formatOf, formatted } from './formats.ts'
+import { Confirm, type DialogCallbacks } from './confirm.tsx'
+import { Diff } from './difference.tsx'
+import { formatOf, formatValue } from './formats.ts'
 import { folderOf, linkTo } from './place.ts'
-import { Choice } from './value.tsx'
+import { ToggleGroup } from './value.tsx'
 
-interface EditorProps extends Ending {
+interface EditorProps extends DialogCallbacks {
   readonly title: string
   /** The key or, for a new key, its initial prefix. */
   readonly name: Bytes
@@ -30,7 +30,7 @@ interface Draft {
 /**
  * A dialog that sets a key if it has not changed. Otherwise, it shows both versions and asks for confirmation again.
  */
-export function Editor({ title, name, isNew, value: original, seen: first, ...ending }: EditorProps) {
+export function Editor({ title, name, isNew, value: original, seen: first, ...callbacks }: EditorProps) {
   const [typedName, setName] = useState(escapeKey(name))
   const [draft, setDraft] = useState(() => draftOf(original))
   const [lastConflict, setConflict] = useState<{ key: Bytes; current: KeyValue | undefined }>()
@@ -42,10 +42,10 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
   const value = useMemo(() => valueOf(draft), [draft])
   const format = useMemo(() => formatOf(original), [original])
   const checked = useMemo(
-    () => (value === undefined || format === 'Bytes' ? undefined : formatted(value, format)),
+    () => (value === undefined || format === 'Bytes' ? undefined : formatValue(value, format)),
     [value, format],
   )
-  useGuard(value !== original)
+  useUnsavedChangesGuard(value !== original)
 
   const save = async (): Promise<string | undefined> => {
     const { succeeded, revision, current } = await call('saveKey', {
@@ -59,7 +59,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
   }
   return (
     <Confirm
-      {...ending}
+      {...callbacks}
       title={title}
       run={save}
       action={!conflict ? 'Save' : seen ? 'Replace their version' : 'Recreate key'}
@@ -80,7 +80,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
         ) : (
           <code class="keys-grow">{typedName}</code>
         )}
-        <Choice
+        <ToggleGroup
           label="Edit as"
           options={
             draft.notation === 'Text' || (value !== undefined && textOf(value) !== undefined)
@@ -122,7 +122,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
       )}
       {checked && 'problem' in checked && <p class="notice warn">{checked.problem}</p>}
       {seen && value !== undefined && value !== stored && (
-        <Difference before={stored} after={value} label="Your change" />
+        <Diff before={stored} after={value} label="Your change" />
       )}
       {seen?.lease && <p class="muted">The key keeps its lease and expires with it.</p>}
     </Confirm>
@@ -146,16 +146,16 @@ function valueOf({ notation, text, lineBreak }: Draft): Bytes | undefined {
 }
 
 /** Prevents a reload or an accidental Escape from discarding unsaved edits. */
-function useGuard(isDirty: boolean): void {
+function useUnsavedChangesGuard(isDirty: boolean): void {
   useEffect(() => {
     if (!isDirty) return
-    const ended = new AbortController()
-    const { signal } = ended
-    const pressed = (event: KeyboardEvent): void => {
+    const controller = new AbortController()
+    const { signal } = controller
+    const onKeyDown = (event: KeyboardEvent): void => {
       if (event.key === 'Escape' && !confirm('Discard your changes?')) event.preventDefault()
     }
     addEventListener('beforeunload', (event) => event.preventDefault(), { signal })
-    addEventListener('keydown', pressed, { signal })
-    return () => ended.abort()
+    addEventListener('keydown', onKeyDown, { signal })
+    return () => controller.abort()
   }, [isDirty])
 }

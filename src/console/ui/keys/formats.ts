@@ -7,10 +7,10 @@ export const FORMATS = ['Text', 'JSON', 'YAML', 'Bytes'] as const
 export type Format = (typeof FORMATS)[number]
 
 /** YAML is slow to parse. Longer text would freeze the tab. */
-const LONGEST_YAML = 128 * 1024
+const MAX_YAML_LENGTH = 128 * 1024
 
 /** Indentation stops at this depth. Otherwise, whitespace could grow quadratically with the size of the value. */
-const DEEPEST = 24
+const MAX_INDENT_DEPTH = 24
 
 /** Guesses the format of a value. Almost any text is valid YAML, so it must also look like YAML. */
 export function formatOf(value: Bytes): Format {
@@ -23,7 +23,7 @@ export function formatOf(value: Bytes): Format {
 type Formatted = { readonly text: string } | { readonly problem: string }
 
 /** Formats a value, or explains why it cannot be formatted. */
-export function formatted(value: Bytes, format: Format): Formatted {
+export function formatValue(value: Bytes, format: Format): Formatted {
   if (format === 'Bytes') return { text: hexDump(value) }
   const text = new TextDecoder().decode(arrayOf(value))
   return format === 'Text' ? { text } : format === 'JSON' ? asJson(text) : asYaml(text)
@@ -46,7 +46,7 @@ function asJson(text: string): Formatted {
   const problem = jsonProblem(text)
   if (problem !== undefined) return { problem }
   let depth = 0
-  const newLine = (step: number): string => `\n${'  '.repeat(Math.min((depth += step), DEEPEST))}`
+  const newLine = (step: number): string => `\n${'  '.repeat(Math.min((depth += step), MAX_INDENT_DEPTH))}`
   return {
     text: text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\[\]|\{\}|[[\]{},:]|\s+/g, (token) => {
       if (token === '{' || token === '[') return token + newLine(1)
@@ -57,7 +57,7 @@ function asJson(text: string): Formatted {
 }
 
 function asYaml(text: string): Formatted {
-  if (text.length > LONGEST_YAML) return { problem: 'This value is too large to format as YAML.' }
+  if (text.length > MAX_YAML_LENGTH) return { problem: 'This value is too large to format as YAML.' }
   try {
     // This schema preserves all scalars as written.
     const documents = parseAllDocuments(text, { schema: 'failsafe', uniqueKeys: false, logLevel: 'error' })

@@ -1,11 +1,11 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { useCall } from '../calls.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
-import { Difference } from './difference.tsx'
+import { Diff } from './difference.tsx'
 import { POLL_MS } from './live.ts'
-import { Choice, Value } from './value.tsx'
+import { ToggleGroup, Value } from './value.tsx'
 
 interface HistoryProps {
   readonly name: Bytes
@@ -20,19 +20,19 @@ export function History(props: HistoryProps) {
   const [pages, setPages] = useState([0])
   const { data, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
   const { changes = [], more = false, compactedRevision = 0 } = data ?? {}
-  const [chosen, choose] = useState<number>()
+  const [selected, setSelected] = useState<number>()
   // Keep the selection when newer changes arrive, since the user may be reading it.
-  useLayoutEffect(() => choose((before) => before ?? changes[0]?.modRevision), [data])
+  useLayoutEffect(() => setSelected((before) => before ?? changes[0]?.modRevision), [data])
   return (
     <>
-      <Problem error={error} />
+      <ErrorNotice error={error} />
       {data && changes.length === 0 && <p class="keys-empty">No history for this key.</p>}
       <div class="keys-history">
         <div class="keys-stack">
           <ol class="keys-rows" aria-label="Changes">
             {changes.map(({ modRevision, version }) => (
               <li key={modRevision}>
-                <button aria-current={modRevision === chosen} onClick={() => choose(modRevision)}>
+                <button aria-current={modRevision === selected} onClick={() => setSelected(modRevision)}>
                   <span class="keys-grow">rev {modRevision}</span>
                   <span class="muted">
                     {modRevision === props.current
@@ -50,7 +50,7 @@ export function History(props: HistoryProps) {
             )}
           </div>
         </div>
-        {chosen !== undefined && <Change {...props} revision={chosen} />}
+        {selected !== undefined && <Change {...props} revision={selected} />}
       </div>
       {!more && compactedRevision > 0 && (
         <p class="muted">History before revision {compactedRevision} has been compacted.</p>
@@ -65,13 +65,13 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
   const { before, after } = data ?? {}
   // For a deletion, show the value that was deleted.
   const entry = after ?? before
-  if (entry === undefined) return <Problem error={error} />
+  if (entry === undefined) return <ErrorNotice error={error} />
   const isComparable = before !== undefined || entry.version === 1
   return (
     <div class="keys-stack">
       <div class="keys-bar">
         {isComparable && (
-          <Choice label="Show" options={['Diff', 'Full value']} chosen={view} onChoose={setView} />
+          <ToggleGroup label="Show" options={['Diff', 'Full value']} chosen={view} onChoose={setView} />
         )}
         <span class="keys-grow" />
         {onRestore && entry.modRevision !== current && (
@@ -79,7 +79,7 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
         )}
       </div>
       {isComparable && view === 'Diff' ? (
-        <Difference
+        <Diff
           before={atob(before?.base64 ?? '')}
           after={atob(after?.base64 ?? '')}
           label={`Change at revision ${revision}`}

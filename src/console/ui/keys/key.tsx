@@ -1,12 +1,12 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Bytes, KeyValue } from '../../keys/types.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
 import { DeleteKey } from './delete-key.tsx'
 import { Editor } from './editor.tsx'
 import { History } from './history.tsx'
 import { useKey, useLeaseTimes } from './live.ts'
-import { linkTo, type Place } from './place.ts'
+import { linkTo, type UrlState } from './place.ts'
 import { Value } from './value.tsx'
 import { timeLeft } from './words.ts'
 
@@ -16,7 +16,7 @@ export function KeyView({
   writes,
   onDone,
 }: {
-  place: Place
+  place: UrlState
   writes: number
   onDone: (message: string) => void
 }) {
@@ -24,7 +24,7 @@ export function KeyView({
   const entry = shown?.entry
   const value = useMemo(() => atob(entry?.base64 ?? ''), [entry])
   const times = useLeaseTimes([entry?.lease])
-  const [editing, edit] = useState<{ title: string; value: Bytes; seen: KeyValue | undefined }>()
+  const [editing, setEditing] = useState<{ title: string; value: Bytes; seen: KeyValue | undefined }>()
   const [deleting, setDeleting] = useState<KeyValue>()
   const heading = useRef<HTMLHeadingElement>(null)
   // Saves keyboard users from tabbing through the rest of the list.
@@ -32,7 +32,7 @@ export function KeyView({
   const name = escapeKey(place.key)
   const isHistory = place.view === 'history'
   const restore = ({ modRevision, base64 }: KeyValue): void =>
-    edit({ title: `Restore the value from revision ${modRevision}`, value: atob(base64), seen: entry })
+    setEditing({ title: `Restore the value from revision ${modRevision}`, value: atob(base64), seen: entry })
   return (
     <section class="card keys-key" aria-label="Key">
       <div class="keys-bar">
@@ -41,14 +41,14 @@ export function KeyView({
         </h2>
         {entry && shown.mayWrite && (
           <>
-            <button onClick={() => edit({ title: 'Edit', value, seen: entry })}>Edit</button>
+            <button onClick={() => setEditing({ title: 'Edit', value, seen: entry })}>Edit</button>
             <button onClick={() => setDeleting(entry)}>Delete…</button>
           </>
         )}
         {shown?.mayWrite === false && <span class="badge">read-only</span>}
         <a href={linkTo({ ...place, key: '', view: '' })}>Close</a>
       </div>
-      <Problem error={error} />
+      <ErrorNotice error={error} />
       {entry && (
         <p class="muted">
           Version {entry.version} · changed at revision {entry.modRevision} · created at{' '}
@@ -83,7 +83,7 @@ export function KeyView({
             Key not found. If it was deleted, its value may still be in the history.
           </p>
         ))}
-      {editing && <Editor {...editing} name={place.key} onDone={onDone} onClose={() => edit(undefined)} />}
+      {editing && <Editor {...editing} name={place.key} onDone={onDone} onClose={() => setEditing(undefined)} />}
       {deleting && <DeleteKey seen={deleting} onDone={onDone} onClose={() => setDeleting(undefined)} />}
     </section>
   )

@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { AnswerOf } from '../../api.ts'
+import type { ResponseOf } from '../../api.ts'
 import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS } from '../../keys/types.ts'
 import { call, nextPoll, pause } from '../calls.ts'
 
@@ -12,7 +12,7 @@ export const POLL_MS = 1000
  * A search waits this many times its own duration before repeating, so an open tab keeps a node busy at most 0.2% of
  * the time.
  */
-const SEARCH_REST = 500
+const SEARCH_BACKOFF_FACTOR = 500
 
 interface Live<Shown> {
   readonly shown?: Shown | undefined
@@ -34,21 +34,21 @@ function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | 
   const [state, setState] = useState<Live<Shown> & { id: string }>({ id })
   const live: Live<Shown> = state.id === id ? state : {}
   useEffect(() => {
-    const ended = new AbortController()
+    const controller = new AbortController()
     let last = live.shown
     const show = (shown: Shown | undefined, error?: Error): void => {
       last = shown
-      if (!ended.signal.aborted) setState({ id, shown, error })
+      if (!controller.signal.aborted) setState({ id, shown, error })
     }
     const run = async (): Promise<void> => {
-      while (poll !== undefined && !ended.signal.aborted) {
-        const restMs = await poll(show, ended.signal, last).catch((error: Error) => show(last, error))
-        await pause(restMs ?? 0)
+      while (poll !== undefined && !controller.signal.aborted) {
+        const delayMs = await poll(show, controller.signal, last).catch((error: Error) => show(last, error))
+        await pause(delayMs ?? 0)
         await nextPoll(POLL_MS)
       }
     }
     void run()
-    return () => ended.abort()
+    return () => controller.abort()
   }, [id, writes])
   return live
 }
@@ -71,15 +71,15 @@ export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: numb
         show({ ...page, applied })
         return
       }
-      const began = performance.now()
+      const startedAt = performance.now()
       let rows: KeyPage['rows'] = []
       for (let next = from, searched = 0; ;) {
-        const found: AnswerOf<'searchKeys'> = await call('searchKeys', { prefix, part, from: next }, signal)
+        const found: ResponseOf<'searchKeys'> = await call('searchKeys', { prefix, part, from: next }, signal)
         rows = [...rows, ...found.rows]
         searched += found.searched
         if (found.next === undefined || rows.length > PAGE_ROWS) {
           show({ ...found, rows: rows.slice(0, PAGE_ROWS), next: rows[PAGE_ROWS]?.key, searched: undefined })
-          return SEARCH_REST * (performance.now() - began)
+          return SEARCH_BACKOFF_FACTOR * (performance.now() - startedAt)
         }
         if (last === undefined) show({ ...found, rows, next: undefined, searched })
         next = found.next

@@ -4,12 +4,12 @@ import type { PageProps } from '../route.ts'
 import { unescapeKey, escapeKey } from './bytes.ts'
 import { Editor } from './editor.tsx'
 import { KeyView } from './key.tsx'
-import { linkTo, type Place, placeOf } from './place.ts'
+import { linkTo, type UrlState, parseUrlState } from './place.ts'
 import { Tree } from './tree.tsx'
 
 /** The Keys page: the tree, with the open key next to it. */
 export function KeysPage({ params }: PageProps) {
-  const place = placeOf(params)
+  const place = parseUrlState(params)
   const [isAdding, setAdding] = useState(false)
   const [{ writes, message }, setDone] = useState({ writes: 0, message: '' })
   const onDone = (message: string): void => setDone({ writes: writes + 1, message })
@@ -45,7 +45,7 @@ export function KeysPage({ params }: PageProps) {
   )
 }
 
-function Search({ place }: { place: Place }) {
+function Search({ place }: { place: UrlState }) {
   const [prefix, setPrefix] = useState('')
   const [part, setPart] = useState('')
   useLayoutEffect(() => {

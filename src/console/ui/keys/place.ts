@@ -3,7 +3,7 @@ import { href } from '../route.ts'
 import { unescapeKey, escapeKey } from './bytes.ts'
 
 /** The page state that is kept in the URL, so that links and the back button work. An empty field is unset. */
-export interface Place {
+export interface UrlState {
   readonly prefix: Bytes
   /** The text that keys must contain. */
   readonly part: Bytes
@@ -15,8 +15,8 @@ export interface Place {
   readonly view: string
 }
 
-export function placeOf(params: URLSearchParams): Place {
-  const field = (name: keyof Place): Bytes => unescapeKey(params.get(name) ?? '')
+export function parseUrlState(params: URLSearchParams): UrlState {
+  const field = (name: keyof UrlState): Bytes => unescapeKey(params.get(name) ?? '')
   return {
     prefix: field('prefix'),
     part: field('part'),
@@ -27,7 +27,7 @@ export function placeOf(params: URLSearchParams): Place {
 }
 
 /** Builds the URL for a page state. */
-export function linkTo(place: Partial<Place>): string {
+export function linkTo(place: Partial<UrlState>): string {
   const fields = Object.entries(place).filter(([, bytes]) => bytes !== '')
   return href('keys', Object.fromEntries(fields.map(([name, bytes]) => [name, escapeKey(bytes)])))
 }

@@ -1,27 +1,27 @@
 import { useRef, useState } from 'preact/hooks'
-import type { AnswerOf } from '../../api.ts'
+import type { ResponseOf } from '../../api.ts'
 import type { Bytes } from '../../keys/types.ts'
 import { call, useCall } from '../calls.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { unescapeKey, escapeKey } from './bytes.ts'
 import { copyTreeCommand, deleteTreeCommand } from './commands.ts'
-import { Confirm, type Ending } from './confirm.tsx'
-import { counted } from './words.ts'
+import { Confirm, type DialogCallbacks } from './confirm.tsx'
+import { pluralize } from './words.ts'
 
 /** A dialog that counts the keys under a prefix, and deletes them unless more have been added since. */
-export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
+export function DeleteTree({ prefix, ...callbacks }: DialogCallbacks & { prefix: Bytes }) {
   const { data: tree, error, reload } = useCall('countTree', { prefix })
   const [hasGrown, setGrown] = useState(false)
-  const keys = tree ? counted(tree.count, 'key') : 'keys'
+  const keys = tree ? pluralize(tree.count, 'key') : 'keys'
   const run = async (): Promise<string | undefined> => {
     const { succeeded, deleted } = await call('deleteTree', { prefix, revision: tree!.revision })
-    if (succeeded) return `Deleted ${counted(deleted, 'key')}.`
+    if (succeeded) return `Deleted ${pluralize(deleted, 'key')}.`
     setGrown(true)
     return void reload()
   }
   return (
     <Confirm
-      {...ending}
+      {...callbacks}
       title="Delete subtree"
       action={`Delete ${keys}`}
       isDestructive
@@ -36,36 +36,36 @@ export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
           Nothing was deleted: keys were added in the meantime. Check the new count.
         </p>
       )}
-      <Problem error={error} />
+      <ErrorNotice error={error} />
     </Confirm>
   )
 }
 
 /** A dialog that counts the keys under a prefix, and copies them in batches as of that revision. */
-export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }) {
+export function CopyTree({ prefix, onDone, onClose }: DialogCallbacks & { prefix: Bytes }) {
   const { data: tree, error } = useCall('countTree', { prefix })
   const [name, setName] = useState('')
   const [progress, setProgress] = useState(0)
-  const isCancelled = useRef(false)
+  const isCanceled = useRef(false)
   const to = unescapeKey(name)
-  const keys = tree ? counted(tree.count, 'key') : 'keys'
+  const keys = tree ? pluralize(tree.count, 'key') : 'keys'
   const run = async (): Promise<string | undefined> => {
     let copied = 0
     for (let from: Bytes | undefined = ''; from !== undefined;) {
-      if (isCancelled.current) return void onDone(`Stopped after copying ${counted(copied, 'key')}.`)
-      const part: AnswerOf<'copyTree'> = await call('copyTree', {
+      if (isCanceled.current) return void onDone(`Stopped after copying ${pluralize(copied, 'key')}.`)
+      const batch: ResponseOf<'copyTree'> = await call('copyTree', {
         prefix,
         to,
         revision: tree!.revision,
         from,
       })
-      setProgress((copied += part.copied))
-      from = part.next
+      setProgress((copied += batch.copied))
+      from = batch.next
     }
-    return `Copied ${counted(copied, 'key')}.`
+    return `Copied ${pluralize(copied, 'key')}.`
   }
   const close = (): void => {
-    isCancelled.current = true
+    isCanceled.current = true
     onClose()
   }
   return (
@@ -101,7 +101,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
           Copied {progress.toLocaleString('en')} of {keys}. If interrupted, run the command below to copy the rest.
         </p>
       )}
-      <Problem error={error} />
+      <ErrorNotice error={error} />
     </Confirm>
   )
 }

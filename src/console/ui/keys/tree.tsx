@@ -1,14 +1,14 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Bytes, KeyPage } from '../../keys/types.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
 import { useKeyPage, useLeaseTimes } from './live.ts'
-import { folderOf, linkTo, type Place } from './place.ts'
+import { folderOf, linkTo, type UrlState } from './place.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
-import { counted, timeLeft } from './words.ts'
+import { pluralize, timeLeft } from './words.ts'
 
 /** The maximum number of characters of a key to show in a row. */
-const LONGEST_NAME = 300
+const MAX_NAME_LENGTH = 300
 
 /** One page of a folder or of search results. */
 export function Tree({
@@ -16,20 +16,20 @@ export function Tree({
   writes,
   onDone,
 }: {
-  place: Place
+  place: UrlState
   writes: number
   onDone: (message: string) => void
 }) {
   const { prefix, part, from } = place
   const { shown: page, error } = useKeyPage(prefix, part, from, writes)
   const [action, setAction] = useState<{ Dialog: typeof CopyTree; prefix: Bytes }>()
-  const here = linkTo({ prefix, part, from })
+  const currentUrl = linkTo({ prefix, part, from })
   // Maps each page to the start of the page before it.
   const previous = useRef(new Map<string, Bytes>()).current
-  const turnTo = (from: Bytes): void => location.assign(linkTo({ ...place, from }))
+  const goToPage = (from: Bytes): void => location.assign(linkTo({ ...place, from }))
   const forward = (next: Bytes): void => {
     previous.set(linkTo({ prefix, part, from: next }), from)
-    turnTo(next)
+    goToPage(next)
   }
   return (
     <>
@@ -48,9 +48,9 @@ export function Tree({
           </>
         )}
       </div>
-      <Problem error={error} />
+      <ErrorNotice error={error} />
       {page && page.rows.length > 0 ? (
-        <Rows key={here} rows={page.rows} place={place} />
+        <Rows key={currentUrl} rows={page.rows} place={place} />
       ) : (
         <p class="keys-empty">
           {page === undefined || page.searched !== undefined
@@ -69,8 +69,8 @@ export function Tree({
         </span>
         {(from !== '' || page?.next !== undefined) && (
           <>
-            <button aria-disabled={from === ''} onClick={() => turnTo(previous.get(here) ?? '')}>
-              {from === '' || previous.has(here) ? 'Previous' : 'First'}
+            <button aria-disabled={from === ''} onClick={() => goToPage(previous.get(currentUrl) ?? '')}>
+              {from === '' || previous.has(currentUrl) ? 'Previous' : 'First'}
             </button>
             <button aria-disabled={page?.next === undefined} onClick={() => page?.next && forward(page.next)}>
               Next
@@ -85,42 +85,42 @@ export function Tree({
 
 function summary(
   { total, rows, next, searched, isRestricted }: KeyPage & { searched?: number | undefined },
-  { part, from }: Place,
+  { part, from }: UrlState,
 ): string {
-  const keys = counted(total, 'key') + (isRestricted ? ' that you can read' : '')
+  const keys = pluralize(total, 'key') + (isRestricted ? ' that you can read' : '')
   if (searched !== undefined) return `Searched ${searched.toLocaleString('en')} of ${keys}…`
   if (part === '') return keys
-  return `${next === undefined ? '' : 'Over '}${counted(rows.length, from === '' ? 'result' : 'more result')} in ${keys}`
+  return `${next === undefined ? '' : 'Over '}${pluralize(rows.length, from === '' ? 'result' : 'more result')} in ${keys}`
 }
 
 function Path({ prefix }: { prefix: Bytes }) {
-  const steps = [...prefix.matchAll(/[^/]*\/|[^/]+/g)]
+  const segments = [...prefix.matchAll(/[^/]*\/|[^/]+/g)]
   return (
     <nav class="keys-path keys-grow" aria-label="Path">
       <a href={linkTo({})}>All keys</a>
-      {steps.map(({ 0: step, index }) => (
-        <a href={linkTo({ prefix: prefix.slice(0, index) + step })}>{escapeKey(step)}</a>
+      {segments.map(({ 0: segment, index }) => (
+        <a href={linkTo({ prefix: prefix.slice(0, index) + segment })}>{escapeKey(segment)}</a>
       ))}
     </nav>
   )
 }
 
-function Rows({ rows, place }: { rows: KeyPage['rows']; place: Place }) {
+function Rows({ rows, place }: { rows: KeyPage['rows']; place: UrlState }) {
   const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
-  const [atFirst] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
+  const [initialRows] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
   const list = useRef<HTMLUListElement>(null)
   // Opening a folder removes the link that had focus.
   useLayoutEffect(() => {
     if (document.activeElement === document.body && place.prefix !== '' && place.key === '')
       list.current?.querySelector('a')?.focus({ preventScroll: true })
   }, [])
-  const shared = folderOf(place.prefix).length
+  const folderLength = folderOf(place.prefix).length
   return (
     <ul class="keys-rows" aria-label="Keys" ref={list} onKeyDown={moveFocus}>
       {rows.map((row) => {
         const isFolder = 'count' in row
-        const figure = isFolder ? counted(row.count, 'key') : `rev ${row.modRevision}`
-        const name = escapeKey(row.key.slice(shared) || row.key)
+        const detail = isFolder ? pluralize(row.count, 'key') : `rev ${row.modRevision}`
+        const name = escapeKey(row.key.slice(folderLength) || row.key)
         return (
           <li key={row.key}>
             <a
@@ -129,11 +129,11 @@ function Rows({ rows, place }: { rows: KeyPage['rows']; place: Place }) {
               aria-current={!isFolder && row.key === place.key}
             >
               <code class="keys-grow">
-                {name.length > LONGEST_NAME ? `${name.slice(0, LONGEST_NAME)}…` : name}
+                {name.length > MAX_NAME_LENGTH ? `${name.slice(0, MAX_NAME_LENGTH)}…` : name}
               </code>
               {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
-              <span key={figure} class="muted" data-changed={!atFirst.has(JSON.stringify(row))}>
-                {figure}
+              <span key={detail} class="muted" data-changed={!initialRows.has(JSON.stringify(row))}>
+                {detail}
               </span>
             </a>
           </li>

@@ -1,29 +1,29 @@
 import { useMemo, useState } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
 import { arrayOf } from './bytes.ts'
-import { type Format, formatOf, FORMATS, formatted } from './formats.ts'
-import { counted } from './words.ts'
+import { type Format, formatOf, FORMATS, formatValue } from './formats.ts'
+import { pluralize } from './words.ts'
 
 /** Values are shown this many characters at a time, because a browser takes seconds to lay out a megabyte. */
-const PIECE = 32 * 1024
+const CHUNK_LENGTH = 32 * 1024
 
 /** Patterns whose first group captures a property name. */
-const NAMES: Partial<Record<Format, RegExp>> = {
+const PROPERTY_NAMES: Partial<Record<Format, RegExp>> = {
   JSON: /(^ *"[^"\\\n]*(?:\\.[^"\\\n]*)*"):/m,
   YAML: /(^[ -]{0,80}[\w"][\w./"-]*):(?=\s)/m,
 }
 
 /** Displays a value in its detected format, or in one that the user selects. */
 export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
-  const [chosen, choose] = useState<Format>()
-  const [length, setLength] = useState(PIECE)
+  const [chosen, setChosen] = useState<Format>()
+  const [length, setLength] = useState(CHUNK_LENGTH)
   const format = useMemo(() => chosen ?? formatOf(value), [chosen, value])
-  const shown = useMemo(() => formatted(value, format), [value, format])
+  const shown = useMemo(() => formatValue(value, format), [value, format])
   return (
     <>
       <div class="keys-bar">
-        <Choice label="Show as" options={FORMATS} chosen={format} onChoose={choose} />
-        <span class="muted keys-grow">{counted(value.length, 'byte')}</span>
+        <ToggleGroup label="Show as" options={FORMATS} chosen={format} onChoose={setChosen} />
+        <span class="muted keys-grow">{pluralize(value.length, 'byte')}</span>
         <button onClick={() => download(value, fileName)}>Download</button>
       </div>
       {'problem' in shown ? (
@@ -32,13 +32,13 @@ export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
         <p class="keys-empty">The value is empty.</p>
       ) : (
         <pre class="keys-value" data-format={format} tabIndex={0} role="region" aria-label="Value">
-          {highlighted(shown.text.slice(0, length), NAMES[format])}
+          {highlighted(shown.text.slice(0, length), PROPERTY_NAMES[format])}
         </pre>
       )}
       {'text' in shown && shown.text.length > length && (
         <div class="keys-bar">
           <span class="muted">Showing the first {Math.ceil((99 * length) / shown.text.length)}%.</span>
-          <button onClick={() => setLength(length + PIECE)}>Show more</button>
+          <button onClick={() => setLength(length + CHUNK_LENGTH)}>Show more</button>
         </div>
       )}
     </>
@@ -57,7 +57,7 @@ function download(value: Bytes, fileName: string): void {
 }
 
 /** A group of toggle buttons, one of which is selected. */
-export function Choice<Option extends string>(props: {
+export function ToggleGroup<Option extends string>(props: {
   label: string
   options: readonly Option[]
   chosen: Option

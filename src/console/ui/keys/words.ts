@@ -1,6 +1,6 @@
 /** Formats a count with its noun, such as "1,200 keys". */
-export function counted(count: number, thing: string): string {
-  return `${count.toLocaleString('en')} ${thing}${count === 1 ? '' : 's'}`
+export function pluralize(count: number, noun: string): string {
+  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 }
 
 /** Formats a lease's remaining time in its two largest units, such as "4m 30s left". */

@@ -2,15 +2,15 @@ import type { JSX } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import type { Election, ElectionEvent } from '../../raft/types.ts'
 import { replayScene, Ring } from './ring.tsx'
-import { duration, isUnanswered, messageOf, outcomeOf, sentenceOf } from './words.ts'
+import { formatDuration, isUnanswered, messageOf, outcomeOf, describeEvent } from './words.ts'
 
 /** How long a replay shows each step. */
 const STEP_MS = 1200
 
 /** Shows the latest election, or an earlier one that the user selects. */
 export function Elections({ elections, now }: { elections: readonly Election[]; now: number }): JSX.Element {
-  const [chosen, choose] = useState<number>()
-  const election = elections.find(({ term }) => term === chosen) ?? elections[0]
+  const [selected, setSelected] = useState<number>()
+  const election = elections.find(({ term }) => term === selected) ?? elections[0]
   return (
     <section class="card" aria-labelledby="raft-elections">
       <div class="raft-head">
@@ -21,7 +21,7 @@ export function Elections({ elections, now }: { elections: readonly Election[]; 
               key={term}
               type="button"
               aria-pressed={term === election?.term}
-              onClick={() => choose(index === 0 ? undefined : term)}
+              onClick={() => setSelected(index === 0 ? undefined : term)}
             >
               Term {term}
             </button>
@@ -41,30 +41,30 @@ export function Elections({ elections, now }: { elections: readonly Election[]; 
 function Steps({ election, now }: { election: Election; now: number }): JSX.Element {
   const { events } = election
   const last = events.length - 1
-  const [chosen, choose] = useState(Infinity)
+  const [selected, setSelected] = useState(Infinity)
   const [playing, setPlaying] = useState(false)
-  const step = Math.min(chosen, last)
+  const step = Math.min(selected, last)
   useEffect(() => {
     if (!playing) return undefined
-    const timer = setTimeout(() => (step < last ? choose(step + 1) : setPlaying(false)), STEP_MS)
+    const timer = setTimeout(() => (step < last ? setSelected(step + 1) : setPlaying(false)), STEP_MS)
     return () => clearTimeout(timer)
   }, [playing, step, last])
   const toggle = (): void => {
-    if (!playing && step === last) choose(0)
+    if (!playing && step === last) setSelected(0)
     setPlaying(!playing)
   }
   const ids = [...new Set(events.flatMap(({ node, other }) => [node, other ?? node]))]
   ids.sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const began = events[0]!.at
-  const sentence = sentenceOf(events[step]!, election)
+  const startedAt = events[0]!.at
+  const description = describeEvent(events[step]!, election)
   return (
     <>
       <p>
-        <strong>{outcomeOf(election)}</strong> <span class="raft-note">{duration(now - began, 0)} ago</span>
+        <strong>{outcomeOf(election)}</strong> <span class="raft-note">{formatDuration(now - startedAt, 0)} ago</span>
       </p>
       <div class="raft-split">
         <div>
-          <Ring scene={replayScene(ids, election, step)} label={sentence} />
+          <Ring scene={replayScene(ids, election, step)} label={description} />
           <div class="raft-buttons">
             <button type="button" onClick={toggle}>
               {playing ? 'Pause replay' : 'Replay in slow motion'}
@@ -72,11 +72,11 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
             <input
               type="range"
               aria-label="Step"
-              aria-valuetext={sentence}
+              aria-valuetext={description}
               min={0}
               max={last}
               value={step}
-              onInput={({ currentTarget }) => choose(currentTarget.valueAsNumber)}
+              onInput={({ currentTarget }) => setSelected(currentTarget.valueAsNumber)}
             />
           </div>
           <p class="raft-note">
@@ -101,12 +101,12 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
             </thead>
             <tbody>
               {events.map((event, index) => (
-                <tr key={index} aria-current={index === chosen ? 'step' : undefined}>
-                  <td>{duration(event.at - began)}</td>
+                <tr key={index} aria-current={index === selected ? 'step' : undefined}>
+                  <td>{formatDuration(event.at - startedAt)}</td>
                   <td>
                     <Lanes {...{ ids, event }} unanswered={isUnanswered(event, election)} />
                   </td>
-                  <td>{sentenceOf(event, election)}</td>
+                  <td>{describeEvent(event, election)}</td>
                 </tr>
               ))}
             </tbody>

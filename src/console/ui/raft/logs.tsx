@@ -1,7 +1,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { SHOWN_ENTRIES, type ShownNode, type Stage, STAGES } from '../../raft/types.ts'
-import { duration, roleOf } from './words.ts'
+import { formatDuration, roleOf } from './words.ts'
 
 const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
   appended: 'appended',
@@ -11,14 +11,14 @@ const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
 })
 
 /** The number of colors that terms cycle through. */
-const TERM_COLOURS = 5
+const TERM_COLORS = 5
 
 /**
  * Shows the tails of all logs stacked as in Figure 6 of the Raft paper, and the progress of one entry through them.
  */
 export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
   // The selection keeps a copy of the nodes, so the entry stays readable after it scrolls out of view.
-  const [chosen, choose] = useState<{ index: number; nodes: readonly ShownNode[] }>()
+  const [selected, setSelected] = useState<{ index: number; nodes: readonly ShownNode[] }>()
   const last = Math.max(
     0,
     ...nodes.map(({ state, contact }) => (contact === 'up' && state ? state.reached.appended : 0)),
@@ -44,8 +44,8 @@ export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
                     type="button"
                     disabled={index > last}
                     aria-label={`Entry ${index}`}
-                    aria-pressed={index === chosen?.index}
-                    onClick={() => choose(index === chosen?.index ? undefined : { index, nodes })}
+                    aria-pressed={index === selected?.index}
+                    onClick={() => setSelected(index === selected?.index ? undefined : { index, nodes })}
                   >
                     {index < 100_000 ? index : `…${String(index).slice(-4)}`}
                   </button>
@@ -60,9 +60,9 @@ export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
           </tbody>
         </table>
       </div>
-      <Journey index={chosen?.index ?? last} nodes={chosen && chosen.index < first ? chosen.nodes : nodes} />
-      {chosen && (
-        <button type="button" onClick={() => choose(undefined)}>
+      <EntryTimeline index={selected?.index ?? last} nodes={selected && selected.index < first ? selected.nodes : nodes} />
+      {selected && (
+        <button type="button" onClick={() => setSelected(undefined)}>
           Follow the newest entry
         </button>
       )}
@@ -94,7 +94,7 @@ function Log({ node, indexes }: { node: ShownNode; indexes: readonly number[] })
               <div
                 key={term}
                 class="raft-entry"
-                data-color={term % TERM_COLOURS}
+                data-color={term % TERM_COLORS}
                 data-committed={String(committed)}
                 role="img"
                 aria-label={`${kind || 'entry'} in term ${term}, ${committed ? '' : 'not '}committed`}
@@ -111,14 +111,14 @@ function Log({ node, indexes }: { node: ShownNode; indexes: readonly number[] })
 }
 
 /** Shows when one entry reached each stage on each node. */
-function Journey({ index, nodes }: { index: number; nodes: readonly ShownNode[] }): JSX.Element {
+function EntryTimeline({ index, nodes }: { index: number; nodes: readonly ShownNode[] }): JSX.Element {
   const copies = nodes.map(({ state }) => state?.entries.find((entry) => entry.index === index))
   // An entry at the same index from an older term is a different entry, and will be overwritten.
   const term = Math.max(...copies.map((copy) => copy?.term ?? 0))
   const times = copies.map((copy) => (copy?.term === term ? copy.times : undefined))
   const all = times.flatMap((each) => Object.values(each ?? {}))
-  const began = Math.min(...all)
-  const span = Math.max(...all) - began || 1
+  const startedAt = Math.min(...all)
+  const span = Math.max(...all) - startedAt || 1
   return (
     <>
       <p>
@@ -149,12 +149,12 @@ function Journey({ index, nodes }: { index: number; nodes: readonly ShownNode[] 
                 {STAGES.map((stage) => {
                   const at = times[row]?.[stage]
                   const done = times[row] !== undefined && index <= state!.reached[stage]
-                  return <td key={stage}>{at !== undefined ? duration(at - began) : done ? 'yes' : '–'}</td>
+                  return <td key={stage}>{at !== undefined ? formatDuration(at - startedAt) : done ? 'yes' : '–'}</td>
                 })}
                 <td>
                   <div class="raft-track">
                     {Object.entries(times[row] ?? {}).map(([stage, at]) => (
-                      <i key={stage} data-stage={stage} style={{ left: `${(100 * (at - began)) / span}%` }} />
+                      <i key={stage} data-stage={stage} style={{ left: `${(100 * (at - startedAt)) / span}%` }} />
                     ))}
                   </div>
                 </td>

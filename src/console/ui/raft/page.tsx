@@ -1,9 +1,9 @@
 import './raft.css'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { NodeAction, RaftAnswer, ShownNode } from '../../raft/types.ts'
+import type { NodeAction, RaftResponse, ShownNode } from '../../raft/types.ts'
 import { call, useCall } from '../calls.ts'
-import { Problem } from '../components.tsx'
+import { ErrorNotice } from '../components.tsx'
 import { Elections } from './elections.tsx'
 import { Logs } from './logs.tsx'
 import { liveScene, Ring } from './ring.tsx'
@@ -15,7 +15,7 @@ const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]
 /** The Raft page. */
 export function RaftPage(): JSX.Element {
   const { data, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
-  const [frozen, freeze] = useState<RaftAnswer>()
+  const [frozen, setFrozen] = useState<RaftResponse>()
   const overview = frozen ?? data
   return (
     <div class="raft">
@@ -27,14 +27,14 @@ export function RaftPage(): JSX.Element {
             {overview ? summaryOf(overview) : 'Contacting nodes…'}
           </span>
         </div>
-        <button type="button" onClick={() => freeze(frozen ? undefined : data)}>
+        <button type="button" onClick={() => setFrozen(frozen ? undefined : data)}>
           {frozen ? 'Resume' : 'Pause'} updates
         </button>
       </div>
-      {error?.code !== 'DISCONNECTED' && <Problem error={error} />}
+      {error?.code !== 'DISCONNECTED' && <ErrorNotice error={error} />}
       {overview && (
         <>
-          <Servers overview={overview} onAction={() => freeze(undefined)} />
+          <Servers overview={overview} onAction={() => setFrozen(undefined)} />
           <Logs nodes={overview.nodes} />
           <Elections elections={overview.elections} now={overview.now} />
         </>
@@ -45,7 +45,7 @@ export function RaftPage(): JSX.Element {
 
 const VARIABLES = ['currentTerm', 'votedFor', 'commitIndex', 'matchIndex'] as const
 
-function Servers({ overview, onAction }: { overview: RaftAnswer; onAction: () => void }): JSX.Element {
+function Servers({ overview, onAction }: { overview: RaftResponse; onAction: () => void }): JSX.Element {
   const { nodes, self, mayControl, elections } = overview
   const [error, setError] = useState<Error>()
   const act = async (id: string, action: NodeAction): Promise<void> => {
@@ -64,7 +64,7 @@ function Servers({ overview, onAction }: { overview: RaftAnswer; onAction: () =>
       <Ring scene={liveScene(nodes)} label={nodes.map((node) => `${node.id}: ${roleOf(node)}`).join(', ')} />
       <div>
         <h2 id="raft-servers">Servers</h2>
-        <Problem error={error} />
+        <ErrorNotice error={error} />
         <div class="raft-scroll" tabIndex={0} role="group" aria-label="Server state">
           <table class="raft-servers">
             <thead>

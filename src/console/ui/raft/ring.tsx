@@ -67,11 +67,11 @@ type Point = readonly [x: number, y: number]
 
 /** Draws the nodes in a circle. */
 export function Ring({ scene: { figures, arrows }, label }: { scene: Scene; label: string }): JSX.Element {
-  const places = new Map(figures.map(({ id }, index) => [id, placeOf(index, figures.length)]))
+  const positions = new Map(figures.map(({ id }, index) => [id, positionOf(index, figures.length)]))
   return (
     <svg class="raft-ring" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} role="img" aria-label={label}>
       {arrows.map((arrow) => {
-        const [from, to] = [places.get(arrow.from), places.get(arrow.to)]
+        const [from, to] = [positions.get(arrow.from), positions.get(arrow.to)]
         const key = `${arrow.from} ${arrow.to} ${arrow.kind}`
         return (
           from &&
@@ -86,7 +86,7 @@ export function Ring({ scene: { figures, arrows }, label }: { scene: Scene; labe
         )
       })}
       {figures.map(({ id, role, term }) => (
-        <g key={id} class="raft-figure" data-role={role} transform={`translate(${places.get(id)!.join()})`}>
+        <g key={id} class="raft-figure" data-role={role} transform={`translate(${positions.get(id)!.join()})`}>
           <title>{id}</title>
           <circle r={RADIUS} />
           <text class="raft-name" y={-9}>
@@ -113,8 +113,8 @@ function Curve({
 }): JSX.Element {
   const angle = angleOf(from, to)
   const middle: Point = [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2]
-  const control = moved(middle, angle - 90, BEND)
-  const edge = (centre: Point): string => moved(centre, angleOf(centre, control), RADIUS + 5).join()
+  const control = translate(middle, angle - 90, BEND)
+  const edge = (center: Point): string => translate(center, angleOf(center, control), RADIUS + 5).join()
   const path = `M${edge(from)} Q${control.join()} ${edge(to)}`
   const upright = Math.abs(angle) > 90 ? angle + 180 : angle
   return (
@@ -131,7 +131,7 @@ function Curve({
   )
 }
 
-function placeOf(index: number, count: number): Point {
+function positionOf(index: number, count: number): Point {
   if (count < 3) return [WIDTH / 2 + (index - (count - 1) / 2) * 260, HEIGHT / 2]
   const angle = (2 * Math.PI * index) / count
   // With an odd count, no node is at the very bottom, so the circle is stretched to fill the height.
@@ -144,7 +144,7 @@ function angleOf(from: Point, to: Point): number {
   return (Math.atan2(to[1] - from[1], to[0] - from[0]) * 180) / Math.PI
 }
 
-function moved([x, y]: Point, degrees: number, distance: number): Point {
+function translate([x, y]: Point, degrees: number, distance: number): Point {
   const angle = (degrees * Math.PI) / 180
   return [x + distance * Math.cos(angle), y + distance * Math.sin(angle)]
 }

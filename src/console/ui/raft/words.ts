@@ -1,4 +1,4 @@
-import type { Election, ElectionEvent, RaftPicture, Role, ShownNode } from '../../raft/types.ts'
+import type { Election, ElectionEvent, RaftOverview, Role, ShownNode } from '../../raft/types.ts'
 
 export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
   follower: 'follower',
@@ -15,12 +15,12 @@ export function roleOf({ contact, state, voter }: ShownNode): string {
 }
 
 /** Summarizes the state of the cluster in a sentence or two. */
-export function summaryOf({ nodes, self }: RaftPicture): string {
+export function summaryOf({ nodes, self }: RaftOverview): string {
   const voters = nodes.filter(({ voter }) => voter)
-  const there = voters.filter(({ contact }) => contact !== 'down').length
+  const reachable = voters.filter(({ contact }) => contact !== 'down').length
   const majority = Math.floor(voters.length / 2) + 1
-  const count = `${self} can reach ${there} of ${voters.length} voters; a majority is ${majority}.`
-  if (there < majority) return `No majority: the cluster cannot elect a leader or commit entries. ${count}`
+  const count = `${self} can reach ${reachable} of ${voters.length} voters; a majority is ${majority}.`
+  if (reachable < majority) return `No majority: the cluster cannot elect a leader or commit entries. ${count}`
   const own = nodes.find(({ id }) => id === self)?.state
   return own?.leader === undefined
     ? `No known leader. ${count}`
@@ -46,9 +46,9 @@ export function isUnanswered({ type, node, other }: ElectionEvent, { events }: E
 }
 
 /** Describes one step of an election. */
-export function sentenceOf(event: ElectionEvent, election: Election): string {
+export function describeEvent(event: ElectionEvent, election: Election): string {
   const { type, node, other, term, granted } = event
-  const end = isUnanswered(event, election) ? ': no reply' : ''
+  const suffix = isUnanswered(event, election) ? ': no reply' : ''
   switch (type) {
     case 'leaderLost':
       return `${node} loses its connection to the leader, ${other}`
@@ -57,13 +57,13 @@ export function sentenceOf(event: ElectionEvent, election: Election): string {
     case 'preCandidate':
       return `${node} stops waiting for a leader`
     case 'preVote':
-      return `${node} requests a pre-vote from ${other}${end}`
+      return `${node} requests a pre-vote from ${other}${suffix}`
     case 'preVoteReply':
       return `${node} would ${granted ? '' : 'not '}vote for ${other}`
     case 'candidate':
       return `${node} starts term ${term} and votes for itself`
     case 'vote':
-      return `${node} requests a vote from ${other}${end}`
+      return `${node} requests a vote from ${other}${suffix}`
     case 'voteReply':
       return granted ? `${node} votes for ${other}` : `${node} rejects the vote request from ${other}`
     case 'leader':
@@ -76,20 +76,20 @@ export function sentenceOf(event: ElectionEvent, election: Election): string {
 /** Describes who won an election, how quickly, and with whose votes. */
 export function outcomeOf({ term, winner, events }: Election): string {
   if (winner === undefined) {
-    const begun = events.some(({ type }) => type === 'candidate' || type === 'vote')
-    return begun ? `Term ${term} has no winner.` : `Term ${term} has not started: no node has won a pre-vote.`
+    const hasStarted = events.some(({ type }) => type === 'candidate' || type === 'vote')
+    return hasStarted ? `Term ${term} has no winner.` : `Term ${term} has not started: no node has won a pre-vote.`
   }
   const votes = events.filter(
     ({ type, granted, other }) => type === 'voteReply' && granted && other === winner,
   )
   const voters = new Intl.ListFormat('en').format(['itself', ...votes.map(({ node }) => node)])
   const won = events.find(({ type }) => type === 'leader')
-  const time = won === undefined ? '' : ` in ${duration(won.at - events[0]!.at)}`
+  const time = won === undefined ? '' : ` in ${formatDuration(won.at - events[0]!.at)}`
   return `${winner} won term ${term}${time}${votes.length > 0 ? `, with votes from ${voters}` : ''}.`
 }
 
 /** Formats a duration in a suitable unit. */
-export function duration(ms: number, digits = 1): string {
+export function formatDuration(ms: number, digits = 1): string {
   if (ms < 1000) return `${ms.toFixed(digits)} ms`
   if (ms < 120_000) return `${(ms / 1000).toFixed(digits)} s`
   return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 const HOST = '127.0.0.1'
 
 /** The body is sent as JSON. */
-export interface Answer {
+export interface JsonResponse {
   readonly status: number
   readonly body: unknown
 }
@@ -19,10 +19,10 @@ export class LoopbackServer implements AsyncDisposable {
 
   /** @param handler receives the method and path as one string, such as `PUT /nodes`. Must not reject. */
   static async listen(
-    answer: (asked: string, request: IncomingMessage) => Promise<Answer>,
+    handler: (route: string, request: IncomingMessage) => Promise<JsonResponse>,
   ): Promise<LoopbackServer> {
     const server = createServer((request, response) => {
-      void answer(`${request.method} ${request.url}`, request).then(({ status, body }) =>
+      void handler(`${request.method} ${request.url}`, request).then(({ status, body }) =>
         response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`),
       )
     })

@@ -1,7 +1,7 @@
 import { realpathSync } from 'node:fs'
 
 /** True if a process with this PID exists, even if another user owns it. */
-export function lives(pid: number): boolean {
+export function isProcessAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch (error) {
@@ -21,15 +21,15 @@ interface ProcessStatus {
  * Returns a node's PID from its status. Undefined if the status came from a different node, data directory or
  * machine.
  */
-export function processOf(
+export function pidFromStatus(
   node: { readonly id: string; readonly dataDir: string },
   { id, pid, dataDir }: ProcessStatus,
 ): number | undefined {
-  if (id !== node.id || pid === null || !lives(pid)) return undefined
-  return dataDir === null || real(dataDir) === real(node.dataDir) ? pid : undefined
+  if (id !== node.id || pid === null || !isProcessAlive(pid)) return undefined
+  return dataDir === null || realPath(dataDir) === realPath(node.dataDir) ? pid : undefined
 }
 
-function real(directory: string): string {
+function realPath(directory: string): string {
   try {
     return realpathSync(directory)
   } catch {

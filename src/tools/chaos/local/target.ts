@@ -7,13 +7,13 @@ import { type Clock, systemClock } from '../../../clock.ts'
 import { FaultsError } from '../faults-error.ts'
 import { type LinkFaults, NO_LINK_FAULTS } from '../relay/link-faults.ts'
 import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
-import { untilRight } from '../waiting.ts'
-import { lives, processOf } from './processes.ts'
+import { pollUntilOk } from '../waiting.ts'
+import { isProcessAlive, pidFromStatus } from './processes.ts'
 
 /** How long to wait for a process to exit or a node to start. */
-const PATIENCE_MS = 20_000
+const PROCESS_TIMEOUT_MS = 20_000
 const POLL_MS = 5
-const STATUS_MS = 2000
+const STATUS_TIMEOUT_MS = 2000
 
 /**
  * Targets the processes started by `balsa cluster start`. With `--relay`, links can be cut and slowed down, and the
@@ -33,7 +33,7 @@ export class LocalTarget implements ChaosTarget {
   readonly #paused = new Set<string>()
   /** The relay's current faults, and the update in flight. */
   #faults = NO_LINK_FAULTS
-  #changing: Promise<unknown> = Promise.resolve()
+  #pendingUpdate: Promise<unknown> = Promise.resolve()
 
   private constructor(dir: string, status: Connector['status'], clock: Clock) {
     this.#status = status
@@ -55,11 +55,11 @@ export class LocalTarget implements ChaosTarget {
    */
   static async open(
     dir: string,
-    status: Connector['status'] = (...asked) => grpcConnector().status(...asked),
+    status: Connector['status'] = (...args) => grpcConnector().status(...args),
     clock: Clock = systemClock({ keepAlive: true }),
   ): Promise<LocalTarget> {
     const target = new LocalTarget(dir, status, clock)
-    const running = await Promise.all(target.nodes.map((id) => target.#recognize(id)))
+    const running = await Promise.all(target.nodes.map((id) => target.#isRunning(id)))
     if (!running.includes(true)) {
       throw new FaultsError(
         `no node of the cluster in ${dir} is running: start it with \`balsa cluster start --relay\``,
@@ -72,51 +72,51 @@ export class LocalTarget implements ChaosTarget {
   /**
    * True if the node is running. `cluster.json` may be stale, in which case its PIDs may belong to other programs.
    */
-  async #recognize(id: string): Promise<boolean> {
+  async #isRunning(id: string): Promise<boolean> {
     const { pid } = this.#node(id)
-    if ((await this.#ask(id)) !== undefined) return true
-    if (pid === null || !lives(pid)) return false
+    if ((await this.#queryPid(id)) !== undefined) return true
+    if (pid === null || !isProcessAlive(pid)) return false
     throw new FaultsError(
       `process ${pid} does not respond as ${id}, so it will not be signaled: ` + `if the cluster in ${this.#dir} has exited, start it again; if the node is paused or hung, kill it first`,
     )
   }
 
   /** Queries a node for its PID. Undefined if there is no response, or if a different node responds. */
-  async #ask(id: string): Promise<number | undefined> {
+  async #queryPid(id: string): Promise<number | undefined> {
     const node = this.#node(id)
-    const answer = await this.#status(node.clientAddress, STATUS_MS).catch(() => undefined)
-    if (answer === undefined) return undefined
-    const isAsWritten = answer.id === id && answer.pid === node.pid
-    const pid = isAsWritten ? answer.pid : processOf(node, answer)
+    const status = await this.#status(node.clientAddress, STATUS_TIMEOUT_MS).catch(() => undefined)
+    if (status === undefined) return undefined
+    const matchesFile = status.id === id && status.pid === node.pid
+    const pid = matchesFile ? status.pid : pidFromStatus(node, status)
     if (pid !== undefined) this.#pids.set(id, pid)
     return pid
   }
 
   async kill(id: string): Promise<void> {
-    await this.#end(id, 'SIGKILL')
+    await this.#terminate(id, 'SIGKILL')
   }
 
   async stop(id: string): Promise<void> {
     await this.resume(id)
-    await this.#end(id, 'SIGTERM')
+    await this.#terminate(id, 'SIGTERM')
   }
 
   async start(id: string): Promise<void> {
-    if ((await this.#alive(id)) !== undefined) return
+    if ((await this.#livePid(id)) !== undefined) return
     if (this.#control === undefined) {
-      await this.#startByHand(this.#node(id))
+      await this.#spawnNode(this.#node(id))
     } else {
       await this.#put(`/nodes/${id}/start`, {})
       // The cluster has just written the new PID to `cluster.json`.
       const { pid } = this.#node(id)
       if (pid !== null) this.#pids.set(id, pid)
     }
-    await this.#until(`${id} to start`, async () => (await this.#alive(id)) !== undefined)
+    await this.#waitFor(`${id} to start`, async () => (await this.#livePid(id)) !== undefined)
   }
 
   async pause(id: string): Promise<void> {
-    const pid = await this.#alive(id)
-    await this.#attempt(() => {
+    const pid = await this.#livePid(id)
+    await this.#ignoreIfExited(() => {
       if (pid === undefined) return
       process.kill(pid, 'SIGSTOP')
       this.#paused.add(id)
@@ -124,21 +124,21 @@ export class LocalTarget implements ChaosTarget {
   }
 
   async resume(id: string): Promise<void> {
-    const pid = await this.#alive(id)
-    await this.#attempt(() => {
+    const pid = await this.#livePid(id)
+    await this.#ignoreIfExited(() => {
       if (pid !== undefined && this.#paused.delete(id)) process.kill(pid, 'SIGCONT')
     })
   }
 
   async cut(from: string, to: string): Promise<void> {
-    await this.#change(({ cuts, ...rest }) => {
+    await this.#updateFaults(({ cuts, ...rest }) => {
       const others = cuts.filter(([sender, receiver]) => sender !== from || receiver !== to)
       return { ...rest, cuts: [...others, [from, to]] }
     })
   }
 
-  async slow(id: string, how: Slowness): Promise<void> {
-    await this.#change((faults) => ({ ...faults, slow: { ...faults.slow, [id]: how } }))
+  async slow(id: string, slowness: Slowness): Promise<void> {
+    await this.#updateFaults((faults) => ({ ...faults, slow: { ...faults.slow, [id]: slowness } }))
   }
 
   fillDisk(): Promise<void> {
@@ -155,7 +155,7 @@ export class LocalTarget implements ChaosTarget {
   }
 
   async heal(): Promise<void> {
-    if (this.#control !== undefined) await this.#change(() => NO_LINK_FAULTS)
+    if (this.#control !== undefined) await this.#updateFaults(() => NO_LINK_FAULTS)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -171,20 +171,20 @@ export class LocalTarget implements ChaosTarget {
   }
 
   /** The node's PID, if it is alive. If the known process has exited, checks whether the node was restarted. */
-  async #alive(id: string): Promise<number | undefined> {
+  async #livePid(id: string): Promise<number | undefined> {
     const known = this.#pids.get(id)
-    return known !== undefined && lives(known) ? known : this.#ask(id)
+    return known !== undefined && isProcessAlive(known) ? known : this.#queryPid(id)
   }
 
-  async #end(id: string, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
-    const pid = await this.#alive(id)
+  async #terminate(id: string, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
+    const pid = await this.#livePid(id)
     if (pid === undefined) return
-    await this.#attempt(() => void process.kill(pid, signal))
+    await this.#ignoreIfExited(() => void process.kill(pid, signal))
     this.#paused.delete(id)
-    await this.#until(`${id} to exit`, () => !lives(pid))
+    await this.#waitFor(`${id} to exit`, () => !isProcessAlive(pid))
   }
 
-  async #startByHand(node: LocalNode): Promise<void> {
+  async #spawnNode(node: LocalNode): Promise<void> {
     const { id, restartCommand } = node
     const log = openSync(logFile(node), 'a')
     try {
@@ -205,40 +205,40 @@ export class LocalTarget implements ChaosTarget {
   }
 
   /** Serializes updates. Each request replaces all of the relay's faults, so it must build on the previous one. */
-  #change(next: (faults: LinkFaults) => LinkFaults): Promise<void> {
+  #updateFaults(next: (faults: LinkFaults) => LinkFaults): Promise<void> {
     if (this.#control === undefined) {
       return Promise.reject(
         new FaultsError('link faults require a relay: start the cluster with `balsa cluster start --relay`'),
       )
     }
-    const changed = this.#changing.then(async () => {
+    const changed = this.#pendingUpdate.then(async () => {
       const faults = next(this.#faults)
       await this.#put('/faults', faults)
       this.#faults = faults
     })
-    this.#changing = changed.catch(() => {})
+    this.#pendingUpdate = changed.catch(() => {})
     return changed
   }
 
   async #put(path: string, body: unknown): Promise<void> {
     const request = { method: 'PUT', body: JSON.stringify(body) }
     const response = await fetch(`http://${this.#control}${path}`, request).catch((error: Error) => {
-      const why = error.cause instanceof Error ? error.cause.message : error.message
+      const reason = error.cause instanceof Error ? error.cause.message : error.message
       throw new FaultsError(
-        `cannot reach the relay at ${this.#control} (${why}): is the cluster still running?`,
+        `cannot reach the relay at ${this.#control} (${reason}): is the cluster still running?`,
       )
     })
     if (!response.ok) throw new FaultsError(`the relay rejected ${path}: ${await response.text()}`)
   }
 
-  async #until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-    const look = async () => ((await holds()) ? undefined : what)
-    const missing = await untilRight(this.#clock, PATIENCE_MS, look, POLL_MS)
+  async #waitFor(description: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+    const poll = async () => ((await condition()) ? undefined : description)
+    const missing = await pollUntilOk(this.#clock, PROCESS_TIMEOUT_MS, poll, POLL_MS)
     if (missing !== undefined) throw new FaultsError(`timed out waiting for ${missing}`)
   }
 
   /** Runs a function that sends a signal, ignoring the error if the process has already exited. */
-  async #attempt(run: () => void): Promise<void> {
+  async #ignoreIfExited(run: () => void): Promise<void> {
     try {
       run()
     } catch (error) {
@@ -296,8 +296,8 @@ function readLocalCluster(dir: string): LocalClusterFile {
 
 function isNode(value: unknown): value is LocalNode {
   const node = value as Partial<Record<keyof LocalNode, unknown>> | null
-  const texts = [node?.id, node?.clientAddress, node?.dataDir, node?.restartCommand]
+  const strings = [node?.id, node?.clientAddress, node?.dataDir, node?.restartCommand]
   return (
-    texts.every((text) => typeof text === 'string') && (node!.pid === null || typeof node!.pid === 'number')
+    strings.every((text) => typeof text === 'string') && (node!.pid === null || typeof node!.pid === 'number')
   )
 }

@@ -1,10 +1,10 @@
 import type { IncomingMessage } from 'node:http'
 import { FaultsError } from '../faults-error.ts'
-import { type Answer, LoopbackServer } from '../local/loopback-server.ts'
+import { type JsonResponse, LoopbackServer } from '../local/loopback-server.ts'
 import { parseLinkFaults } from './link-faults.ts'
 import type { Relay } from './relay.ts'
 
-const MOST_BYTES = 64 * 1024
+const MAX_BODY_BYTES = 64 * 1024
 
 /**
  * Lets other local processes control the relay.
@@ -20,12 +20,12 @@ export function listenForFaults(
   relay: Relay,
   start: (id: string) => void | Promise<void>,
 ): Promise<LoopbackServer> {
-  return LoopbackServer.listen(async (asked, request): Promise<Answer> => {
+  return LoopbackServer.listen(async (route, request): Promise<JsonResponse> => {
     try {
-      const [, id] = /^PUT \/nodes\/([^/]+)\/start$/.exec(asked) ?? []
-      if (asked === 'PUT /faults') relay.setFaults(parseLinkFaults(await readJson(request), relay.nodes))
+      const [, id] = /^PUT \/nodes\/([^/]+)\/start$/.exec(route) ?? []
+      if (route === 'PUT /faults') relay.setFaults(parseLinkFaults(await readJson(request), relay.nodes))
       else if (id !== undefined) await start(decodeURIComponent(id))
-      else if (asked !== 'GET /faults') return { status: 404, body: { error: `no such route: ${asked}` } }
+      else if (route !== 'GET /faults') return { status: 404, body: { error: `no such route: ${route}` } }
       return { status: 200, body: relay.faults }
     } catch (error) {
       const status = error instanceof FaultsError ? 400 : 500
@@ -39,7 +39,7 @@ async function readJson(request: IncomingMessage): Promise<unknown> {
   let size = 0
   for await (const chunk of request as AsyncIterable<Buffer>) {
     size += chunk.length
-    if (size > MOST_BYTES) throw new FaultsError('request body too large')
+    if (size > MAX_BODY_BYTES) throw new FaultsError('request body too large')
     chunks.push(chunk)
   }
   try {

@@ -43,17 +43,17 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
     cuts?: unknown
     slow?: unknown
   }
-  const known = (id: unknown): id is string => typeof id === 'string' && nodes.includes(id)
+  const isNode = (id: unknown): id is string => typeof id === 'string' && nodes.includes(id)
   if (
     !Array.isArray(cuts) ||
-    !cuts.every((cut) => Array.isArray(cut) && cut.length === 2 && cut.every(known))
+    !cuts.every((cut) => Array.isArray(cut) && cut.length === 2 && cut.every(isNode))
   ) {
     throw new FaultsError('"cuts" must be an array of node pairs, such as [["n1", "n2"]]')
   }
-  if (typeof slow !== 'object' || slow === null || !Object.keys(slow).every(known)) {
+  if (typeof slow !== 'object' || slow === null || !Object.keys(slow).every(isNode)) {
     throw new FaultsError('"slow" must be an object keyed by node, such as {"n1": {"delayMs": 50, "lossRate": 0}}')
   }
-  for (const [id, how] of Object.entries(slow)) checkSlowness(how, `slow.${id}`)
+  for (const [id, slowness] of Object.entries(slow)) checkSlowness(slowness, `slow.${id}`)
   return { cuts: cuts as LinkFaults['cuts'], slow: slow as LinkFaults['slow'] }
 }
 
@@ -61,15 +61,15 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
  * Asserts that a value is a valid Slowness.
  * @throws FaultsError naming the invalid field
  */
-export function checkSlowness(how: unknown, place: string): asserts how is Slowness {
-  const { delayMs, lossRate, mbitPerSecond = 1 } = (how ?? {}) as Partial<Record<keyof Slowness, unknown>>
+export function checkSlowness(slowness: unknown, path: string): asserts slowness is Slowness {
+  const { delayMs, lossRate, mbitPerSecond = 1 } = (slowness ?? {}) as Partial<Record<keyof Slowness, unknown>>
   if (typeof delayMs !== 'number' || !(delayMs >= 0 && delayMs <= 60_000)) {
-    throw new FaultsError(`${place}: "delayMs" must be a number from 0 to 60000`)
+    throw new FaultsError(`${path}: "delayMs" must be a number from 0 to 60000`)
   }
   if (typeof lossRate !== 'number' || !(lossRate >= 0 && lossRate < 1)) {
-    throw new FaultsError(`${place}: "lossRate" must be a number from 0 (inclusive) to 1 (exclusive)`)
+    throw new FaultsError(`${path}: "lossRate" must be a number from 0 (inclusive) to 1 (exclusive)`)
   }
   if (typeof mbitPerSecond !== 'number' || !(mbitPerSecond >= 0.01 && mbitPerSecond <= 10_000)) {
-    throw new FaultsError(`${place}: "mbitPerSecond" must be a number from 0.01 to 10000, or omitted`)
+    throw new FaultsError(`${path}: "mbitPerSecond" must be a number from 0.01 to 10000, or omitted`)
   }
 }

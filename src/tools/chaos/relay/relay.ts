@@ -16,7 +16,7 @@ export interface RelayOptions {
 interface Connection {
   readonly from: string
   readonly to: string
-  readonly near: Socket
+  readonly downstream: Socket
   /** Undefined while a cut prevents connecting to the destination node. */
   flows: readonly Flow[] | undefined
 }
@@ -33,7 +33,7 @@ export class Relay {
   readonly #servers = new Map<string, Server>()
   readonly #connections = new Set<Connection>()
   /** One link per (sender, receiver) pair, regardless of which side opened the connection. */
-  readonly #lines = new Map<string, Line>()
+  readonly #links = new Map<string, Link>()
   #faults = NO_LINK_FAULTS
 
   private constructor(options: RelayOptions) {
@@ -49,8 +49,8 @@ export class Relay {
     const pairs = ids.flatMap((from) => ids.filter((to) => to !== from).map((to) => [from, to] as const))
     try {
       for (const [from, to] of pairs) {
-        const width = () => linkState(relay.#faults, from, to).mbitPerSecond
-        relay.#lines.set(`${from} ${to}`, new Line(relay.#clock, width))
+        const bandwidth = () => linkState(relay.#faults, from, to).mbitPerSecond
+        relay.#links.set(`${from} ${to}`, new Link(relay.#clock, bandwidth))
       }
       await Promise.all(pairs.map(([from, to]) => relay.#listen(from, to)))
     } catch (error) {
@@ -77,8 +77,8 @@ export class Relay {
   /** Replaces all faults. They take effect before this returns. */
   setFaults(faults: LinkFaults): void {
     this.#faults = faults
-    for (const line of this.#lines.values()) line.changed()
-    for (const connection of this.#connections) this.#changed(connection)
+    for (const link of this.#links.values()) link.update()
+    for (const connection of this.#connections) this.#update(connection)
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -90,14 +90,14 @@ export class Relay {
     const closed = [...this.#servers.values()].map(
       (server) => new Promise<void>((resolve) => server.close(() => resolve())),
     )
-    for (const { near } of this.#connections) near.destroy()
+    for (const { downstream } of this.#connections) downstream.destroy()
     await Promise.all(closed)
   }
 
   #listen(from: string, to: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const server = createServer({ allowHalfOpen: true, pauseOnConnect: true, noDelay: true })
-      server.on('connection', (near) => this.#accept({ from, to, near, flows: undefined }))
+      server.on('connection', (downstream) => this.#accept({ from, to, downstream, flows: undefined }))
       server.once('error', reject)
       server.listen({ host: HOST, port: 0 }, resolve)
       this.#servers.set(`${from} ${to}`, server)
@@ -105,36 +105,36 @@ export class Relay {
   }
 
   #accept(connection: Connection): void {
-    const { near } = connection
+    const { downstream } = connection
     this.#connections.add(connection)
-    near.on('error', () => {})
-    near.on('close', () => this.#connections.delete(connection))
-    this.#changed(connection)
+    downstream.on('error', () => {})
+    downstream.on('close', () => this.#connections.delete(connection))
+    this.#update(connection)
   }
 
-  #changed(connection: Connection): void {
+  #update(connection: Connection): void {
     if (connection.flows !== undefined) {
-      for (const flow of connection.flows) flow.changed()
+      for (const flow of connection.flows) flow.update()
       return
     }
-    const { from, to, near } = connection
-    const there = () => linkState(this.#faults, from, to)
-    const back = () => linkState(this.#faults, to, from)
+    const { from, to, downstream } = connection
+    const forward = () => linkState(this.#faults, from, to)
+    const reverse = () => linkState(this.#faults, to, from)
     // The TCP handshake needs both directions.
-    if (there().cut || back().cut) return
+    if (forward().cut || reverse().cut) return
     const port = this.#options.nodes.get(to)!
-    const far = connect({ host: HOST, port, allowHalfOpen: true, noDelay: true })
-    far.on('error', () => near.resetAndDestroy())
+    const upstream = connect({ host: HOST, port, allowHalfOpen: true, noDelay: true })
+    upstream.on('error', () => downstream.resetAndDestroy())
     const common = { clock: this.#clock, random: this.#random }
     connection.flows = [
-      new Flow({ from: near, to: far, state: there, line: this.#lines.get(`${from} ${to}`)!, ...common }),
-      new Flow({ from: far, to: near, state: back, line: this.#lines.get(`${to} ${from}`)!, ...common }),
+      new Flow({ from: downstream, to: upstream, state: forward, line: this.#links.get(`${from} ${to}`)!, ...common }),
+      new Flow({ from: upstream, to: downstream, state: reverse, line: this.#links.get(`${to} ${from}`)!, ...common }),
     ]
   }
 }
 
 /** A sender is paused while it has more than this many bytes in flight on a slow link. */
-const MOST_HELD_BYTES = 4 * 1024 * 1024
+const MAX_HELD_BYTES = 4 * 1024 * 1024
 const PACKET_BYTES = 1460
 /** TCP's minimum retransmission timeout. Later packets wait behind the lost one. */
 const RETRANSMISSION_MS = 200
@@ -145,19 +145,19 @@ interface FlowOptions {
   /** The current state of the link. */
   readonly state: () => LinkState
   /** Provides the bandwidth, which all connections in this direction share. */
-  readonly line: Line
+  readonly line: Link
   readonly clock: Clock
   /** Returns a uniform number in [0, 1). */
   readonly random: () => number
 }
 
 /** Data, or the way the connection closes. */
-type Sent = Buffer | 'end' | 'destroy'
+type Payload = Buffer | 'end' | 'destroy'
 
-interface Held {
+interface HeldPayload {
   /** The earliest delivery time. */
   readonly at: number
-  readonly what: Sent
+  readonly what: Payload
 }
 
 /**
@@ -168,68 +168,68 @@ interface Held {
 class Flow implements Sender {
   readonly #options: FlowOptions
   /** Data waiting for room on the link. Reading is paused until it is sent. */
-  readonly #unsent: Sent[] = []
-  readonly #held: Held[] = []
+  readonly #unsent: Payload[] = []
+  readonly #held: HeldPayload[] = []
   #heldBytes = 0
   #timer: Timer | undefined
   #blocked = false
-  #over = false
+  #closed = false
 
   constructor(options: FlowOptions) {
     this.#options = options
     const { from, to } = options
-    from.on('data', (chunk: Buffer) => this.#take(chunk))
-    from.on('end', () => this.#take('end'))
-    from.on('close', () => this.#take('destroy'))
+    from.on('data', (chunk: Buffer) => this.#enqueue(chunk))
+    from.on('end', () => this.#enqueue('end'))
+    from.on('close', () => this.#enqueue('destroy'))
     to.on('drain', () => {
       this.#blocked = false
-      this.changed()
+      this.update()
     })
-    to.on('close', () => this.#end())
-    this.changed()
+    to.on('close', () => this.#close())
+    this.update()
   }
 
   /** Call this when the state of the link may have changed. */
-  changed(): void {
+  update(): void {
     this.#deliver()
-    if (this.#over) return
+    if (this.#closed) return
     const { from, state } = this.#options
-    const isFull = this.#unsent.length > 0 || this.#heldBytes > MOST_HELD_BYTES
+    const isFull = this.#unsent.length > 0 || this.#heldBytes > MAX_HELD_BYTES
     if (state().cut || this.#blocked || isFull) from.pause()
     else from.resume()
   }
 
   /** Called by the link when it has room for the next bytes, or for the close. */
-  send(mostBytes: number, passedAt: (bytes: number) => number): boolean {
+  send(maxBytes: number, passedAt: (bytes: number) => number): boolean {
     const next = this.#unsent.shift()
     if (next === undefined) return false
     if (typeof next === 'string') {
       this.#hold(next, passedAt(0))
       return true
     }
-    if (next.length > mostBytes) this.#unsent.unshift(next.subarray(mostBytes))
-    const bytes = next.subarray(0, mostBytes)
+    if (next.length > maxBytes) this.#unsent.unshift(next.subarray(maxBytes))
+    const bytes = next.subarray(0, maxBytes)
     this.#hold(bytes, passedAt(bytes.length))
     return true
   }
 
-  #take(what: Sent): void {
-    if (this.#over) return
-    this.#unsent.push(what)
+  #enqueue(payload: Payload): void {
+    if (this.#closed) return
+    this.#unsent.push(payload)
     this.#options.line.request(this)
-    this.changed()
+    this.update()
   }
 
-  #hold(what: Sent, passedAt: number): void {
+  #hold(payload: Payload, passedAt: number): void {
     const { random, state } = this.#options
     const { delayMs, lossRate } = state()
-    const size = typeof what === 'string' ? 0 : what.length
+    const size = typeof payload === 'string' ? 0 : payload.length
     // The chunk may span several packets. It is delayed if any of them is lost.
     const isLost = lossRate > 0 && random() < 1 - (1 - lossRate) ** Math.max(1, size / PACKET_BYTES)
     const at = passedAt + delayMs + (isLost ? RETRANSMISSION_MS : 0)
-    this.#held.push({ at: Math.max(at, this.#held.at(-1)?.at ?? 0), what })
+    this.#held.push({ at: Math.max(at, this.#held.at(-1)?.at ?? 0), what: payload })
     this.#heldBytes += size
-    this.changed()
+    this.update()
   }
 
   #deliver(): void {
@@ -239,12 +239,12 @@ class Flow implements Sender {
     if (state().cut) return
     for (
       let next = this.#held[0];
-      next !== undefined && !this.#blocked && !this.#over;
+      next !== undefined && !this.#blocked && !this.#closed;
       next = this.#held[0]
     ) {
       const wait = next.at - clock.now()
       if (wait > 0) {
-        this.#timer = clock.after(wait, () => this.changed())
+        this.#timer = clock.after(wait, () => this.update())
         return
       }
       this.#held.shift()
@@ -257,10 +257,10 @@ class Flow implements Sender {
     }
   }
 
-  #end(): void {
-    this.#over = true
+  #close(): void {
+    this.#closed = true
     this.#timer?.cancel()
-    this.#options.line.forget(this)
+    this.#options.line.remove(this)
     this.#unsent.length = 0
     this.#held.length = 0
     // The receiver is gone.
@@ -271,7 +271,7 @@ class Flow implements Sender {
 /** The queue of a slow link, like a router's, holds this many milliseconds' worth of its bandwidth. */
 const QUEUE_MS = 200
 /** Converts Mbit/s to bytes per millisecond. */
-const BYTES_A_MILLISECOND = 125
+const BYTES_PER_MS_PER_MBIT = 125
 
 /** A connection that has bytes to send. */
 interface Sender {
@@ -281,14 +281,14 @@ interface Sender {
    *   transmitted
    * @returns false if there was nothing to send
    */
-  send(mostBytes: number, passedAt: (bytes: number) => number): boolean
+  send(maxBytes: number, passedAt: (bytes: number) => number): boolean
 }
 
 /**
  * One direction between two nodes, whose bandwidth is shared by all connections. They take turns sending one packet
  * each. Data that does not fit in the queue stays with its sender, which TCP then slows down.
  */
-export class Line {
+export class Link {
   readonly #clock: Clock
   readonly #mbitPerSecond: () => number
   readonly #waiting = new Set<Sender>()
@@ -305,34 +305,34 @@ export class Line {
   /** Adds a sender to the queue. Its `send` is called when there is room. */
   request(sender: Sender): void {
     this.#waiting.add(sender)
-    this.changed()
+    this.update()
   }
 
   /** Removes a sender from the queue. */
-  forget(sender: Sender): void {
+  remove(sender: Sender): void {
     this.#waiting.delete(sender)
   }
 
   /** Hands the available capacity to waiting senders. Also call this when the bandwidth may have changed. */
-  changed(): void {
+  update(): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    const width = this.#mbitPerSecond() * BYTES_A_MILLISECOND
+    const bandwidth = this.#mbitPerSecond() * BYTES_PER_MS_PER_MBIT
     const now = this.#clock.now()
-    if (width === Infinity) this.#freeAt = 0
+    if (bandwidth === Infinity) this.#freeAt = 0
     const passedAt = (bytes: number): number => {
-      this.#freeAt = Math.max(this.#freeAt, now) + bytes / width
+      this.#freeAt = Math.max(this.#freeAt, now) + bytes / bandwidth
       return this.#freeAt
     }
     // Round robin: a sender moves to the back of the queue after each turn.
     for (const sender of this.#waiting) {
       const wait = this.#freeAt - now - QUEUE_MS
       if (wait > 0) {
-        this.#timer = this.#clock.after(wait, () => this.changed())
+        this.#timer = this.#clock.after(wait, () => this.update())
         return
       }
       this.#waiting.delete(sender)
-      if (sender.send(Math.max(PACKET_BYTES, Math.floor(width)), passedAt)) this.#waiting.add(sender)
+      if (sender.send(Math.max(PACKET_BYTES, Math.floor(bandwidth)), passedAt)) this.#waiting.add(sender)
     }
   }
 }

@@ -16,11 +16,11 @@ interface State {
 }
 
 /** A string under a key, initially empty, with get, put and append. */
-export const appendModel: Model<State, AppendInput, AppendOutput> = Object.freeze(modelWith(() => true))
+export const appendModel: Model<State, AppendInput, AppendOutput> = Object.freeze(createModel(() => true))
 
 /** @param isObserved whether any get in the history returned a string with this prefix */
-function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, AppendOutput> {
-  const unseen: State = Object.freeze({ text: undefined })
+function createModel(isObserved: (text: string) => boolean): Model<State, AppendInput, AppendOutput> {
+  const unobserved: State = Object.freeze({ text: undefined })
   return {
     name: 'append',
     initial: Object.freeze({ text: '' }),
@@ -36,9 +36,9 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
       // If no get observes the string, none observes it with more appended.
       if (input.op === 'append' && state.text === undefined) return output === undefined ? undefined : state
       const text = input.op === 'put' ? input.value : state.text + input.value
-      if (seen(text)) return { text }
+      if (isObserved(text)) return { text }
       // If the outcome is unknown and no get observes the string, the operation need not have happened.
-      return output === undefined ? undefined : unseen
+      return output === undefined ? undefined : unobserved
     },
 
     keyOf: ({ text }) => (typeof text === 'string' ? `=${text}` : `${text}`),
@@ -48,7 +48,7 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
       const texts = operations.flatMap(({ input, output }) =>
         input.op === 'get' ? [output?.value ?? ''] : [],
       )
-      return { model: modelWith(prefixesOf(texts)), operations }
+      return { model: createModel(prefixMatcher(texts)), operations }
     },
 
     describe(input, output) {
@@ -69,7 +69,7 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
 }
 
 /** Returns a function that tests, by binary search, whether a string is a prefix of one of these. */
-function prefixesOf(texts: readonly string[]): (text: string) => boolean {
+function prefixMatcher(texts: readonly string[]): (text: string) => boolean {
   const sorted = [...new Set(texts)].sort()
   return (text) => {
     let low = 0

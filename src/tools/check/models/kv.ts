@@ -78,12 +78,12 @@ export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
   step(state: KvState, input: KvInput, output: KvOutput | undefined): KvState | undefined {
     switch (input.op) {
       case 'get':
-        return output === undefined ? state : raise(observe(state, output.entry ?? null), output.revision)
+        return output === undefined ? state : advanceTo(observe(state, output.entry ?? null), output.revision)
       case 'put':
         return write(state, input.value, output?.revision)
       case 'delete':
         if (output?.deleted === false) {
-          return raise(observe(state, null), output.revision)
+          return advanceTo(observe(state, null), output.revision)
         }
         // The response does not say whether the key existed.
         if (output !== undefined && output.deleted === undefined && state.record === undefined) return state
@@ -96,7 +96,7 @@ export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
   keyOf({ floor, record }: KvState) {
     if (!record || record === ANYTHING) return `${floor} ${record}`
     const { value, version, created, modified } = record
-    return `${floor} ${show(created)} ${show(modified)} ${version} ${value}`
+    return `${floor} ${revisionKey(created)} ${revisionKey(modified)} ${version} ${value}`
   },
 
   observes: (input: KvInput, output: KvOutput | undefined) =>
@@ -129,12 +129,12 @@ export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
   kind: ({ op }: KvInput) => (op === 'get' ? 'read' : op === 'put' ? 'write' : op),
 })
 
-function show({ value, exact, below }: Revision): string {
+function revisionKey({ value, exact, below }: Revision): string {
   return exact ? `${value}` : `>${value}<${below}`
 }
 
 /** Advances the store to this revision. Returns undefined if the store is already past it. */
-function raise(state: KvState | undefined, revision: number | undefined): KvState | undefined {
+function advanceTo(state: KvState | undefined, revision: number | undefined): KvState | undefined {
   if (state === undefined || revision === undefined || revision === state.floor) return state
   return revision < state.floor ? undefined : { ...state, floor: revision }
 }
@@ -147,18 +147,18 @@ function observe(state: KvState, seen: KvEntry | null): KvState | undefined {
   if (record.value !== seen.value) return undefined
   const version = record.version ?? seen.version
   if (seen.version !== undefined && version !== seen.version) return undefined
-  const modified = settle(record.modified, seen.modRevision)
+  const modified = reconcile(record.modified, seen.modRevision)
   let created = record.version === 1 ? modified : record.created
-  created = created && settle(created, seen.createRevision)
+  created = created && reconcile(created, seen.createRevision)
   if (modified === undefined || created === undefined) return undefined
   if (modified === record.modified && created === record.created && version === record.version) return state
   // Each change to the key used up at least one revision.
-  const areTold = modified.exact && created.exact && !isNotAsked(modified) && !isNotAsked(created)
-  if (areTold && modified.value - created.value < (version ?? 1) - 1) return undefined
-  const settled = version === 1 && created.exact ? created : modified
-  const risen = settled.exact ? Math.max(floor, settled.value) : floor
-  const creation = version === 1 ? settled : created
-  return { floor: risen, record: { value: record.value, version, created: creation, modified: settled } }
+  const areKnown = modified.exact && created.exact && !isUnreferenced(modified) && !isUnreferenced(created)
+  if (areKnown && modified.value - created.value < (version ?? 1) - 1) return undefined
+  const reconciled = version === 1 && created.exact ? created : modified
+  const newFloor = reconciled.exact ? Math.max(floor, reconciled.value) : floor
+  const creation = version === 1 ? reconciled : created
+  return { floor: newFloor, record: { value: record.value, version, created: creation, modified: reconciled } }
 }
 
 /** The record as first observed in a response. */
@@ -172,10 +172,10 @@ function firstSeen({ value, version, createRevision, modRevision }: KvEntry): Kv
 const UNKNOWN: Revision = Object.freeze({ value: 0, exact: false, below: Infinity })
 
 /** Reconciles a revision with the one in a response, if any. Returns undefined if they contradict each other. */
-function settle(revision: Revision, told: number | undefined): Revision | undefined {
-  if (told === undefined) return revision
-  if (revision.exact) return revision.value === told ? revision : undefined
-  return told > revision.value && told < revision.below ? known(told) : undefined
+function reconcile(revision: Revision, reported: number | undefined): Revision | undefined {
+  if (reported === undefined) return revision
+  if (revision.exact) return revision.value === reported ? revision : undefined
+  return reported > revision.value && reported < revision.below ? known(reported) : undefined
 }
 
 /** The state after the store's next change, at this revision if it is known. */
@@ -222,11 +222,11 @@ function compareAndSwap(
 ): KvState | undefined {
   if (output?.succeeded === false) {
     // If the key could be in any state, a response without an entry reveals nothing about it.
-    if (state.record === ANYTHING && output.current === undefined) return raise(state, output.revision)
+    if (state.record === ANYTHING && output.current === undefined) return advanceTo(state, output.revision)
     const seen = output.current === undefined ? state : observe(state, output.current)
-    return seen && holding(seen, expected) !== seen ? raise(seen, output.revision) : undefined
+    return seen && assumeCondition(seen, expected) !== seen ? advanceTo(seen, output.revision) : undefined
   }
-  const held = holding(state, expected)
+  const held = assumeCondition(state, expected)
   return held && write(held, value, output?.revision)
 }
 
@@ -234,7 +234,7 @@ function compareAndSwap(
  * Returns the state in which the condition holds: the given state if it definitely holds, a state with a more precise
  * revision if it may hold, and undefined if it cannot hold.
  */
-function holding(state: KvState, expected: KvExpectation): KvState | undefined {
+function assumeCondition(state: KvState, expected: KvExpectation): KvState | undefined {
   if ('absent' in expected) return observe(state, null)
   if (state.record === undefined) return undefined
   if (state.record === ANYTHING) return state
@@ -253,12 +253,12 @@ function holding(state: KvState, expected: KvExpectation): KvState | undefined {
  */
 function checkRevisions(history: readonly KvOperation[]): WholeProblem<KvInput, KvOutput>[] {
   const known = history.filter(({ output }) => output?.revision !== undefined)
-  const backward = findBackward(known)
-  const shared = findShared(known)
+  const backward = findRegression(known)
+  const shared = findDuplicateRevision(known)
   return [...(backward ? [backward] : []), ...(shared ? [shared] : [])]
 }
 
-function findBackward(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutput> | undefined {
+function findRegression(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutput> | undefined {
   const byReturn = [...known].sort((a, b) => a.return - b.return)
   const byCall = [...known].sort((a, b) => a.call - b.call)
   let newest: KvOperation | undefined
@@ -274,13 +274,13 @@ function findBackward(known: readonly KvOperation[]): WholeProblem<KvInput, KvOu
     return {
       operations: [newest, later],
       explanation:
-        `${told(newest)} returned revision ${revisionOf(newest)} before ${told(later)} was called, ` + `but the latter returned revision ${revisionOf(later)}: expected at least ${atLeast}.`,
+        `${describeWithClient(newest)} returned revision ${revisionOf(newest)} before ${describeWithClient(later)} was called, ` + `but the latter returned revision ${revisionOf(later)}: expected at least ${atLeast}.`,
     }
   }
   return undefined
 }
 
-function findShared(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutput> | undefined {
+function findDuplicateRevision(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutput> | undefined {
   const changes = new Map<number, KvOperation>()
   for (const operation of known) {
     if (!isChange(operation)) continue
@@ -290,7 +290,7 @@ function findShared(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutp
     return {
       operations: [other, operation],
       explanation:
-        `${told(other)} and ${told(operation)} both claim to have created revision ${revisionOf(operation)}: ` + 'each change must have its own revision.',
+        `${describeWithClient(other)} and ${describeWithClient(operation)} both claim to have created revision ${revisionOf(operation)}: ` + 'each change must have its own revision.',
     }
   }
   return undefined
@@ -308,14 +308,14 @@ function revisionOf({ output }: KvOperation): number {
   return output!.revision!
 }
 
-function told({ key, process, input, output }: KvOperation): string {
+function describeWithClient({ key, process, input, output }: KvOperation): string {
   return `${JSON.stringify(key)}: ${describeKv(input, output)} (client ${process})`
 }
 
 type KvOperation = Operation<KvInput, KvOutput>
 
 /** Stands in for all revisions that no operation refers to. */
-const NOT_ASKED: Revision = Object.freeze({ value: -1, exact: true, below: 0 })
+const UNREFERENCED: Revision = Object.freeze({ value: -1, exact: true, below: 0 })
 
 /**
  * Versions from this one up may be merged. Version 1 is special, because its revision is also the creation revision.
@@ -345,7 +345,7 @@ function focusKv(operations: readonly KvOperation[]): {
   const highest = isVersionNeeded ? Infinity : newest
 
   // If every response includes its entry's creation revision, none can show an entry with a different one.
-  const isCreationTold = seen.every((each) => each.createRevision !== undefined)
+  const isCreationReported = seen.every((each) => each.createRevision !== undefined)
 
   const simplifyRecord = (record: KvRecord): KvRecord => {
     const version = record.version && Math.min(record.version, highest)
@@ -354,7 +354,7 @@ function focusKv(operations: readonly KvOperation[]): {
       return at === record.modified ? record : { ...record, created: at, modified: at }
     }
     const creation = merge(record.created, created)
-    const isHidden = isCreationTold && isNotAsked(creation)
+    const isHidden = isCreationReported && isUnreferenced(creation)
     return {
       value: record.value,
       version: isHidden ? newest : version,
@@ -377,48 +377,48 @@ function ascending(values: readonly (number | undefined)[]): number[] {
 }
 
 /** Merges a revision with those that the `referenced` ones (in ascending order) cannot distinguish from it. */
-function merge(revision: Revision, asked: readonly number[]): Revision {
-  if (revision === NOT_ASKED) return revision
+function merge(revision: Revision, referenced: readonly number[]): Revision {
+  if (revision === UNREFERENCED) return revision
   const low = revision.exact ? revision.value - 1 : revision.value
-  const first = asked.find((value) => value > low)
-  if (first === undefined || first >= revision.below) return NOT_ASKED
+  const first = referenced.find((value) => value > low)
+  if (first === undefined || first >= revision.below) return UNREFERENCED
   if (revision.exact) return revision
-  const last = asked.findLast((value) => value < revision.below)!
-  const below = last === asked.at(-1) ? Infinity : last + 1
+  const last = referenced.findLast((value) => value < revision.below)!
+  const below = last === referenced.at(-1) ? Infinity : last + 1
   return first - 1 === revision.value && below === revision.below
     ? revision
     : { value: first - 1, exact: false, below }
 }
 
-function isNotAsked(revision: Revision): boolean {
-  return revision === NOT_ASKED
+function isUnreferenced(revision: Revision): boolean {
+  return revision === UNREFERENCED
 }
 
-function mergeValues(operations: readonly KvOperation[], asked: ReadonlySet<string>): KvOperation[] {
+function mergeValues(operations: readonly KvOperation[], referenced: ReadonlySet<string>): KvOperation[] {
   let unseen = 'unseen'
-  while (asked.has(unseen)) unseen += '+'
+  while (referenced.has(unseen)) unseen += '+'
   return operations.map((operation) => {
     const { input } = operation
-    if (input.op === 'get' || input.op === 'delete' || asked.has(input.value)) return operation
+    if (input.op === 'get' || input.op === 'delete' || referenced.has(input.value)) return operation
     return { ...operation, input: { ...input, value: unseen } }
   })
 }
 
 /** Describes a key-value operation in a few words. Revisions are prefixed with `@`. */
 function describeKv(input: KvInput, output: KvOutput | undefined): string {
-  const answer = output === undefined ? ' → ?' : ''
+  const unknownOutcome = output === undefined ? ' → ?' : ''
   const at = output?.revision === undefined ? '' : ` → @${output.revision}`
   switch (input.op) {
     case 'get':
-      return `get${answer || ` → ${showEntry(output?.entry ?? null)}${storeRevision(output)}`}`
+      return `get${unknownOutcome || ` → ${formatEntry(output?.entry ?? null)}${storeRevision(output)}`}`
     case 'put':
-      return `put ${showValue(input.value)}${answer || at}`
+      return `put ${formatValue(input.value)}${unknownOutcome || at}`
     case 'delete':
-      return `delete${answer || (output?.deleted === false ? ' → not found' : at)}`
+      return `delete${unknownOutcome || (output?.deleted === false ? ' → not found' : at)}`
     case 'cas': {
-      const asked = `cas ${showExpected(input.expected)} to ${showValue(input.value)}`
-      if (output?.succeeded !== false) return `${asked}${answer || at}`
-      return `${asked} failed${output.current === undefined ? '' : `: ${showEntry(output.current)}`}`
+      const request = `cas ${formatExpected(input.expected)} to ${formatValue(input.value)}`
+      if (output?.succeeded !== false) return `${request}${unknownOutcome || at}`
+      return `${request} failed${output.current === undefined ? '' : `: ${formatEntry(output.current)}`}`
     }
   }
 }
@@ -428,7 +428,7 @@ function describeKvState({ record }: KvState): string {
   if (!record) return 'is absent'
   if (record === ANYTHING) return 'may hold anything'
   const { exact, value } = record.modified
-  return `holds ${showValue(record.value)}, last changed at revision ${exact ? value : `${value + 1} or later`}`
+  return `holds ${formatValue(record.value)}, last changed at revision ${exact ? value : `${value + 1} or later`}`
 }
 
 function storeRevision(output: KvOutput | undefined): string {
@@ -436,16 +436,16 @@ function storeRevision(output: KvOutput | undefined): string {
   return revision === undefined || revision === entry?.modRevision ? '' : ` (store @${revision})`
 }
 
-function showExpected(expected: KvExpectation): string {
+function formatExpected(expected: KvExpectation): string {
   if ('absent' in expected) return 'absent'
-  return 'value' in expected ? showValue(expected.value) : `@${expected.modRevision}`
+  return 'value' in expected ? formatValue(expected.value) : `@${expected.modRevision}`
 }
 
-function showEntry(entry: KvEntry | null): string {
+function formatEntry(entry: KvEntry | null): string {
   if (entry === null) return 'nothing'
-  return showValue(entry.value) + (entry.modRevision === undefined ? '' : ` @${entry.modRevision}`)
+  return formatValue(entry.value) + (entry.modRevision === undefined ? '' : ` @${entry.modRevision}`)
 }
 
-function showValue(value: string): string {
+function formatValue(value: string): string {
   return JSON.stringify(value)
 }

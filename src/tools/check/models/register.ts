@@ -51,16 +51,16 @@ export const registerModel: Model<State, RegisterInput, RegisterOutput> = Object
     input.op === 'read' || (input.op === 'cas' && output?.succeeded === false),
 
   focus(operations: readonly Operation<RegisterInput, RegisterOutput>[]) {
-    const asked = new Set<RegisterValue>()
+    const referenced = new Set<RegisterValue>()
     for (const { input, output } of operations) {
-      if (input.op === 'read' && output?.value !== undefined) asked.add(output.value)
-      if (input.op === 'cas') asked.add(input.expected)
+      if (input.op === 'read' && output?.value !== undefined) referenced.add(output.value)
+      if (input.op === 'cas') referenced.add(input.expected)
     }
     return {
       model: registerModel,
       operations: operations.map((operation) => {
         const { input } = operation
-        if (input.op === 'read' || asked.has(input.value)) return operation
+        if (input.op === 'read' || referenced.has(input.value)) return operation
         // The type cannot express this. The model only compares values for equality, so this is safe.
         return { ...operation, input: { ...input, value: OTHER as unknown as RegisterValue } }
       }),
@@ -73,21 +73,21 @@ export const registerModel: Model<State, RegisterInput, RegisterOutput> = Object
   describe(input: RegisterInput, output: RegisterOutput | undefined) {
     switch (input.op) {
       case 'read':
-        return `read → ${output === undefined ? '?' : show(output.value ?? null)}`
+        return `read → ${output === undefined ? '?' : formatValue(output.value ?? null)}`
       case 'write':
-        return `write ${show(input.value)}`
+        return `write ${formatValue(input.value)}`
       case 'cas': {
-        const refused = output?.succeeded === false ? ' failed' : ''
-        return `cas ${show(input.expected)} to ${show(input.value)}${refused}`
+        const suffix = output?.succeeded === false ? ' failed' : ''
+        return `cas ${formatValue(input.expected)} to ${formatValue(input.value)}${suffix}`
       }
     }
   },
 
-  describeState: (state: State) => (state === null ? 'holds nothing' : `holds ${show(state)}`),
+  describeState: (state: State) => (state === null ? 'holds nothing' : `holds ${formatValue(state)}`),
 
   kind: (input: RegisterInput) => input.op,
 })
 
-function show(value: State): string {
+function formatValue(value: State): string {
   return typeof value === 'symbol' ? value.description! : value === null ? 'nothing' : JSON.stringify(value)
 }

@@ -8,15 +8,15 @@ const r = (key: number, ...list: number[]): Operation => ['r', key, list]
 const append = (key: number, value: number): Operation => ['append', key, value]
 
 /** Transactions that all ran concurrently. */
-function together(...all: readonly (readonly Operation[])[]): Transaction[] {
+function concurrent(...all: readonly (readonly Operation[])[]): Transaction[] {
   return all.map((operations, place) => ({
     ...{ client: `c${place}`, operations, outcome: 'ok', call: 0, return: 1 },
   }))
 }
 
 /** Transactions that ran sequentially. */
-function inTurn(...all: readonly (readonly Operation[])[]): Transaction[] {
-  return together(...all).map((each, place) => ({ ...each, call: 2 * place, return: 2 * place + 1 }))
+function sequential(...all: readonly (readonly Operation[])[]): Transaction[] {
+  return concurrent(...all).map((each, place) => ({ ...each, call: 2 * place, return: 2 * place + 1 }))
 }
 
 function withOutcome(outcome: 'failed' | 'unknown', transaction: Transaction): Transaction {
@@ -27,27 +27,27 @@ function namesOf(history: readonly Transaction[]): readonly string[] {
   return anomaliesOf(history).map(({ name }) => name)
 }
 
-const ABORTED = inTurn([append(1, 1)], [r(1, 1)])
+const ABORTED = sequential([append(1, 1)], [r(1, 1)])
 
 const ANOMALIES: Readonly<Record<string, readonly Transaction[]>> = {
-  'value out of nowhere': together([r(1, 7)]),
-  'duplicate value': together([append(1, 1)], [r(1, 1, 1)]),
-  'incompatible orders': together([append(1, 1)], [append(1, 2)], [r(1, 1, 2)], [r(1, 2, 1)]),
-  'internal inconsistency': together([append(1, 1), r(1)]),
-  'lost value': inTurn([append(1, 1)], [append(1, 2)], [r(1, 2)]),
+  'value out of nowhere': concurrent([r(1, 7)]),
+  'duplicate value': concurrent([append(1, 1)], [r(1, 1, 1)]),
+  'incompatible orders': concurrent([append(1, 1)], [append(1, 2)], [r(1, 1, 2)], [r(1, 2, 1)]),
+  'internal inconsistency': concurrent([append(1, 1), r(1)]),
+  'lost value': sequential([append(1, 1)], [append(1, 2)], [r(1, 2)]),
   'aborted read (G1a)': [withOutcome('failed', ABORTED[0]!), ABORTED[1]!],
-  'intermediate read (G1b)': together([append(1, 1), append(1, 2)], [r(1, 1)]),
-  'torn transaction': together([append(1, 1), append(1, 2)], [append(1, 3)], [r(1, 1, 3, 2)]),
-  'write cycle (G0)': together(
+  'intermediate read (G1b)': concurrent([append(1, 1), append(1, 2)], [r(1, 1)]),
+  'torn transaction': concurrent([append(1, 1), append(1, 2)], [append(1, 3)], [r(1, 1, 3, 2)]),
+  'write cycle (G0)': concurrent(
     [append(1, 1), append(2, 1)],
     [append(1, 2), append(2, 2)],
     [r(1, 1, 2)],
     [r(2, 2, 1)],
   ),
-  'circular information flow (G1c)': together([append(1, 1), r(2, 1)], [append(2, 1), r(1, 1)]),
-  'read skew (G-single)': together([append(1, 1), append(2, 1)], [r(1, 1), r(2)]),
-  'write skew (G2)': together([r(1), append(2, 1)], [r(2), append(1, 1)]),
-  'stale order (real time)': inTurn([append(1, 1)], [r(1)], [r(1, 1)]),
+  'circular information flow (G1c)': concurrent([append(1, 1), r(2, 1)], [append(2, 1), r(1, 1)]),
+  'read skew (G-single)': concurrent([append(1, 1), append(2, 1)], [r(1, 1), r(2)]),
+  'write skew (G2)': concurrent([r(1), append(2, 1)], [r(2), append(1, 1)]),
+  'stale order (real time)': sequential([append(1, 1)], [r(1)], [r(1, 1)]),
 }
 
 describe("the list transaction checker", () => {
@@ -70,19 +70,19 @@ describe("the list transaction checker", () => {
   })
 
   it("allows concurrent transactions in any order", () => {
-    assert.deepEqual(namesOf(together([r(1, 1)], [append(1, 1)], [r(1)])), [])
+    assert.deepEqual(namesOf(concurrent([r(1, 1)], [append(1, 1)], [r(1)])), [])
   })
 
   it("allows a transaction with an unknown outcome to apply fully or not at all, but not partially", () => {
-    const unknown = withOutcome('unknown', together([append(1, 1), append(2, 1)])[0]!)
-    assert.deepEqual(namesOf([unknown, ...inTurn([r(1), r(2)], [r(1), r(2)])]), [])
-    assert.deepEqual(namesOf([unknown, ...inTurn([r(1), r(2)], [r(1, 1), r(2, 1)])]), [])
-    assert.deepEqual(namesOf([unknown, ...inTurn([r(1, 1), r(2)])]), ['read skew (G-single)'])
+    const unknown = withOutcome('unknown', concurrent([append(1, 1), append(2, 1)])[0]!)
+    assert.deepEqual(namesOf([unknown, ...sequential([r(1), r(2)], [r(1), r(2)])]), [])
+    assert.deepEqual(namesOf([unknown, ...sequential([r(1), r(2)], [r(1, 1), r(2, 1)])]), [])
+    assert.deepEqual(namesOf([unknown, ...sequential([r(1, 1), r(2)])]), ['read skew (G-single)'])
   })
 })
 
 /** What a random transaction does to each key, and how long it runs before and after it takes effect. */
-const plans = (most: number): fc.Arbitrary<readonly Plan[]> =>
+const plans = (max: number): fc.Arbitrary<readonly Plan[]> =>
   fc.array(
     fc.record({
       operations: fc.array(fc.record({ isRead: fc.boolean(), key: fc.nat(2) }), {
@@ -93,7 +93,7 @@ const plans = (most: number): fc.Arbitrary<readonly Plan[]> =>
       after: fc.nat(4),
       outcome: fc.constantFrom('ok', 'ok', 'ok', 'failed', 'unknown', 'unknown and done'),
     }),
-    { maxLength: most },
+    { maxLength: max },
   )
 
 interface Plan {
