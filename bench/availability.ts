@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { BalsaClient } from '../src/index.ts'
 import { startBalsa } from './etcd/balsa-cluster.ts'
 import { fill } from './etcd/system.ts'
-import { longestGap, type Acknowledgment } from './silence.ts'
+import { longestGap, type Acknowledgment } from './longest-gap.ts'
 import { workloadOf } from './workload.ts'
 import type { KeyDistribution } from './keys.ts'
 

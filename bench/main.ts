@@ -14,10 +14,10 @@ import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
 import { htmlReport } from './report.ts'
 import { measureSnapshot } from './snapshot.ts'
-import { measureStartup } from './start-up.ts'
+import { measureStartup } from './startup.ts'
 import { tableOf } from './table.ts'
 import { measureWatch } from './watch.ts'
-import { listOf, oneOf, wholeNumber } from './values.ts'
+import { listOf, oneOf, wholeNumber } from './option-parsers.ts'
 import { isFast, OPS } from './workload.ts'
 
 interface Options extends MeasureOptions {

@@ -1,6 +1,6 @@
 // Runs many watches of one prefix in a child process, using the same code for Balsa and etcd. watch.ts starts it, and
 // it exits when the IPC channel closes.
-import { ClientStream } from '../src/rpc/called-stream.ts'
+import { ClientStream } from '../src/rpc/client-stream.ts'
 import { DialedConnection } from '../src/rpc/dialed-connection.ts'
 import { Reader, Writer } from '../src/wire/protobuf.ts'
 import { prefixEnd } from '../src/wire/range.ts'

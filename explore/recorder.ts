@@ -1,7 +1,7 @@
 import { describeMessage, Narrator } from '../test/raft/support/narrate.ts'
 import { Script } from '../test/raft/support/script.ts'
 import { readScript, ScriptError, type ScriptCommand } from '../test/raft/support/script-words.ts'
-import { captureState, type ServerState } from './picture.ts'
+import { captureState, type ServerState } from './server-state.ts'
 import { rulesOf, commandRules } from './rules.ts'
 import type { Input, Output, Write } from '../src/raft/boundary.ts'
 import type { Message } from '../src/raft/messages.ts'

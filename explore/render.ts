@@ -1,5 +1,5 @@
 import { fit, wrap, type Color, type Paint } from './text.ts'
-import type { ServerState, EntryView } from './picture.ts'
+import type { ServerState, EntryView } from './server-state.ts'
 import type { Frame } from './recorder.ts'
 
 export interface RenderOptions {

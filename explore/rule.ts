@@ -1,6 +1,6 @@
 import type { NodeView } from '../src/raft/node.ts'
 import type { Input, Output } from '../src/raft/boundary.ts'
-import type { ServerState } from './picture.ts'
+import type { ServerState } from './server-state.ts'
 
 /** A Raft rule that applied, and its section in the dissertation. */
 export interface Rule {

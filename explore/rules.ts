@@ -1,5 +1,5 @@
 import { rule, type Rule, type Step } from './rule.ts'
-import { leaderCommitRules, messageRules } from './rules-of-messages.ts'
+import { leaderCommitRules, messageRules } from './message-rules.ts'
 
 const APPLY_TEXT =
   'While commitIndex > lastApplied, the next entries are applied to the state machine in log order.'

@@ -5,7 +5,7 @@ import Table from 'cli-table3'
 import { Command } from 'commander'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
-import { wholeNumber } from '../values.ts'
+import { wholeNumber } from '../option-parsers.ts'
 import { EchoServer, type Cost } from './echo.ts'
 
 const MODES = { 'grpc-js': 'grpc', 'raw HTTP/2 streams': 'direct' }

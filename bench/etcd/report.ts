@@ -2,7 +2,7 @@ import Table from 'cli-table3'
 import { linePlot, stackPlots } from '../plot.ts'
 import { percentileOf, formatNumber, spreadOf, type Spread } from '../statistics.ts'
 import type { WatchBenchResult } from '../watch.ts'
-import type { LeaderFault } from './gap.ts'
+import type { LeaderFault } from './downtime.ts'
 import type { Run } from './pairs.ts'
 import type { QuietResult } from './quiet.ts'
 

@@ -9,7 +9,7 @@ import { startBalsa, type BalsaCluster } from '../etcd/balsa-cluster.ts'
 import { unaryRun, type Op } from '../etcd/pairs.ts'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { eventually, fill } from '../etcd/system.ts'
-import { oneOf, wholeNumber } from '../values.ts'
+import { oneOf, wholeNumber } from '../option-parsers.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { selfTimes, type CpuProfile } from './top.ts'
 

@@ -1,4 +1,4 @@
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 /** The fields of an etcd API message, under etcd's names. Bytes are strings here, one character per byte. */
 export type Fields = Readonly<Record<string, unknown>>

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient, Range, Watch } from '../../src/index.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 import { type Delivery, deliveryOf, type WatchSpec } from './deliveries.ts'
 import { DIRS, SMALL_KEYS, WATCHED } from './writers.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type BalsaClient, BalsaError } from '../../src/index.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 /** The prefix of all watched keys. */
 export const WATCHED = 'watched/'

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import * as path from 'node:path'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 import type { Image } from './images.ts'
 
 /** File classes, each with a function that lists its files in a data directory. */

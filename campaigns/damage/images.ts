@@ -6,7 +6,7 @@ import { readLiveFiles } from '../../src/storage/leveldb/files.ts'
 import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/command.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import type { Operation } from '../../src/wire/types.ts'
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 import { load, replay } from './content.ts'
 
 /** A data directory as left by a crash, with earlier copies of it. */

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { ResourceExhaustedError, type BalsaClient, type NodeDisk } from '../../src/index.ts'
 import { SmallDisk } from '../../test/cluster/support/small-disk.ts'
 import { TestCluster, type TestNode } from '../../test/support/cluster.ts'
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 
 export interface Flags {
   readonly gigabytes: number

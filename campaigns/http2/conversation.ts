@@ -1,7 +1,7 @@
 import { Flag, FrameType, PREFACE, Setting } from '../../src/rpc/http2/frames.ts'
 import { encodeHeaders, type Field } from '../../src/rpc/http2/hpack.ts'
 import { frame, settings, uint32 } from '../../test/rpc/http2/support.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 /** One side of a connection, as the bytes that it sends. */
 export interface Conversation {

@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError } from 'commander'
 import { inspect } from 'node:util'
-import { checkConversation } from './hearing.ts'
-import { FuzzServer } from './serving.ts'
+import { checkConversation } from './replay.ts'
+import { FuzzServer } from './fuzz-server.ts'
 
 interface Flags {
   readonly seconds: number

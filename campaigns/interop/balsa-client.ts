@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { MethodDefinition } from '@grpc/grpc-js'
 import { Channel } from '../../src/rpc/channel.ts'
-import { DialedStream } from '../../src/rpc/called-stream.ts'
+import { DialedStream } from '../../src/rpc/client-stream.ts'
 import type { MessageStream, StreamStatus } from '../../src/rpc/message-stream.ts'
 import { status } from '../../src/rpc/status.ts'
 import {

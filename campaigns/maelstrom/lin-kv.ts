@@ -7,7 +7,7 @@ import {
   type RegisterOutput,
 } from '../../src/tools/check/index.ts'
 import { MaelstromError, type Body } from '../../src/tools/maelstrom/protocol.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 import { DEFINITE, type Client, type Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 

@@ -1,4 +1,4 @@
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 import type { Client, Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 

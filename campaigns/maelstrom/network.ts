@@ -1,5 +1,5 @@
 import type { Envelope } from '../../src/tools/maelstrom/protocol.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 export const LATENCIES = ['constant', 'uniform', 'exponential'] as const
 export type LatencyDistribution = (typeof LATENCIES)[number]

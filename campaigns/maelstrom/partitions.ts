@@ -1,4 +1,4 @@
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 export type BlockedLinks = ReadonlyMap<string, ReadonlySet<string>>
 

@@ -1,4 +1,4 @@
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 import { DEFINITE, type Client, type Reply } from './client.ts'
 import { anomaliesOf, explain } from './serializability/check.ts'
 import type { Operation, Transaction } from './serializability/history.ts'

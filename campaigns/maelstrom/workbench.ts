@@ -1,4 +1,4 @@
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 import { Client } from './client.ts'
 import { LinKv } from './lin-kv.ts'
 import { Load, type Tally } from './load.ts'

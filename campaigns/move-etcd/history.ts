@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { type Ask, byGrpc, lean } from '../../test/etcd/support/etcd-client.ts'
 import { Watching } from '../../test/etcd/support/watching.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64')
 const ALL = { key: b('\0'), range_end: b('\0') }

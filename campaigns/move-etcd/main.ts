@@ -12,7 +12,7 @@ import { allFeatures, startLiveNode } from '../../test/support/live-cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { until } from '../../test/support/until.ts'
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 import { contentsOf, History } from './history.ts'
 
 const whole = integerParser(0, 2 ** 31)

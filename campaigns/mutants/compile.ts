@@ -1,7 +1,7 @@
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Compiler } from './compiler.ts'
-import { SourceLocator } from './places.ts'
+import { SourceLocator } from './source-locator.ts'
 import { MUTANTS } from './table.ts'
 
 // A mutant that does not compile is invalid. The full campaign takes minutes to find that out; this takes seconds.

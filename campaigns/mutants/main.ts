@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { Command, InvalidArgumentError } from 'commander'
 import { line, medianSeeds, table } from './report.ts'
 import { MUTANTS } from './table.ts'
-import { MutantRunner } from './workshop.ts'
+import { MutantRunner } from './runner.ts'
 
 interface Options {
   readonly only: readonly string[]

@@ -1,4 +1,4 @@
-import { describe, type Verdict } from './workshop.ts'
+import { describe, type Verdict } from './runner.ts'
 
 /** Formats a mutant's result as one line. */
 export function line({ mutant, caught, invalid, seconds }: Verdict): string {

@@ -1,7 +1,7 @@
 import { KV_LIMITS, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import { Rng } from './engine/dice.ts'
+import { Rng } from './engine/rng.ts'
 import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
 import type { World } from './world.ts'

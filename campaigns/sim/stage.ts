@@ -1,4 +1,4 @@
-import { Rng } from './engine/dice.ts'
+import { Rng } from './engine/rng.ts'
 import { Events } from './engine/events.ts'
 import type { Undo, Fault } from './faults/fault.ts'
 import type { PlannedFault } from './plan.ts'

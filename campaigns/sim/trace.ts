@@ -5,7 +5,7 @@ import type { NodeId } from '../../src/raft/types.ts'
 import type { Change } from './engine/disk.ts'
 import type { Events } from './engine/events.ts'
 import type { RecordedOp } from './workload/client.ts'
-import { describeRequest, describeMessage, describeOutcome, describeStep } from './words.ts'
+import { describeRequest, describeMessage, describeOutcome, describeStep } from './describe.ts'
 
 /** A human-readable trace event. */
 export interface TraceLine {

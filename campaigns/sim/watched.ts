@@ -9,7 +9,7 @@ import type {
   RangeRead,
   StateMachine,
 } from '../../src/kv/types.ts'
-import type { KeyRangeSet } from '../../src/kv/rights.ts'
+import type { KeyRangeSet } from '../../src/kv/access-control.ts'
 import type { KeyEntry } from '../../src/wire/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { IndexedConfiguration } from '../../src/raft/configuration.ts'

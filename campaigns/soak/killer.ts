@@ -1,5 +1,5 @@
 import type { TestCluster, TestNode } from '../../test/support/cluster.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 /** The kinds of kill round, with their relative probabilities. */
 const ROUNDS = Object.freeze([

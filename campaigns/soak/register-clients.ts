@@ -9,7 +9,7 @@ import {
   type Operation,
 } from '../../src/tools/check/index.ts'
 import { BalsaError, type BalsaClient, type Entry } from '../../src/index.ts'
-import type { Rng } from '../sim/engine/dice.ts'
+import type { Rng } from '../sim/engine/rng.ts'
 
 /** The checker's search budget. An undecided history counts as a violation. */
 const MAX_STEPS = 20_000_000

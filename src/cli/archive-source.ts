@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs'
 import { type Command, Option } from 'commander'
-import type { OnRead } from '../archive/reader/rebuilding.ts'
+import type { OnRead } from '../archive/reader/rebuild.ts'
 import type { RestorePoint, Timeline } from '../archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../errors.ts'
 import type { CliContext } from './context.ts'

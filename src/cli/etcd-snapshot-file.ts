@@ -1,6 +1,6 @@
-import type { EtcdRestoreOptions } from '../storage/backup/restoring.ts'
+import type { EtcdRestoreOptions } from '../storage/backup/restore.ts'
 import { BOLT_PREFIX_BYTES, isBolt } from '../storage/etcd-snapshot/bolt-reader.ts'
-import type { EtcdSnapshot } from '../storage/etcd-snapshot/reading.ts'
+import type { EtcdSnapshot } from '../storage/etcd-snapshot/reader.ts'
 import { type BackupSource, peek } from './backup-file.ts'
 
 /** Distinguishes an etcd snapshot from a backup by its first bytes. The returned source still includes them. */

@@ -29,9 +29,9 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     follow: async () => (await import('./commands/follow.ts')).addFollow,
   }),
   ...group('Control access:', {
-    auth: async () => (await import('./commands/rights.ts')).addAuth,
-    user: async () => (await import('./commands/rights.ts')).addUser,
-    role: async () => (await import('./commands/rights.ts')).addRole,
+    auth: async () => (await import('./commands/access-control.ts')).addAuth,
+    user: async () => (await import('./commands/access-control.ts')).addUser,
+    role: async () => (await import('./commands/access-control.ts')).addRole,
   }),
 })
 

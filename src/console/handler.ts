@@ -1,5 +1,5 @@
 import { BalsaError, InvalidArgumentError } from '../errors.ts'
-import { ANY_USER } from '../kv/rights.ts'
+import { ANY_USER } from '../kv/access-control.ts'
 import { readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
 import { toError } from '../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'

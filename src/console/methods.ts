@@ -1,6 +1,6 @@
 import { clusterMethods } from './cluster/methods.ts'
-import { keyReadMethods } from './keys/browsing.ts'
-import { keyWriteMethods } from './keys/changing.ts'
+import { keyReadMethods } from './keys/read-methods.ts'
+import { keyWriteMethods } from './keys/write-methods.ts'
 import type { ConsoleDeps, Methods } from './method.ts'
 import { raftMethods } from './raft/methods.ts'
 import { sessionMethods } from './session.ts'

@@ -1,5 +1,5 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../errors.ts'
-import { ANY_USER, unauthenticated } from '../kv/rights.ts'
+import { ANY_USER, unauthenticated } from '../kv/access-control.ts'
 import { toError } from '../wire/error-detail.ts'
 import { tokenFor } from '../wire/token.ts'
 import type { ConsoleDeps, Methods } from './method.ts'

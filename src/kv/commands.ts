@@ -1,6 +1,6 @@
 import type { Expiry } from '../wire/types.ts'
 import { Level } from './feature-level.ts'
-import { applyAccessChange, isOwnPassword, permissionsForWrite, ANY_USER, AccessControl } from './rights.ts'
+import { applyAccessChange, isOwnPassword, permissionsForWrite, ANY_USER, AccessControl } from './access-control.ts'
 import { isUnfinished, type LongWork } from './long-work.ts'
 import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'

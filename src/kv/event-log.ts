@@ -16,7 +16,7 @@ import {
 } from './layout.ts'
 import type { Leases } from './leases.ts'
 import type { KvLimits } from './limits.ts'
-import type { AccessControl } from './rights.ts'
+import type { AccessControl } from './access-control.ts'
 import type { LoggedEvent, LoggedEvents, StateChange, StateReader } from './types.ts'
 
 const loggedEvent = message<LoggedEvent>({

@@ -6,7 +6,7 @@ import { configurationCodec } from '../wire/configuration.ts'
 import { Reader, WireError, Writer } from '../wire/protobuf.ts'
 import { assertKnownLevel } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
-import { AccessControl } from './rights.ts'
+import { AccessControl } from './access-control.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
 import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
 

@@ -9,7 +9,7 @@ import { Lineage } from './history/lineage.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Leases } from './leases.ts'
 import type { LongWork } from './long-work.ts'
-import { AccessControl } from './rights.ts'
+import { AccessControl } from './access-control.ts'
 import {
   extendAncestors,
   assignIdentity,

@@ -1,5 +1,5 @@
 import type { LogIndex } from '../raft/types.ts'
-import type { CurrentState } from './state/state-in-force.ts'
+import type { CurrentState } from './state/current-state.ts'
 
 /** Tracks how far this node has applied the log, for requests that must wait for a given entry. */
 export class AppliedLog {

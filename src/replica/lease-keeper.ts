@@ -1,7 +1,7 @@
 import { type Clock, MAX_CLOCK_DRIFT } from '../clock.ts'
 import { Level } from '../kv/feature-level.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { rangeOf } from '../kv/rights.ts'
+import { rangeOf } from '../kv/access-control.ts'
 import { belongsToSource, readOnlyRefusal } from '../kv/standby.ts'
 import type { HeldLease } from '../kv/types.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
@@ -15,7 +15,7 @@ import { isTokenLease } from '../wire/token.ts'
 import { ExpiryQueue } from './expiry-queue.ts'
 import { ownEntry, type PendingRead, type PendingWrite } from './pending.ts'
 import { tooBusy } from './refusals.ts'
-import type { CurrentState } from './state/state-in-force.ts'
+import type { CurrentState } from './state/current-state.ts'
 
 /**
  * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice

@@ -4,7 +4,7 @@ import type { PastRead, RangeRead } from '../kv/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { PendingRead } from './pending.ts'
 import { tooBusy } from './refusals.ts'
-import type { CurrentState } from './state/state-in-force.ts'
+import type { CurrentState } from './state/current-state.ts'
 
 /** How many bytes of history a read scans before yielding to the next read. */
 const SLICE_BYTES = 256 * 1024

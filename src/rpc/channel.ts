@@ -1,4 +1,4 @@
-import { ClientStream } from './called-stream.ts'
+import { ClientStream } from './client-stream.ts'
 import { DialedConnection, type DialOptions } from './dialed-connection.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Headers } from './http2/headers.ts'

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import { Hosts, type HostConnection } from './hosts.ts'
-import { http1StatusOf } from './http-answers.ts'
+import { http1StatusOf } from './http-responses.ts'
 import { Connection, type ConnectionListener } from './http2/connection.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
@@ -8,7 +8,7 @@ import { Keepalive, type KeepaliveOptions, type Pingable } from './keepalive.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
-import { startTls, type DialTls } from './tls/dialing.ts'
+import { startTls, type DialTls } from './tls/dialer.ts'
 
 export interface DialOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */

@@ -1,5 +1,5 @@
 import type { NodeConfig } from '../config/config.ts'
-import { TlsAcceptor, type ClientAuthMode } from '../rpc/tls/accepting.ts'
+import { TlsAcceptor, type ClientAuthMode } from '../rpc/tls/acceptor.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 import { Credentials, type CertificateFiles, type CredentialsDeps } from '../rpc/tls/credentials.ts'
 

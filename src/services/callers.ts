@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
-import { ADMIN_ONLY, EXPIRED_TOKEN, type AccessControl, ROOT, THROTTLED_LOGIN, INVALID_LOGIN, INVALID_TOKEN } from '../kv/rights.ts'
+import { ADMIN_ONLY, EXPIRED_TOKEN, type AccessControl, ROOT, THROTTLED_LOGIN, INVALID_LOGIN, INVALID_TOKEN } from '../kv/access-control.ts'
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-import { hashPassword, verifyPassword } from '../wire/rights.ts'
+import { hashPassword, verifyPassword } from '../wire/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS, type TokenUser, verifyToken } from '../wire/token.ts'
 
 /** The maximum number of cached results. */

@@ -1,10 +1,10 @@
-import { type AccessControl, unauthenticated } from '../kv/rights.ts'
+import { type AccessControl, unauthenticated } from '../kv/access-control.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import { WireError } from '../wire/protobuf.ts'
 import { tokenFor } from '../wire/token.ts'
-import { issueTokenRequest, issueTokenResponse, type IssueTokenResponse } from '../wire/unary/rights.ts'
+import { issueTokenRequest, issueTokenResponse, type IssueTokenResponse } from '../wire/unary/access-control.ts'
 import type { Callers } from './callers.ts'
 
 /** The current users, and the reason, if any, why this node's copy cannot be trusted. */

@@ -17,7 +17,7 @@ import {
 } from './identity.ts'
 import { LevelLogStore } from './log/level-log-store.ts'
 import { ENTRY_KEYS, readState } from './log/log-records.ts'
-import { firstRows } from './log/log-reading.ts'
+import { firstRows } from './log/log-reader.ts'
 import type { LogStore, RecoveredLog } from './log/log-store.ts'
 import { Mark } from './log/mark.ts'
 import { createSnapshotBuilder } from './snapshot/builder.ts'

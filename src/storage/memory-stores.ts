@@ -15,7 +15,7 @@ import { assertChained, mergeWrites, positionOf } from './log/merge-writes.ts'
 import type { LiveRows } from '../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../kv/types.ts'
 import type { DatabaseIterator, DatabaseRange, DatabaseSnapshot } from './disk.ts'
-import { openSnapshot } from './snapshot/reading.ts'
+import { openSnapshot } from './snapshot/reader.ts'
 import type { StateSnapshot } from './snapshot/snapshot.ts'
 import type { StateStore } from './state/state-store.ts'
 

@@ -4,7 +4,7 @@ import type { KeyRange } from '../wire/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import type { WatchEvent, WatchRequest } from '../wire/watch.ts'
 import { EventBatch, type EventFormat } from './events.ts'
-import { IntervalTree, keyOf } from './interests.ts'
+import { IntervalTree, keyOf } from './interval-tree.ts'
 import type { Steps } from './task.ts'
 
 /**

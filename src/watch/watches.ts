@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../clock.ts'
 import { notInheritedMessage } from '../kv/history/past.ts'
 import type { StateMachine } from '../kv/types.ts'
-import type { AccessControl } from '../kv/rights.ts'
+import type { AccessControl } from '../kv/access-control.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'

@@ -32,7 +32,7 @@ import {
   unlessZero,
 } from './codec.ts'
 import { WireError } from './protobuf.ts'
-import { reasonFromMessage } from './reason-in-words.ts'
+import { reasonFromMessage } from './legacy-reasons.ts'
 
 /**
  * An error as sent on the wire (message ErrorDetail of kv.proto). Refusals are created in this form and keep it

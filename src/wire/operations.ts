@@ -19,7 +19,7 @@ import { leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from './leveled.ts'
 import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
-import { RIGHTS_CHANGE, type RightsChange } from './rights.ts'
+import { RIGHTS_CHANGE, type RightsChange } from './access-control.ts'
 
 const { First, Rights, EtcdRules } = Level
 

@@ -1,7 +1,7 @@
 import type { LeaseStatus } from './leases.ts'
 import { bool, bytes, type Fields, message, type MessageType, optional, uint } from './codec.ts'
 import { NO_BYTES } from './protobuf.ts'
-import type { RightsTable } from './rights.ts'
+import type { RightsTable } from './access-control.ts'
 
 /** The keys in [from, to), in byte order. Without `to`, there is no upper bound. */
 export interface KeyRange {

@@ -34,7 +34,7 @@ import {
   Writer,
 } from './protobuf.ts'
 import { rangeQuery, type RangeQuery, type ReadExtras } from './range.ts'
-import { type RightsTable, rightsTable } from './rights.ts'
+import { type RightsTable, rightsTable } from './access-control.ts'
 import type { KeyEntry } from './types.ts'
 
 /** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { longestGap } from '../../bench/silence.ts'
+import { longestGap } from '../../bench/longest-gap.ts'
 import type { Run } from '../../bench/etcd/pairs.ts'
 import { ratiosOf, ratioTable, runTable, downtimeTable, throughputPlot } from '../../bench/etcd/report.ts'
 

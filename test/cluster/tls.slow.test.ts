@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { dialTls } from '../../src/client/credentials.ts'
 import type { TlsOptions } from '../../src/index.ts'
 import { connectMethod } from '../../src/wire/services.ts'
-import { DialedStream } from '../../src/rpc/called-stream.ts'
+import { DialedStream } from '../../src/rpc/client-stream.ts'
 import { TestCluster } from '../support/cluster.ts'
 import { ClusterCertificates } from './support/tls.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { RaftCollector, CACHE_MS } from '../../src/console/raft/gatherer.ts'
+import { RaftCollector, CACHE_MS } from '../../src/console/raft/collector.ts'
 import { MAX_EVENTS, RaftRecorder, TIMING_WINDOW_MS } from '../../src/console/raft/recorder.ts'
 import { type RaftOverview, SHOWN_ENTRIES } from '../../src/console/raft/types.ts'
 import type { Input, Output } from '../../src/raft/boundary.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { UnavailableError, type BalsaClient, type MemberChange } from '../../src/index.ts'
-import { Rng } from '../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { RegisterClients } from '../../campaigns/soak/register-clients.ts'
 import { Writer } from '../cluster/support/writer.ts'
 import { until } from '../support/until.ts'

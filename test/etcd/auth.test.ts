@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { authMethods } from '../../src/etcd/admin/auth.ts'
 import { errors } from '../../src/etcd/errors.ts'
 import type { EtcdNode } from '../../src/etcd/node.ts'
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import type { Callers } from '../../src/services/callers.ts'
 import { verifyToken } from '../../src/wire/token.ts'
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { type ErrorReason, REASONS } from '../../src/errors.ts'
 import { errorOf } from '../../src/etcd/errors.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { applyAccessChange, AccessControl } from '../../src/kv/rights.ts'
+import { applyAccessChange, AccessControl } from '../../src/kv/access-control.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { Store } from '../../src/replica/store.ts'
 import { checkSafety } from '../../src/replica/member-changes.ts'
@@ -13,8 +13,8 @@ import {
   refusalFor,
   type ErrorDetail,
 } from '../../src/wire/error-detail.ts'
-import { reasonFromMessage } from '../../src/wire/reason-in-words.ts'
-import type { RightsChange } from '../../src/wire/rights.ts'
+import { reasonFromMessage } from '../../src/wire/legacy-reasons.ts'
+import type { RightsChange } from '../../src/wire/access-control.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { readAt, Replica } from '../kv/support.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import {
   type Meta,
   decodeMeta,

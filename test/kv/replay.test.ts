@@ -9,7 +9,7 @@ import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
-import { rightsTable } from '../../src/wire/rights.ts'
+import { rightsTable } from '../../src/wire/access-control.ts'
 import {
   bytes,
   changesOf,

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { applyAccessChange, AccessControl } from '../../src/kv/rights.ts'
+import { applyAccessChange, AccessControl } from '../../src/kv/access-control.ts'
 import { NO_BYTES } from '../../src/wire/protobuf.ts'
-import type { RightsChange } from '../../src/wire/rights.ts'
+import type { RightsChange } from '../../src/wire/access-control.ts'
 
 function after(rights: AccessControl, change: Partial<RightsChange>): AccessControl {
   const whole = { action: '', user: '', role: '', password: NO_BYTES, permission: null, ...change }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import { decodeMeta, encodeMeta, keyNumber, type Meta, META_KEY, Prefix } from '../../src/kv/layout.ts'
 import { RowReader } from '../../src/kv/rows/change.ts'

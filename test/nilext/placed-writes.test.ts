@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AppendedWrites } from '../../src/nilext/placed-writes.ts'
+import { AppendedWrites } from '../../src/nilext/appended-writes.ts'
 import { fastPut } from './support.ts'
 
 const yes = (): boolean => true

@@ -1,4 +1,4 @@
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import type { Operation } from '../../src/wire/types.ts'
 
 const permission = { from: Buffer.from('a'), to: Buffer.from('b'), read: true, write: false }

@@ -10,7 +10,7 @@ import { configurationCodec } from '../../src/wire/configuration.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { mirroringChange } from '../../src/wire/mirroring.ts'
-import type { RightsChange } from '../../src/wire/rights.ts'
+import type { RightsChange } from '../../src/wire/access-control.ts'
 import { bytes, put, refusal, Replica, succeeded } from '../kv/support.ts'
 
 /** Text that must never appear in the log. `HASH` embeds it in a well-formed password hash. */

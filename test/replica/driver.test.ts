@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BrokenInvariantError, DiskError } from '../../src/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
-import { BURST_WRITES, PAUSE_MS } from '../../src/replica/writes/commit-news.ts'
+import { BURST_WRITES, PAUSE_MS } from '../../src/replica/writes/commit-notifier.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 

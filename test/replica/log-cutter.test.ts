@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { LogTrimmer, type LogTrimmerDeps } from '../../src/replica/state/log-cutter.ts'
+import { LogTrimmer, type LogTrimmerDeps } from '../../src/replica/state/log-trimmer.ts'
 
 const KEEP_BYTES = 10
 const MiB = 1024 * 1024

@@ -12,7 +12,7 @@ import {
   StateDigests,
   type StateDigest,
   StateChecker,
-} from '../../src/replica/health/state-watch.ts'
+} from '../../src/replica/health/state-checker.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
 import { load, replay } from '../../campaigns/damage/content.ts'
 import { makeImage } from '../../campaigns/damage/images.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import type { PastRead, StateMachine } from '../../src/kv/types.ts'
 import type { PendingRead } from '../../src/replica/pending.ts'
 import { stateReplaced, tooBusy } from '../../src/replica/refusals.ts'

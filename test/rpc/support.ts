@@ -1,5 +1,5 @@
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
-import { DialedStream } from '../../src/rpc/called-stream.ts'
+import { DialedStream } from '../../src/rpc/client-stream.ts'
 import type { DialOptions } from '../../src/rpc/dialed-connection.ts'
 import { systemClock } from '../../src/clock.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { ANY_USER, AccessControl } from '../../src/kv/rights.ts'
+import { ANY_USER, AccessControl } from '../../src/kv/access-control.ts'
 import { Callers } from '../../src/services/callers.ts'
-import { hashPassword } from '../../src/wire/rights.ts'
+import { hashPassword } from '../../src/wire/access-control.ts'
 import { tokenFor } from '../../src/wire/token.ts'
 
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })

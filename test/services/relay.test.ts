@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { Channel } from '../../src/rpc/channel.ts'
-import { DialedStream } from '../../src/rpc/called-stream.ts'
+import { DialedStream } from '../../src/rpc/client-stream.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { IncomingStream, StreamStatus } from '../../src/rpc/message-stream.ts'
 import { PeerChannels } from '../../src/services/peer-channels.ts'

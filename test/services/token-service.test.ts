@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AccessControl } from '../../src/kv/rights.ts'
+import { AccessControl } from '../../src/kv/access-control.ts'
 import type { Caller } from '../../src/rpc/message-stream.ts'
 import { concatParts } from '../../src/rpc/message-framing.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { Callers } from '../../src/services/callers.ts'
 import { tokenHandler } from '../../src/services/token-service.ts'
-import { hashPassword } from '../../src/wire/rights.ts'
+import { hashPassword } from '../../src/wire/access-control.ts'
 import { tokenFor, verifyToken } from '../../src/wire/token.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
-import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/rights.ts'
+import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/access-control.ts'
 
 const HOUR = 3600
 

@@ -1,5 +1,5 @@
-import type { DiskWithCopy } from '../../src/storage/recovery/copying.ts'
-import { Rng } from '../../campaigns/sim/engine/dice.ts'
+import type { DiskWithCopy } from '../../src/storage/recovery/copy.ts'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { SimulatedDisk, healthyDisk, type DiskBehavior } from '../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../campaigns/sim/engine/events.ts'
 import { runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'

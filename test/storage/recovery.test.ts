@@ -7,7 +7,7 @@ import { DamagedDataError, StopError, UnavailableError, WrongDirectoryError } fr
 import type { RecoveredLog } from '../../src/storage/log/log-store.ts'
 import { positionOf } from '../../src/storage/log/merge-writes.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { copyDirectory } from '../../src/storage/recovery/copying.ts'
+import { copyDirectory } from '../../src/storage/recovery/copy.ts'
 import { examine } from '../../src/storage/recovery/examination.ts'
 import {
   rebuildFromLog,
@@ -18,7 +18,7 @@ import {
 import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
 import { contentOf, load, replay, type Content } from '../../campaigns/damage/content.ts'
 import { append, makeImage } from '../../campaigns/damage/images.ts'
-import { Rng } from '../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const CLOCK = systemClock()

@@ -3,7 +3,7 @@ import files from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
-import { DirectoryStore } from '../../src/archive/stores/folder-store.ts'
+import { DirectoryStore } from '../../src/archive/stores/directory-store.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 

@@ -14,7 +14,7 @@ import {
   type Transaction,
 } from '../../src/wire/types.ts'
 import { grantLeaseRequest, revokeLeaseRequest } from '../../src/wire/unary/leases.ts'
-import { changeRightsRequest } from '../../src/wire/unary/rights.ts'
+import { changeRightsRequest } from '../../src/wire/unary/access-control.ts'
 import * as writes from '../../src/wire/unary/writes.ts'
 
 const key = Buffer.from('k')

@@ -32,7 +32,7 @@ import {
   putResponse,
   transactionRequest,
 } from '../../src/wire/unary/writes.ts'
-import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/rights.ts'
+import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/access-control.ts'
 import {
   grantLeaseRequest,
   grantLeaseResponse,

@@ -74,7 +74,7 @@ export const FAST_WRITES: readonly Mutant[] = [
     mistake: "A leader holds a write although an earlier entry may end its session and cause it to be refused",
     edits: [
       {
-        file: 'src/nilext/placed-writes.ts',
+        file: 'src/nilext/appended-writes.ts',
         find: `if (index <= applied || after > applied || !isSafe(caller)) continue`,
         replace: `if (index <= applied || (after < 0 && !isSafe(caller))) continue`,
       },

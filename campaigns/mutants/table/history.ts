@@ -48,7 +48,7 @@ export const COMPACTION: readonly Mutant[] = [
       "An unreadable deletion is dropped while rows still hold older changes to its key, so the key returns after a restart",
     edits: [
       {
-        file: 'src/kv/rows/cleaning.ts',
+        file: 'src/kv/rows/cleaner.ts',
         find: `          directory.markTombstone(cells.location(cell))\n`,
         replace: `          directory.release(cells.location(cell))\n`,
       },
@@ -60,7 +60,7 @@ export const COMPACTION: readonly Mutant[] = [
     mistake: "A recreated key is dropped along with its earlier deletion",
     edits: [
       {
-        file: 'src/kv/rows/cleaning.ts',
+        file: 'src/kv/rows/cleaner.ts',
         find: `        if (cells.isDeleted(cell)) {\n`,
         replace: `        if (cells.isDeleted(cell) || (location !== 0 && cells.createRevision(cell) === revision)) {\n`,
       },
@@ -84,7 +84,7 @@ export const COMPACTION: readonly Mutant[] = [
     mistake: "A read at a revision returns the state before that revision’s change (off by one)",
     edits: [
       {
-        file: 'src/kv/index/replaced.ts',
+        file: 'src/kv/index/undo-log.ts',
         find: `if (older === 0 || this.#undoLog.revision(older) <= this.#revision)`,
         replace: `if (older === 0 || this.#undoLog.revision(older) < this.#revision)`,
       },
@@ -131,7 +131,7 @@ export const COMPACTION: readonly Mutant[] = [
         replace: `  tidy(compactedRevision: number): boolean {\n    return this.#cleaner.step(compactedRevision)\n`,
       },
       {
-        file: 'src/kv/rows/cleaning.ts',
+        file: 'src/kv/rows/cleaner.ts',
         find: `  step(): boolean {\n`,
         replace: `  step(compactedRevision: number): boolean {\n    this.#compactedRevision = compactedRevision\n    this.#written = this.#deps.undoLog.end\n`,
       },
@@ -156,7 +156,7 @@ export const COMPACTION: readonly Mutant[] = [
     mistake: "Deletions that shadow older changes are dropped while rows still hold such changes",
     edits: [
       {
-        file: 'src/kv/rows/cleaning.ts',
+        file: 'src/kv/rows/cleaner.ts',
         find: `this.#tombstonesUpTo > 0 || `,
         replace: ``,
       },
@@ -168,7 +168,7 @@ export const COMPACTION: readonly Mutant[] = [
     mistake: "Startup uses the last change that it finds for a key, although older ones were moved to the end",
     edits: [
       {
-        file: 'src/kv/rows/loading.ts',
+        file: 'src/kv/rows/loader.ts',
         find: `      if (change.revision < cells.revision(cell)) return\n`,
         replace: ``,
       },
@@ -181,7 +181,7 @@ export const COMPACTION: readonly Mutant[] = [
       "Startup does not record what changes after the compaction replaced, so older revisions show current values",
     edits: [
       {
-        file: 'src/kv/rows/loading.ts',
+        file: 'src/kv/rows/loader.ts',
         find: `    cells.setUndoRef(cell, ref)\n`,
         replace: `    if (before === 0) cells.setUndoRef(cell, ref)\n`,
       },
@@ -193,7 +193,7 @@ export const COMPACTION: readonly Mutant[] = [
     mistake: "The index is not updated when a change needed only for historical reads is moved",
     edits: [
       {
-        file: 'src/kv/rows/cleaning.ts',
+        file: 'src/kv/rows/cleaner.ts',
         find: `    undoLog.setLocation(ref, moved)\n`,
         replace: `    if (ref === newest) undoLog.setLocation(ref, moved)\n`,
       },

@@ -48,7 +48,7 @@ export const LEASES: readonly Mutant[] = [
     mistake: "After a restart, a key reverts to the lease of an older change",
     edits: [
       {
-        file: 'src/kv/rows/loading.ts',
+        file: 'src/kv/rows/loader.ts',
         find: `    else if (this.#leased.size > 0) this.#leased.delete(cell)\n`,
         replace: ``,
       },

@@ -90,7 +90,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
     mistake: "A trimmed slice of the log ends past records that were never scanned",
     edits: [
       {
-        file: 'src/storage/log/log-cutting.ts',
+        file: 'src/storage/log/log-trimming.ts',
         find: `  if (keys.length < MOST_RECORDS) return`,
         replace: `  if (keys.length <= MOST_RECORDS) return`,
       },

@@ -71,7 +71,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
       "A key’s changes end with a compacted deletion that some nodes have already cleaned",
     edits: [
       {
-        file: 'src/kv/history/changes-reading.ts',
+        file: 'src/kv/history/key-history-reader.ts',
         find: `(value !== undefined || revision > compactedRevision)`,
         replace: `true`,
       },

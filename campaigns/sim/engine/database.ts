@@ -6,7 +6,7 @@ import type {
   DatabaseRange,
   DatabaseSnapshot,
 } from '../../../src/storage/disk.ts'
-import type { Rng } from './dice.ts'
+import type { Rng } from './rng.ts'
 import type { Change, Io } from './disk.ts'
 import { Rows, textOf } from './rows.ts'
 

@@ -1,5 +1,5 @@
 import type { Dial, StreamHandler } from '../../../src/rpc/message-stream.ts'
-import type { Rng } from './dice.ts'
+import type { Rng } from './rng.ts'
 import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'

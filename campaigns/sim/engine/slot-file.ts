@@ -1,4 +1,4 @@
-import type { Rng } from './dice.ts'
+import type { Rng } from './rng.ts'
 
 /** A write that may not have reached the device yet. */
 interface Pending {

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../src/raft/types.ts'
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { SimulatedNode } from '../node.ts'

@@ -1,7 +1,7 @@
 import type { MemberAction, MemberChangeRequest } from '../../../src/wire/members.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { peerAddress } from '../engine/addresses.ts'
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 

@@ -1,4 +1,4 @@
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { SimulatedNode } from '../node.ts'
 import { cleans } from '../stored.ts'
 import type { Undo, Fault, FaultTarget } from './fault.ts'

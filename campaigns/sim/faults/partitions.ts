@@ -1,4 +1,4 @@
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { World } from '../world.ts'
 import type { Undo, Fault, FaultTarget } from './fault.ts'
 

@@ -1,7 +1,7 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Lock } from '../../../src/client/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import { clockRateOf } from '../plan.ts'
 import { createClient } from '../workload/library.ts'

@@ -1,7 +1,7 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
 import type { Mirroring } from '../../../src/wire/mirroring.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { FaultTarget } from '../faults/fault.ts'

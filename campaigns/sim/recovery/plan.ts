@@ -1,5 +1,5 @@
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import type { Fault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
 import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from '../plan.ts'

@@ -1,7 +1,7 @@
 import { BalsaSource } from '../../../src/follow/balsa-source.ts'
 import type { Source } from '../../../src/follow/source.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import { createClient } from '../workload/library.ts'
 import type { RecoveryWorld } from './world.ts'

@@ -8,7 +8,7 @@ import {
   type StoredObject,
 } from '../../../src/archive/stores/object-store.ts'
 import { UnavailableError } from '../../../src/errors.ts'
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import type { Fault } from '../faults/fault.ts'
 import type { Cluster } from './cluster.ts'

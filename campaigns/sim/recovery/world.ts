@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../src/raft/types.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import { Network } from '../engine/network.ts'
 import { Stage } from '../stage.ts'
 import type { TraceLine } from '../trace.ts'

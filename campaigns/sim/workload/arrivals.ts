@@ -1,5 +1,5 @@
 import type { Clock } from '../../../src/clock.ts'
-import type { Rng } from '../engine/dice.ts'
+import type { Rng } from '../engine/rng.ts'
 
 /**
  * An open-loop workload: operations arrive at random times, whether or not earlier ones have completed. A struggling

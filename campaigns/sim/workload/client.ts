@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import type { World } from '../world.ts'
 import { Arrivals } from './arrivals.ts'

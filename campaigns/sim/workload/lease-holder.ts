@@ -1,7 +1,7 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Lease } from '../../../src/client/leases.ts'
 import { BalsaError } from '../../../src/errors.ts'
-import { Rng } from '../engine/dice.ts'
+import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { clockRateOf } from '../plan.ts'

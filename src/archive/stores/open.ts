@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../errors.ts'
-import { DirectoryStore } from './folder-store.ts'
+import { DirectoryStore } from './directory-store.ts'
 import type { ObjectStore } from './object-store.ts'
 import type { S3Options } from './s3-bucket.ts'
 

@@ -9,12 +9,12 @@ import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
 import type { Compression } from '../compression.ts'
 import type { openStore } from '../stores/open.ts'
-import { isBaseDue, mergeSegments, prune } from '../upkeep.ts'
+import { isBaseDue, mergeSegments, prune } from '../maintenance.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
-import { findConflict, findResumePosition } from './resuming.ts'
-import { PeriodicTask } from './routine.ts'
+import { findConflict, findResumePosition } from './resume.ts'
+import { PeriodicTask } from './periodic-task.ts'
 
 /** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
 const SEGMENT_BYTES = 8 * 1024 * 1024

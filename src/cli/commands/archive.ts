@@ -7,7 +7,7 @@ import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { durationOption } from '../option-values.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
-import { addArchiveReadCommands } from './archive-reading.ts'
+import { addArchiveReadCommands } from './archive-read.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the

@@ -139,7 +139,7 @@ async function backUpStoppedNode(
 ): Promise<BackupSummary> {
   if (!existsSync(data)) throw new UsageError(`no such directory: ${data}`)
   const { NodeDisk } = await import('../../storage/node-disk.ts')
-  const { copyDirectory } = await import('../../storage/recovery/copying.ts')
+  const { copyDirectory } = await import('../../storage/recovery/copy.ts')
   const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
   const { preserveOwnership: keepingOwner } = await import('../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)

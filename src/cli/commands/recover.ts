@@ -301,7 +301,7 @@ async function forceNewCluster(
   { identity, log, verdict }: Examination,
   flags: RecoverFlags,
 ): Promise<Report> {
-  const { latestMirroring } = await import('../../storage/recovery/copying.ts')
+  const { latestMirroring } = await import('../../storage/recovery/copy.ts')
   const mirroring = await latestMirroring(disk, systemClock({ keepAlive: true }), log!)
   const incomplete = incompleteWarning(mirroring, 'It')
   const { following } = mirroring

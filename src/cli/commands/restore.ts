@@ -5,7 +5,7 @@ import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
 import type { RestorePoint, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
-import type { NewCluster } from '../../storage/backup/restoring.ts'
+import type { NewCluster } from '../../storage/backup/restore.ts'
 import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
 import {
   addRestorePointOptions,
@@ -212,12 +212,12 @@ async function restore(
 
 // Loaded lazily, so that other commands start quickly. Not inlined, because tsc leaves `.ts` in an import path next
 // to `using`.
-const loadRestoreModule = () => import('../../storage/backup/restoring.ts')
+const loadRestoreModule = () => import('../../storage/backup/restore.ts')
 const loadOwnerModule = () => import('../../storage/directory-owner.ts')
 const loadEtcdModules = () =>
   Promise.all([
-    import('../../storage/etcd-snapshot/reading.ts'),
-    import('../../storage/etcd-snapshot/importing.ts'),
+    import('../../storage/etcd-snapshot/reader.ts'),
+    import('../../storage/etcd-snapshot/import.ts'),
   ])
 
 function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): RestoreSource {
@@ -305,7 +305,7 @@ async function fromArchive(
   signal: AbortSignal,
 ): Promise<RestoreSource> {
   rejectEtcdFlags(location, flags)
-  const { openRestorePoint: materialOf } = await import('../../archive/reader/rebuilding.ts')
+  const { openRestorePoint: materialOf } = await import('../../archive/reader/rebuild.ts')
   const timeline = await openTimeline(location, context, signal)
   const moment =
     flags.restorePoint === undefined

@@ -15,7 +15,7 @@ import { TextError } from '../../text.ts'
 import { nodeControlFromEnv } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { escapeText } from '../escape.ts'
-import { Joiner } from '../joining.ts'
+import { Joiner } from '../joiner.ts'
 import { stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
 

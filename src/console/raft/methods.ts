@@ -1,8 +1,8 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
-import { ADMIN_ONLY } from '../../kv/rights.ts'
+import { ADMIN_ONLY } from '../../kv/access-control.ts'
 import { toError } from '../../wire/error-detail.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
-import { type Member, RaftCollector, REPORT } from './gatherer.ts'
+import { type Member, RaftCollector, REPORT } from './collector.ts'
 import { NODE_ACTIONS } from './types.ts'
 
 /** A report that takes longer than this is left out of the overview. */

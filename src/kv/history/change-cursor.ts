@@ -1,5 +1,5 @@
 import type { KeyIndex } from '../index/key-index.ts'
-import { HistorySearch, type UndoLog } from '../index/replaced.ts'
+import { HistorySearch, type UndoLog } from '../index/undo-log.ts'
 import { damaged, numberedKey, Prefix } from '../layout.ts'
 import type { NewRows } from '../rows/new-rows.ts'
 import type { RowDirectory } from '../rows/row-directory.ts'

@@ -1,6 +1,6 @@
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/error-detail.ts'
 import { responseTooLarge, futureRevision, ResponseSize } from '../../wire/reads.ts'
-import type { HistorySearch } from '../index/replaced.ts'
+import type { HistorySearch } from '../index/undo-log.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
 import type { KeyEntry, PastRead, StateMachine } from '../types.ts'

@@ -4,7 +4,7 @@ import type { Checkpoint } from '../../kv/types.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
-import type { CurrentState } from './state-in-force.ts'
+import type { CurrentState } from './current-state.ts'
 
 /** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
 const CLEANUP_STEPS = 3

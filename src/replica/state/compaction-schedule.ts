@@ -2,7 +2,7 @@ import type { Clock } from '../../clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { HistoryLimit } from './history-limit.ts'
-import type { CurrentState } from './state-in-force.ts'
+import type { CurrentState } from './current-state.ts'
 
 /** The minimum interval between history compactions, in milliseconds, unless history is far over its limit. */
 export const COMPACTION_INTERVAL_MS = 5_000

@@ -1,7 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import { firstEntry, fastQuorum } from '../../nilext/recovery.ts'
 import { HeldWrites } from '../../nilext/held-writes.ts'
-import { AppendedWrites } from '../../nilext/placed-writes.ts'
+import { AppendedWrites } from '../../nilext/appended-writes.ts'
 import type { FastWrite } from '../../nilext/fast-write.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { RaftNode } from '../../raft/node.ts'
@@ -9,11 +9,11 @@ import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HeldWrites as CoreHeldWrites } from '../../raft/voting/votes.ts'
 import { EntryKind, type LogEntry, type LogIndex, type NodeId } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord, Holding } from '../../wire/fast-writes.ts'
-import { rangeOf } from '../../kv/rights.ts'
+import { rangeOf } from '../../kv/access-control.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
 import type { PendingWrite } from '../pending.ts'
-import type { CurrentState } from '../state/state-in-force.ts'
+import type { CurrentState } from '../state/current-state.ts'
 
 export interface FastWritesDeps {
   readonly id: NodeId

@@ -17,7 +17,7 @@ import {
 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
-import { SendQueue } from './sending.ts'
+import { SendQueue } from './send-queue.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
 
 export interface ConnectionOptions {

@@ -11,7 +11,7 @@ import type { Logger } from 'pino'
 import type { Clock, Timer } from '../../clock.ts'
 import { ConfigurationError } from '../../errors.ts'
 import { KEY_USAGES } from './certificate.ts'
-import { type DialTls, PROTOCOL_OPTIONS } from './dialing.ts'
+import { type DialTls, PROTOCOL_OPTIONS } from './dialer.ts'
 import { certificatesIn, privateKeyIn, textOf } from './pem.ts'
 import { RevocationList } from './revocation-list.ts'
 

@@ -18,8 +18,8 @@ import {
 import type { LogState } from '../../wire/log-state.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch } from '../disk.ts'
-import { TrimPoints, keysBetween, nextTrimBatch, type TrimBatch } from './log-cutting.ts'
-import { readEntries, firstRows } from './log-reading.ts'
+import { TrimPoints, keysBetween, nextTrimBatch, type TrimBatch } from './log-trimming.ts'
+import { readEntries, firstRows } from './log-reader.ts'
 import {
   ENTRY_KEYS,
   indexKey,

@@ -14,7 +14,7 @@ import { inheritState, type InheritedState } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
-import { copyState, type DiskWithCopy } from './copying.ts'
+import { copyState, type DiskWithCopy } from './copy.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import type { IntactLog } from './rebuild.ts'
 

@@ -1,4 +1,4 @@
-import { Rng } from './dice.ts'
+import { Rng } from './rng.ts'
 import type { Action, Step } from './steps.ts'
 import type { FaultKind } from './target.ts'
 

@@ -3,7 +3,7 @@ import type { BalsaClient } from '../../client/client.ts'
 import type { Entry } from '../../client/results.ts'
 import type { Clock } from '../../clock.ts'
 import { BalsaError } from '../../errors.ts'
-import type { Rng } from './dice.ts'
+import type { Rng } from './rng.ts'
 import type { Meter } from './meter.ts'
 import { pause } from './waiting.ts'
 

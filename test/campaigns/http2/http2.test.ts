@@ -1,5 +1,5 @@
 import { describe, it } from 'node:test'
-import { checkConversation } from '../../../campaigns/http2/hearing.ts'
+import { checkConversation } from '../../../campaigns/http2/replay.ts'
 
 describe("an HTTP/2 connection", () => {
   it("parses the same however its bytes are split, and responds to any input", async () => {

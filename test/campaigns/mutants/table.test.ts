@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { SourceLocator } from '../../../campaigns/mutants/places.ts'
+import { SourceLocator } from '../../../campaigns/mutants/source-locator.ts'
 import { MUTANTS } from '../../../campaigns/mutants/table.ts'
 
 /** Bugs that the table must always include. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { CalmCluster } from '../../../campaigns/sim/calm.ts'
-import { Rng } from '../../../campaigns/sim/engine/dice.ts'
+import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import type { DiskImage } from '../../../campaigns/sim/engine/disk.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { UndoLog } from '../../../src/kv/index/replaced.ts'
+import { UndoLog } from '../../../src/kv/index/undo-log.ts'
 
 /** Lines are kept in pieces of this many. */
 const PIECE = 2 ** 14

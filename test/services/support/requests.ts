@@ -2,7 +2,7 @@ import { WHOLE_RANGE } from '../../../src/wire/range.ts'
 import type { kvMethods } from '../../../src/wire/services.ts'
 import * as leases from '../../../src/wire/unary/leases.ts'
 import * as reads from '../../../src/wire/unary/reads.ts'
-import { changeRightsRequest, issueTokenRequest } from '../../../src/wire/unary/rights.ts'
+import { changeRightsRequest, issueTokenRequest } from '../../../src/wire/unary/access-control.ts'
 import * as sessions from '../../../src/wire/unary/sessions.ts'
 import * as writes from '../../../src/wire/unary/writes.ts'
 

@@ -13,7 +13,7 @@ import {
 } from '../../../src/kv/layout.ts'
 import { changeSize, writeChange } from '../../../src/kv/rows/change.ts'
 import type { StateChange } from '../../../src/kv/types.ts'
-import { readEtcdSnapshot } from '../../../src/storage/etcd-snapshot/reading.ts'
+import { readEtcdSnapshot } from '../../../src/storage/etcd-snapshot/reader.ts'
 import { EtcdSnapshotWriter } from '../../../src/storage/etcd-snapshot/writer.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 

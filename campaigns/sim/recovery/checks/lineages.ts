@@ -1,5 +1,5 @@
 import { Level } from '../../../../src/kv/feature-level.ts'
-import { ROOT } from '../../../../src/kv/rights.ts'
+import { ROOT } from '../../../../src/kv/access-control.ts'
 import type { ApplyResult, StateMachine } from '../../../../src/kv/types.ts'
 import type { Cluster, Step } from '../cluster.ts'
 import { keysText } from '../history.ts'

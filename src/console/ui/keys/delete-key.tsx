@@ -4,7 +4,7 @@ import { call } from '../calls.ts'
 import { escapeKey } from './bytes.ts'
 import { deleteCommand } from './commands.ts'
 import { Confirm, type DialogCallbacks } from './confirm.tsx'
-import { Diff } from './difference.tsx'
+import { Diff } from './diff.tsx'
 
 /**
  * A dialog that deletes a key if it has not changed. Otherwise, it shows what changed and asks for confirmation

@@ -4,9 +4,9 @@ import { call } from '../calls.ts'
 import { bytesOf, fromHex, hexOf, unescapeKey, escapeKey, textOf } from './bytes.ts'
 import { saveCommand } from './commands.ts'
 import { Confirm, type DialogCallbacks } from './confirm.tsx'
-import { Diff } from './difference.tsx'
+import { Diff } from './diff.tsx'
 import { formatOf, formatValue } from './formats.ts'
-import { folderOf, linkTo } from './place.ts'
+import { folderOf, linkTo } from './url-state.ts'
 import { ToggleGroup } from './value.tsx'
 
 interface EditorProps extends DialogCallbacks {

@@ -3,7 +3,7 @@ import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { useCall } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
-import { Diff } from './difference.tsx'
+import { Diff } from './diff.tsx'
 import { POLL_MS } from './live.ts'
 import { ToggleGroup, Value } from './value.tsx'
 

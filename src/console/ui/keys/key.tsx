@@ -6,9 +6,9 @@ import { DeleteKey } from './delete-key.tsx'
 import { Editor } from './editor.tsx'
 import { History } from './history.tsx'
 import { useKey, useLeaseTimes } from './live.ts'
-import { linkTo, type UrlState } from './place.ts'
+import { linkTo, type UrlState } from './url-state.ts'
 import { Value } from './value.tsx'
-import { timeLeft } from './words.ts'
+import { timeLeft } from './labels.ts'
 
 /** A key's current value or its history. Every change goes through a dialog. */
 export function KeyView({

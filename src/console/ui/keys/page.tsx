@@ -4,7 +4,7 @@ import type { PageProps } from '../route.ts'
 import { unescapeKey, escapeKey } from './bytes.ts'
 import { Editor } from './editor.tsx'
 import { KeyView } from './key.tsx'
-import { linkTo, type UrlState, parseUrlState } from './place.ts'
+import { linkTo, type UrlState, parseUrlState } from './url-state.ts'
 import { Tree } from './tree.tsx'
 
 /** The Keys page: the tree, with the open key next to it. */

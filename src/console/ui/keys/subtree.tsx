@@ -6,7 +6,7 @@ import { ErrorNotice } from '../components.tsx'
 import { unescapeKey, escapeKey } from './bytes.ts'
 import { copyTreeCommand, deleteTreeCommand } from './commands.ts'
 import { Confirm, type DialogCallbacks } from './confirm.tsx'
-import { pluralize } from './words.ts'
+import { pluralize } from './labels.ts'
 
 /** A dialog that counts the keys under a prefix, and deletes them unless more have been added since. */
 export function DeleteTree({ prefix, ...callbacks }: DialogCallbacks & { prefix: Bytes }) {

@@ -3,9 +3,9 @@ import type { Bytes, KeyPage } from '../../keys/types.ts'
 import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
 import { useKeyPage, useLeaseTimes } from './live.ts'
-import { folderOf, linkTo, type UrlState } from './place.ts'
+import { folderOf, linkTo, type UrlState } from './url-state.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
-import { pluralize, timeLeft } from './words.ts'
+import { pluralize, timeLeft } from './labels.ts'
 
 /** The maximum number of characters of a key to show in a row. */
 const MAX_NAME_LENGTH = 300

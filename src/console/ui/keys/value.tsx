@@ -2,7 +2,7 @@ import { useMemo, useState } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
 import { arrayOf } from './bytes.ts'
 import { type Format, formatOf, FORMATS, formatValue } from './formats.ts'
-import { pluralize } from './words.ts'
+import { pluralize } from './labels.ts'
 
 /** Values are shown this many characters at a time, because a browser takes seconds to lay out a megabyte. */
 const CHUNK_LENGTH = 32 * 1024

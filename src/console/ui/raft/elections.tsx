@@ -2,7 +2,7 @@ import type { JSX } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import type { Election, ElectionEvent } from '../../raft/types.ts'
 import { replayScene, Ring } from './ring.tsx'
-import { formatDuration, isUnanswered, messageOf, outcomeOf, describeEvent } from './words.ts'
+import { formatDuration, isUnanswered, messageOf, outcomeOf, describeEvent } from './labels.ts'
 
 /** How long a replay shows each step. */
 const STEP_MS = 1200

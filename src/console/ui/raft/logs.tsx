@@ -1,7 +1,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { SHOWN_ENTRIES, type ShownNode, type Stage, STAGES } from '../../raft/types.ts'
-import { formatDuration, roleOf } from './words.ts'
+import { formatDuration, roleOf } from './labels.ts'
 
 const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
   appended: 'appended',

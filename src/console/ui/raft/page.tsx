@@ -7,7 +7,7 @@ import { ErrorNotice } from '../components.tsx'
 import { Elections } from './elections.tsx'
 import { Logs } from './logs.tsx'
 import { liveScene, Ring } from './ring.tsx'
-import { outcomeOf, roleOf, summaryOf } from './words.ts'
+import { outcomeOf, roleOf, summaryOf } from './labels.ts'
 
 /** The polling intervals. Only one window has focus, so many windows cost little more than one. */
 const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]

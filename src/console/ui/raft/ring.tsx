@@ -1,6 +1,6 @@
 import type { JSX } from 'preact'
 import type { Election, ShownNode } from '../../raft/types.ts'
-import { messageOf, ROLE_NAMES, roleOf } from './words.ts'
+import { messageOf, ROLE_NAMES, roleOf } from './labels.ts'
 
 /** The nodes and the arrows between them at one point in time. */
 export interface Scene {

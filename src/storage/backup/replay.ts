@@ -7,7 +7,7 @@ import { EntryKind } from '../../raft/types.ts'
 import { sealEntries } from '../../wire/entry.ts'
 import { type MirroringChange, mirroringChange } from '../../wire/mirroring.ts'
 import { hasChanges, hasEvent, type RevisionRecord } from '../../wire/revision-record.ts'
-import { checkpoint, MAX_UNWRITTEN_BYTES } from '../recovery/copying.ts'
+import { checkpoint, MAX_UNWRITTEN_BYTES } from '../recovery/copy.ts'
 import type { StateStore } from '../state/state-store.ts'
 
 /** The changes made after a backup. */

@@ -5,7 +5,7 @@ import { dirname, join, posix, resolve } from 'node:path'
 import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { syncDirectory } from '../../storage/sync.ts'
-import { runQueued } from './file-calls.ts'
+import { runQueued } from './file-queue.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 
 /** Files are written to this subdirectory and moved up once complete. */

@@ -1,6 +1,6 @@
 import { DamagedDataError } from '../../errors.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
-import { UndoLog } from '../index/replaced.ts'
+import { UndoLog } from '../index/undo-log.ts'
 import type { StoreContents } from '../key-space.ts'
 import { checkSeal, damaged, keyNumber, type Meta, META_KEY, Prefix, prefixBytes } from '../layout.ts'
 import type { Leases } from '../leases.ts'

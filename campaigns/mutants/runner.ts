@@ -1,7 +1,7 @@
 import { runCatcher, type Caught } from './catch.ts'
 import { Compiler } from './compiler.ts'
 import type { Catcher, Mutant } from './mutant.ts'
-import { SourceLocator } from './places.ts'
+import { SourceLocator } from './source-locator.ts'
 import { StartupError } from './seeds.ts'
 import { TreeCopy } from './tree-copy.ts'
 

@@ -13,7 +13,7 @@ import {
   REQUEST,
   turn,
 } from '../../test/rpc/http2/support.ts'
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 import { splitRandomly, ConversationGenerator } from './conversation.ts'
 
 /** The outcome of a conversation, as seen by the receiver. */

@@ -1,6 +1,6 @@
 import { assert } from '../../raft/assert.ts'
 import type { KeyIndex } from '../index/key-index.ts'
-import type { UndoLog } from '../index/replaced.ts'
+import type { UndoLog } from '../index/undo-log.ts'
 import { numberedKey, Prefix } from '../layout.ts'
 import type { KvTuning } from '../limits.ts'
 import type { StateChange } from '../types.ts'

@@ -1,7 +1,7 @@
 import type { Configuration } from '../../raft/configuration.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
-import type { CurrentState } from '../state/state-in-force.ts'
+import type { CurrentState } from '../state/current-state.ts'
 
 interface ServingGuardDeps {
   readonly id: NodeId

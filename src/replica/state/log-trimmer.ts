@@ -2,7 +2,7 @@ import type { RaftNode } from '../../raft/node.ts'
 import type { LogIndex, LogPosition, NodeId } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
-import type { SnapshotSender } from './snapshot-sending.ts'
+import type { SnapshotSender } from './snapshot-sender.ts'
 
 /** The log is no longer retained for a follower that makes no progress for this many consecutive checkpoints. */
 const MAX_IDLE_CHECKPOINTS = 3

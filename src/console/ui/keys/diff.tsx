@@ -3,7 +3,7 @@ import { useMemo } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
 import { textOf } from './bytes.ts'
 import { formatValue, hexDump } from './formats.ts'
-import { pluralize } from './words.ts'
+import { pluralize } from './labels.ts'
 
 /** Limits that keep the tab responsive: changed lines, and total characters. */
 const MAX_CHANGED_LINES = 1000

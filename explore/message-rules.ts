@@ -2,7 +2,7 @@ import { rule, type Rule, type Step } from './rule.ts'
 import type { NodeView } from '../src/raft/node.ts'
 import type { Message } from '../src/raft/messages.ts'
 import type { LogIndex, NodeId } from '../src/raft/types.ts'
-import type { ServerState } from './picture.ts'
+import type { ServerState } from './server-state.ts'
 
 /** Rules for all servers (Figure 3.1). */
 function termRules({ before, after }: Step, message: Message): Rule[] {

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../errors.ts'
-import { ANY_USER, rangeOf } from '../../kv/rights.ts'
+import { ANY_USER, rangeOf } from '../../kv/access-control.ts'
 import { toError } from '../../wire/error-detail.ts'
 import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
 import { keyString } from '../../wire/transaction.ts'

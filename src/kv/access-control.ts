@@ -9,7 +9,7 @@ import {
   type Permission,
   type RightsChange,
   isPasswordHash,
-} from '../wire/rights.ts'
+} from '../wire/access-control.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { Step, Transaction, Operation } from '../wire/types.ts'

@@ -1,4 +1,4 @@
-import { longestGap, type Acknowledgment } from '../silence.ts'
+import { longestGap, type Acknowledgment } from '../longest-gap.ts'
 import { type System, keyName } from './system.ts'
 import { UnaryClient } from './unary.ts'
 

@@ -1,5 +1,5 @@
 import { type Codec, message, string, uint } from '../codec.ts'
-import { rightsChange } from '../rights.ts'
+import { rightsChange } from '../access-control.ts'
 import { commandOf, type CommandOf, NO_SESSION } from './header.ts'
 
 /** A RightsChange. It needs no session, because a retry at worst returns an error. */

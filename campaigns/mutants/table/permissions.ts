@@ -7,7 +7,7 @@ export const PERMISSIONS: readonly Mutant[] = [
     mistake: "A transaction needs no permissions for its else branch",
     edits: [
       {
-        file: 'src/kv/rights.ts',
+        file: 'src/kv/access-control.ts',
         find: `  for (const step of [...then, ...otherwise]) add(step)\n`,
         replace: `  for (const step of otherwise.length > 0 ? then : [...then]) add(step)\n`,
       },

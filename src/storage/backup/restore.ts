@@ -2,14 +2,14 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../../errors.ts'
-import type { AccessControl } from '../../kv/rights.ts'
+import type { AccessControl } from '../../kv/access-control.ts'
 import { MAX_FIRST_REVISION, revisionOfNow } from '../../kv/succession.ts'
 import type { LogPosition, NodeId } from '../../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { writeFailure } from '../disk-failure.ts'
 import type { Disk } from '../disk.ts'
-import { importSnapshot } from '../etcd-snapshot/importing.ts'
-import type { EtcdSnapshot, ProgressCallback } from '../etcd-snapshot/reading.ts'
+import { importSnapshot } from '../etcd-snapshot/import.ts'
+import type { EtcdSnapshot, ProgressCallback } from '../etcd-snapshot/reader.ts'
 import {
   clusterIdOf,
   randomIncarnation,
@@ -30,7 +30,7 @@ import type { SnapshotMeta } from '../snapshot/snapshot.ts'
 import { STATE_PREFIX } from '../state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
-import { type LaterChanges, replayChanges } from './replaying.ts'
+import { type LaterChanges, replayChanges } from './replay.ts'
 
 /** The backup's summary, and the revision at which the new cluster starts. */
 export interface RestoreResult extends BackupSummary {

@@ -10,7 +10,7 @@ import { exchangeMethod, kvMethods } from '../../src/wire/services.ts'
 import { Echo, echoService } from '../../test/rpc/echo-service.ts'
 import { testServer } from '../../test/rpc/support.ts'
 import { until } from '../../test/support/until.ts'
-import { Rng } from '../sim/engine/dice.ts'
+import { Rng } from '../sim/engine/rng.ts'
 import { splitRandomly, ConversationGenerator } from './conversation.ts'
 
 const PATHS = [

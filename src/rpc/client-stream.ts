@@ -1,7 +1,7 @@
 import { DialedConnection, type DialOptions } from './dialed-connection.ts'
 import type { MessageListener, MessageStream, StreamStatus } from './message-stream.ts'
 import { Decompressor } from './decompression.ts'
-import { httpStatusOf } from './http-answers.ts'
+import { httpStatusOf } from './http-responses.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'

@@ -43,7 +43,7 @@ const CATCH_UP_MS = 10_000
 const POLL_MS = 200
 
 /** A separate function, because tsc does not rewrite the extension of a dynamic import in a block with `using`. */
-const loadRebuildModule = () => import('../../archive/reader/rebuilding.ts')
+const loadRebuildModule = () => import('../../archive/reader/rebuild.ts')
 
 /** `balsa archive log`, `get` and `verify`. They read the archive directly, and use the cluster only to locate it. */
 export function addArchiveReadCommands(group: Command, invocation: Invocation): void {
