@@ -21,7 +21,7 @@ async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
 
 /** How every log store is cut at its begin: behind a checkpoint, and by a snapshot (§5). */
 export function logCuttingConformance(name: string, open: () => Promise<LogStoreHost>): void {
-  describe(`log store, cut: ${name}`, () => {
+  describe(`log store, trimming: ${name}`, () => {
     let host: LogStoreHost
     before(async () => (host = await open()))
 

@@ -67,7 +67,7 @@ export function snapshotTransportConformance(
   name: string,
   makeLab: () => TransportLab | Promise<TransportLab>,
 ): void {
-  describe(`${name}: a transport that brings a snapshot`, () => {
+  describe(`${name}: a snapshot transfer`, () => {
     let lab: TransportLab
 
     beforeEach(async () => {

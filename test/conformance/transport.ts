@@ -206,7 +206,7 @@ export function transportConformance(
       ['n1', 'n2'],
       ['n2', 'n1'],
     ] as const) {
-      it(`connects ${self} to ${other} when that becomes a member, and parts from it when it is none any more`, async () => {
+      it(`connects ${self} to ${other} when that becomes a member, and disconnects when it is removed`, async () => {
         const node = await lab.start(self, { peers: new Map() })
         const peer = await lab.start(other, { peers: new Map([[self, self]]) })
         node.follow(new Map([[other, other]]))
@@ -234,7 +234,7 @@ export function transportConformance(
     })
 
     for (const strict of ['n1', 'n2']) {
-      it(`passes on to both sides why ${strict} does not admit the other (a wiped node, for one)`, async () => {
+      it(`reports to both sides why ${strict} does not admit the other (such as a wiped node)`, async () => {
         const admit = async (): Promise<Refusal> => ({ reason: 'its data directory is new' })
         const words = new RegExp(
           `${strict} refused ${strict === 'n1' ? 'n2' : 'n1'}: its data directory is new$`,
@@ -246,7 +246,7 @@ export function transportConformance(
     }
 
     for (const strict of ['n1', 'n2']) {
-      it(`tells the one whom ${strict} refuses what that means for it`, async () => {
+      it(`delivers the verdict to the node that ${strict} refuses`, async () => {
         const admit = async (): Promise<Refusal> => ({ reason: 'it is a copy', verdict: 'olderCopy' })
         const n1 = await lab.start('n1', strict === 'n1' ? { admit } : {})
         const n2 = await lab.start('n2', strict === 'n2' ? { admit } : {})
@@ -307,7 +307,7 @@ export function transportConformance(
     })
 
     for (const restarted of ['n1', 'n2']) {
-      it(`connects again after ${restarted} has been restarted`, async () => {
+      it(`reconnects after ${restarted} has been restarted`, async () => {
         const nodes = await pair()
         const stays = nodes.find((node) => node.id !== restarted)!
         await nodes.find((node) => node.id === restarted)!.stop()

@@ -51,7 +51,7 @@ describe('the console is served', () => {
   after(() => node.stop())
 
   for (const [version, ask] of Object.entries({ 'HTTP/1.1': byHttp1, 'HTTP/2': byHttp2 })) {
-    it(`by ${version}, in at most 200 KB, and only once to each browser`, async () => {
+    it(`over ${version}, in at most 200 KB, and only once to each browser`, async () => {
       const page = await ask('GET', '/console')
       assert.match(
         String(page.headers['content-security-policy']),
@@ -70,7 +70,7 @@ describe('the console is served', () => {
       assert.ok(bytes <= 200_000, `${bytes} bytes`)
     })
 
-    it(`by ${version}, with data only for its own page and the origins of --cors`, async () => {
+    it(`over ${version}, with data only for its own page and the origins of --cors`, async () => {
       for (const origin of [
         'http://10.0.0.1:7001',
         'http://[::1]:7001',

@@ -43,7 +43,7 @@ const CLUSTERS = [
 ]
 
 for (const { count, files, basePort } of CLUSTERS) {
-  describe(`the scenarios of ${count} containers`, () => {
+  describe(`scenarios with ${count} containers`, () => {
     let cluster: ComposeCluster
     let target: ChaosTarget
     before(async () => {
@@ -77,7 +77,7 @@ for (const { count, files, basePort } of CLUSTERS) {
     }
 
     if (count === 3) {
-      it(`everything mixed for ${MIXED_MINUTES} minutes`, async () => {
+      it(`all faults mixed for ${MIXED_MINUTES} minutes`, async () => {
         const { nodes, supports } = target
         const durationMs = MIXED_MINUTES * 60_000
         const steps = randomSchedule({ seed: MIXED_SEED, nodes, kinds: [...supports], durationMs })

@@ -42,7 +42,7 @@ describe('docs/errors.md', () => {
   })
 
   for (const error of balsaErrors) {
-    it(`describes ${error.code} as it is`, () => {
+    it(`describes ${error.code} accurately`, () => {
       const row = codes.find(([code]) => code === error.code)
       assert.ok(row)
       const [, name, meaning, retryable, outcome, grpcStatus] = row

@@ -24,7 +24,7 @@ describe('the documentation', () => {
     assert.ok(pages.includes('README.md') && pages.some((page) => page.startsWith('docs/'))))
 
   for (const page of pages) {
-    it(`links from ${page} only to what exists`, () => {
+    it(`has no broken links in ${page}`, () => {
       assert.deepEqual(deadLinks(ROOT, page), [])
     })
   }

@@ -41,7 +41,7 @@ function fits(text: string, pattern: string): boolean {
 
 describe('the sessions of the documentation', () => {
   for (const name of PAGES) {
-    it(`in docs/${name} print what the page says`, async () => {
+    it(`in docs/${name} print the documented output`, async () => {
       const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
       const steps = stepsOf(page)
       assert.ok(steps.length > 0)

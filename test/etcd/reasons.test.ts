@@ -150,7 +150,7 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
 
 describe("the errors of etcd's API", () => {
   for (const reason of reasons)
-    it(`for ${reason} do not depend on Balsa's words`, () => {
+    it(`for ${reason} do not depend on Balsa's wording`, () => {
       for (const message of ['', 'quite other words', 'lease 7 is not known', 'there is no user "ann"'])
         assert.deepEqual(answerTo(refusalFor(reason, message)), WANTED[reason])
     })

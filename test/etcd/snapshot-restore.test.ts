@@ -63,7 +63,7 @@ async function stateIn(data: string) {
 
 describe('restoring a snapshot of etcd', () => {
   for (const version of ['3.4', '3.7']) {
-    it(`keeps the history, leases and rights of etcd ${version}, and goes on at the next revision`, async () => {
+    it(`keeps the history, leases and permissions of etcd ${version}, and continues at the next revision`, async () => {
       const data = temporaryFolder()
       const flags = ['--final', '--root-password', '-', ...member('n1', 'n1', data)]
       const { text, errors } = await balsaIn(

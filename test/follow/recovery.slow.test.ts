@@ -157,7 +157,7 @@ describe('a standby', { concurrency: true }, () => {
     ['', HOUR.ttlMs],
     ['etcd://', 24 * HOUR.ttlMs],
   ] as const) {
-    it(`gives ${ttlMs} ms to a lease that had ended at ${scheme}source when its change arrived`, async () => {
+    it(`gives ${ttlMs} ms to a lease that had expired at ${scheme}source when its change arrived`, async () => {
       await using east = await Site.start('east')
       await using west = await Site.start('west')
       assert.match(await west.run('follow', scheme + east.address), /^0/)

@@ -64,7 +64,7 @@ describe('the branch of a transaction that is not taken', () => {
   ]
 
   for (const [what, steps] of refused)
-    it(`is not refused for ${what}, once all nodes know that`, async () => {
+    it(`is not refused for ${what}, once all nodes support that`, async () => {
       const replica = await Replica.create()
       const body = { conditions: [exists('missing')], then: steps, otherwise: [put('a', 'done')] }
       for (const level of [Level.First, Level.EtcdRules - 1]) {

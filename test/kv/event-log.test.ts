@@ -62,7 +62,7 @@ describe('the events that wait for the archive', () => {
   })
 
   for (const limits of [{ maxUnarchivedEvents: 2 }, { maxUnarchivedBytes: 45 }]) {
-    it(`lose the oldest beyond ${Object.keys(limits).join()}`, async () => {
+    it(`drop the oldest beyond ${Object.keys(limits).join()}`, async () => {
       const replica = await archiving(limits)
       for (const lease of [1n, 2n, 3n, 4n]) {
         grant(replica, lease)

@@ -171,7 +171,7 @@ describe('election time-outs (§3.4)', () => {
   }
 
   for (const as of ['follower', 'candidate'] as const) {
-    it(`of a ${as} are spread over one up to two times the shortest one`, () => {
+    it(`of a ${as} are spread between one and two times the minimum`, () => {
       const drawn = timeouts(as)
       assert.deepEqual(
         [...new Set(drawn)].sort((a, b) => a - b),
@@ -181,7 +181,7 @@ describe('election time-outs (§3.4)', () => {
   }
 
   for (const as of ['followers', 'candidates'] as const) {
-    it(`of ${as} seldom coincide: mostly one server times out alone`, () => {
+    it(`of ${as} rarely coincide: usually one server times out alone`, () => {
       let conflicts = 0
       const rounds = 200
       for (let seed = 1; seed <= rounds; seed++) {

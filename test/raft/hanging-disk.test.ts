@@ -165,7 +165,7 @@ describe('an election on slow disks', () => {
     ['a majority does', { n1: 1, n2: 50, n3: 50 }],
     ['one does', { n1: 50, n2: 1, n3: 1 }],
   ] as const) {
-    it(`comes to its end where ${what}`, () => {
+    it(`completes when ${what}`, () => {
       const slowest = Math.max(...Object.values(delays))
       for (let seed = 1; seed <= 40; seed++) {
         const cluster = new SlowCluster({ raft: { seed } }, delays)

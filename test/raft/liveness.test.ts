@@ -129,7 +129,7 @@ describe('PreVote (§9.6)', () => {
 
 describe('leader stickiness (§4.2.3)', () => {
   for (const request of [preVote({ from: 'n3', term: 9 }), vote({ from: 'n3', term: 9 })]) {
-    it(`who has heard from a leader within the shortest time-out ignores a ${request.type}, and its term`, () => {
+    it(`a server with leader contact within the minimum timeout ignores a ${request.type} and its term`, () => {
       const lone = new Lone()
       lone.receive(append())
       lone.tick(9)
@@ -138,7 +138,7 @@ describe('leader stickiness (§4.2.3)', () => {
       assert.equal(lone.view.leader, 'n2')
     })
 
-    it(`who has not answers a ${request.type}`, () => {
+    it(`a server without leader contact replies to a ${request.type}`, () => {
       const lone = new Lone({ raft: { seed: 5 } })
       lone.receive(heartbeat())
       lone.tick(10)

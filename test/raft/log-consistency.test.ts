@@ -17,7 +17,7 @@ const LEADER_3_6: readonly Term[] = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
 
 describe('log consistency (§3.5)', () => {
   for (const [name, log] of Object.entries(FIGURE_3_6)) {
-    it(`Figure 3.6, follower ${name}: the leader brings it to its own log (etcd: LeaderSyncFollowerLog)`, () => {
+    it(`Figure 3.6, follower ${name}: the leader makes its log match (etcd: LeaderSyncFollowerLog)`, () => {
       const found = {
         n1: { log: LEADER_3_6, term: 7 },
         n2: { log, term: 7 },

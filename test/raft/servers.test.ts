@@ -80,7 +80,7 @@ describe('rules for all servers (Figure 3.1)', () => {
   ]
   for (const [role, make] of Object.entries(ROLES)) {
     for (const message of higher) {
-      it(`a ${role} that hears of a higher term by ${message.type} enters it as a follower`, () => {
+      it(`a ${role} that sees a higher term in ${message.type} enters it as a follower`, () => {
         const lone = make()
         assert.equal(lone.view.role, role)
         lone.receive(message)

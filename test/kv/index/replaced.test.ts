@@ -86,7 +86,7 @@ const step = fc.oneof(
 describe('what was replaced', () => {
   // From the beginning, over the end of a piece, and over the end of 32 bits.
   for (const start of [undefined, PIECE - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
-    it(`is a queue whose lines lead from a key's newest to its oldest, from ${start ?? 'the first'} on`, () => {
+    it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
       fc.assert(
         fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
           const twin = new Twin(start)
