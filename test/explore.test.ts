@@ -46,7 +46,7 @@ function explore(...flags: string[]): Promise<Ended> {
   })
 }
 
-describe('explore: every script that comes with Balsa', () => {
+describe("explore: every bundled script", () => {
   for (const name of bundledScripts()) {
     it(`${name} fits a terminal of 80 and of 120 columns`, () => {
       const frames = framesOf(name)
@@ -84,7 +84,7 @@ describe('explore: every script that comes with Balsa', () => {
   }
 })
 
-describe('explore: what there is to see', () => {
+describe("explore: the display", () => {
   it('a set on the leader is invisible until it is replicated', () => {
     const frames = framesOf('chapter-3')
     const proposed = frames.findIndex(({ command }) => command === 'propose n1 set x 1')
@@ -102,7 +102,7 @@ describe('explore: what there is to see', () => {
     assert.equal(frames[committed + 1]!.servers[0]!.lastApplied, 2)
   })
 
-  it('how far each entry has got on each server', () => {
+  it("the progress of each entry on each server", () => {
     const states = (frame: Frame): unknown[] => frame.servers.map(({ entries }) => entries.at(-1)!.state)
     const held = stepSaying('chapter-4', /n2 holds for its disk/)
     assert.deepEqual(states(held), ['in memory', 'in memory', 'applied'])
@@ -110,13 +110,13 @@ describe('explore: what there is to see', () => {
     assert.deepEqual(states(committed), ['committed', 'on disk', 'on disk'])
   })
 
-  it('of a server that is down, what its disk has', () => {
+  it("the disk contents of a server that is down", () => {
     const down = framesOf('chapter-1').find(({ command }) => command === 'crash n1')!.servers[0]!
     assert.deepEqual([down.role, down.term, down.votedFor, down.commitIndex], ['down', 1, 'n1', undefined])
     assert.equal(down.entries.length, 4)
   })
 
-  it('the messages that are on their way, those of cut links not', () => {
+  it("the messages in flight, except those on cut links", () => {
     const steps = framesOf('chapter-3')
     const sent = steps.find(({ command }) => command === 'propose n1 set x 1')!
     assert.deepEqual(
@@ -127,7 +127,7 @@ describe('explore: what there is to see', () => {
     assert.deepEqual(alone.network, [])
   })
 
-  it('a mark on what has changed, and on nothing else', () => {
+  it("a mark on what has changed, and nothing else", () => {
     const frames = framesOf('chapter-3')
     const at = frames.findIndex(({ narration }) => narration.includes('n1 commitIndex 2'))
     const screen = renderScreen({ name: 'x', frames }, at, { width: 80, height: 40 }, plain)
@@ -137,7 +137,7 @@ describe('explore: what there is to see', () => {
     assert.deepEqual(marked, ['commitIndex*2 1', 'match<next *2<3', '2 *c1'])
   })
 
-  it('the rule beside the step, by its section', () => {
+  it("the rule next to the step, with its section", () => {
     const cases: [string, RegExp, RegExp][] = [
       ['01', /n1 → n2 preVote/, /§3\.4 .*\n§9\.6 /],
       ['01', /n1 is candidate/, /§9\.6 A majority would/],
@@ -162,7 +162,7 @@ describe('explore: what there is to see', () => {
       assert.match(rulesOf(stepSaying(name, said)), rule, `${name} ${said}`)
   })
 
-  it('a table for each group of servers where the width does not hold all', () => {
+  it("a table for each group of servers if they do not all fit the width", () => {
     const frames = framesOf('05')
     const lines = renderAll({ name: 'x', frames }, 50, plain)
     assert.ok(lines.every((line) => line.length <= 50))
@@ -172,7 +172,7 @@ describe('explore: what there is to see', () => {
 })
 
 describe('explore: keys', () => {
-  it('go on, back, to the ends, and stop there', () => {
+  it("move forward, back and to either end, and stop there", () => {
     const position = new Position(3)
     const after = (...names: string[]): number => {
       for (const name of names) assert.equal(position.press({ name }), true)
@@ -192,7 +192,7 @@ describe('explore: keys', () => {
     }
   })
 
-  it('draw the step that they lead to; the terminal is left as it was found', async () => {
+  it("draw the selected step, and restore the terminal afterward", async () => {
     const modes: boolean[] = []
     const input = Object.assign(new PassThrough(), { setRawMode: (on: boolean) => modes.push(on) })
     const output = Object.assign(new PassThrough(), { columns: 80, rows: 24 })
@@ -210,8 +210,8 @@ describe('explore: keys', () => {
   })
 })
 
-describe('explore: scripts that make no sense', () => {
-  it('are refused with the line and what to do', () => {
+describe("explore: invalid scripts", () => {
+  it("are rejected with the line and a fix", () => {
     const cases: [string, RegExp][] = [
       ['', /the script has no commands.*"> "/],
       ['# only a comment', /the script has no commands/],
@@ -230,7 +230,7 @@ describe('explore: scripts that make no sense', () => {
     for (const [text, message] of cases) assert.throws(() => record(text), { name: 'ScriptError', message })
   })
 
-  it('are found by name, by its beginning, or by path; or not at all', () => {
+  it("are found by name, prefix or path, or reported as missing", () => {
     assert.equal(findScript('chapter-2', ROOT).name, 'chapter-2-election')
     assert.equal(findScript('03-replication.golden', ROOT).name, '03-replication')
     assert.equal(findScript('test/raft/golden/03-replication.golden', ROOT).name, '03-replication')
@@ -241,7 +241,7 @@ describe('explore: scripts that make no sense', () => {
 })
 
 describe('explore: text', () => {
-  it('is wrapped between words, and within one that no line holds', () => {
+  it("is wrapped between words, and within a word longer than a line", () => {
     assert.deepEqual(wrap('one two three', 8), ['one two', 'three'])
     assert.deepEqual(wrap('one two three', 8, '  '), ['one two', '  three'])
     assert.deepEqual(wrap('abcdefghij k', 4), ['abcd', 'efgh', 'ij k'])
@@ -249,7 +249,7 @@ describe('explore: text', () => {
     assert.deepEqual(wrap('', 8), [''])
   })
 
-  it('is cut with a mark', () => {
+  it("is truncated with a marker", () => {
     assert.deepEqual([fit('abc', 5), fit('abcdef', 4)], ['abc  ', 'abc…'])
   })
 })
@@ -263,14 +263,14 @@ describe('npm run explore', { concurrency: true }, () => {
     assert.match(listed[0]!, /^chapter-1/)
   })
 
-  it('prints all steps, without colours, where there is no terminal', async () => {
+  it("prints all steps without color when there is no terminal", async () => {
     const { code, stdout } = await explore('09', '--all')
     assert.equal(code, 0)
     const frames = framesOf('09')
     assert.equal(stdout, renderAll({ name: '09-single-node', frames }, 80, plain).join('\n') + '\n')
   })
 
-  it('exits with 2 and says what to do', async () => {
+  it("exits with 2 and explains what to do", async () => {
     const folder = temporaryFolder()
     const path = join(folder, 'mine.golden')
     writeFileSync(path, '> cluster 3\n> dance n1\n')

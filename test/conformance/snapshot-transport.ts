@@ -112,7 +112,7 @@ export function snapshotTransportConformance(
       })
     }
 
-    it('sends no more ahead than a window: the receiver’s pace is the sender’s', async () => {
+    it("sends at most one window ahead, so the receiver sets the pace", async () => {
       const source = new CountedSource(100, 256 * 1024)
       const shelf = new Shelf(100)
       let release = (): void => {}
@@ -126,7 +126,7 @@ export function snapshotTransportConformance(
       assert.deepEqual(shelf.chunksTaken, expected(100))
     })
 
-    it('goes on after a broken connection where the receiver is', async () => {
+    it("resumes from the receiver's position after a broken connection", async () => {
       const source = new CountedSource(40, 64 * 1024)
       const shelf = new Shelf(40)
       let cuts = 0
@@ -145,7 +145,7 @@ export function snapshotTransportConformance(
       assert.ok(source.begins[1]! >= 9 && source.begins[2]! >= 19, `${source.begins.join()}`)
     })
 
-    it('goes on after a chunk that came damaged', async () => {
+    it("resumes after a corrupt chunk", async () => {
       const shelf = new Shelf(8)
       let damaged = 0
       shelf.before = (number) => {
@@ -161,7 +161,7 @@ export function snapshotTransportConformance(
       assert.deepEqual(shelf.chunksTaken, expected(8))
     })
 
-    it('ends where the receiver has it already, refuses it, or finds that it cannot be taken', async () => {
+    it("ends if the receiver already has the snapshot, refuses it, or finds it unusable", async () => {
       const spoilt = new Shelf(8)
       spoilt.before = () => {
         throw new TransferError('not what it says', { resumable: false })
@@ -179,7 +179,7 @@ export function snapshotTransportConformance(
       }
     })
 
-    it('ends at once where it is cancelled, or the transport is closed', async () => {
+    it("ends immediately if it is canceled or the transport is closed", async () => {
       for (const end of ['cancel', 'close'] as const) {
         const shelf = new Shelf(100)
         const { sender, receiver, transfer, isOver, ended } = await bring(new CountedSource(100, 64 * 1024), [
@@ -195,7 +195,7 @@ export function snapshotTransportConformance(
       }
     })
 
-    it('says where the source cannot be read', async () => {
+    it("reports a source that cannot be read", async () => {
       const source = new CountedSource(8)
       source.chunksAfter = () => {
         throw new Error('the disk has failed')
@@ -209,7 +209,7 @@ export function snapshotTransportConformance(
       assert.match(String(failure), /the disk has failed/)
     })
 
-    it('of another cluster, or to a stranger, is refused', async () => {
+    it("is refused from another cluster, or to an unknown node", async () => {
       const sender = await lab.start('n1', { clusterId: Buffer.from('another') })
       const receiver = await lab.start('n2', { offered: async () => assert.fail('it was offered') })
       let delivered: boolean | undefined
@@ -221,13 +221,13 @@ export function snapshotTransportConformance(
       await receiver.stop()
     })
 
-    it('to a node that was removed meanwhile ends at once', async () => {
+    it("ends immediately if the receiver has been removed", async () => {
       const sender = await lab.start('n1')
       sender.follow(new Map())
       assert.equal(await sender.transport.sendSnapshot('n2', new CountedSource(8)).done, false)
     })
 
-    it('holds up nothing else: messages go their own way meanwhile', async () => {
+    it("does not block messages, which travel separately", async () => {
       const shelf = new Shelf(3)
       shelf.before = () => new Promise<void>(() => {})
       const { sender, receiver } = await bring(new CountedSource(3), [{ type: 'take', sink: shelf }])

@@ -44,13 +44,13 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       }
     }
 
-    it('begins empty', () =>
+    it("starts empty", () =>
       withStore(async (store) => {
         assert.equal(store.get(bytes('a')), undefined)
         assert.deepEqual(await scanned(store, bytes()), [])
       }))
 
-    it('gives back what was written, empty values included, and forgets what was deleted', () =>
+    it("returns what was written, including empty values, but not what was deleted", () =>
       withStore(async (store) => {
         await store.write([
           [bytes('a'), bytes('1')],
@@ -67,7 +67,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal(store.get(bytes('c')), undefined)
       }))
 
-    it('lets the last change of a key in a batch count', () =>
+    it("applies the last change to a key in a batch", () =>
       withStore(async (store) => {
         await store.write([
           [bytes('a'), bytes('1')],
@@ -78,7 +78,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.deepEqual(await scanned(store, bytes()), [['b', '2']])
       }))
 
-    it('scans by prefix in the order of the bytes', () =>
+    it("scans by prefix in byte order", () =>
       withStore(async (store) => {
         const keys = [
           bytes('k'),
@@ -102,7 +102,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal((await names(bytes())).length, 9)
       }))
 
-    it('writes and scans more than a page and a slice, and keeps it', async () => {
+    it("writes, scans and persists more than one page and one slice", async () => {
       const changes: StateChange[] = Array.from({ length: 3500 }, (_, i) => [
         bytes('k', String(i).padStart(5, '0')),
         Buffer.alloc(400, i),
@@ -126,7 +126,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       await store.close()
     })
 
-    it('shows nothing of a checkpoint to scans before all of it is there', () =>
+    it("hides a checkpoint from scans until it is complete", () =>
       withStore(async (store) => {
         const machine = await KvStateMachine.restore(store)
         const log = new LogMaker()
@@ -148,7 +148,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal((await KvStateMachine.restore(store)).stateHash(), machine.stateHash())
       }))
 
-    it('shows nothing any more where a checkpoint failed half-way', () =>
+    it("exposes no partial data after a checkpoint fails halfway", () =>
       withStore(async (store) => {
         await store.write([[bytes('k', 'a'), bytes('1')]])
         function* failing(): Generator<StateChange> {
@@ -162,7 +162,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         )
       }))
 
-    it('opens with the checkpoint before one that was cut off after keys were written', async () => {
+    it("opens at the previous checkpoint if the last one was interrupted after writing keys", async () => {
       let store = await host.create()
       await store.open()
       const machine = await KvStateMachine.restore(store)
@@ -190,7 +190,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       await store.close()
     })
 
-    it('can leave a scan early', () =>
+    it("can exit a scan early", () =>
       withStore(async (store) => {
         await store.write(Array.from({ length: 2500 }, (_, i) => [bytes(String(i)), bytes('v')]))
         for await (const page of store.scan(bytes())) {
@@ -200,7 +200,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         await store.write([[bytes('x'), bytes('y')]])
       }))
 
-    it('writes nothing where the changes fail half-way', () =>
+    it("writes nothing if the changes fail halfway", () =>
       withStore(async (store) => {
         function* failing(): Generator<StateChange> {
           yield [bytes('a'), bytes('1')]

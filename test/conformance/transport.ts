@@ -60,7 +60,7 @@ export function transportConformance(
       return [n1.heard.refusal('n2')!, n2.heard.refusal('n1')!]
     }
 
-    it('tells each side who the other one is, once, and then carries messages both ways', async () => {
+    it("identifies each side to the other once, then carries messages both ways", async () => {
       const [n1, n2] = await pair({ incarnation: 11 }, { incarnation: 22 })
       n1.transport.send([heartbeat('n1', 'n2', 1)])
       n2.transport.send([heartbeat('n2', 'n1', 2)])
@@ -78,7 +78,7 @@ export function transportConformance(
       assert.equal(n1.heard.events.filter((event) => event === 'connected n2').length, 1)
     })
 
-    it('brings each side what the other says of its starts, and with messages how far its log is', async () => {
+    it("delivers each side's start information, and its log batch number with messages", async () => {
       const greeting = (random: number): Greeting => ({
         starts: [
           { count: 1, random, logBatch: 1 },
@@ -109,7 +109,7 @@ export function transportConformance(
       await connected(n1, n2)
     })
 
-    it('keeps the order of messages, over many frames and within one', async () => {
+    it("preserves message order, across frames and within one", async () => {
       const [n1, n2] = await pair()
       const sent: Message[] = []
       for (let frame = 0; frame < 100; frame++) {
@@ -123,7 +123,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, sent)
     })
 
-    it('sorts the messages of one call by their receivers', async () => {
+    it("routes the messages of one call to their recipients", async () => {
       const [n1, n2] = await pair()
       const n3 = await lab.start('n3')
       await connected(n1, n3)
@@ -133,7 +133,7 @@ export function transportConformance(
       assert.deepEqual(n3.heard.messages, [heartbeat('n1', 'n3', 2), heartbeat('n1', 'n3', 4)])
     })
 
-    it('carries entries as they are', async () => {
+    it("carries entries unchanged", async () => {
       const [n1, n2] = await pair()
       const append = bigAppend('n1', 'n2', Buffer.from('an entry'))
       n1.transport.send([append])
@@ -171,7 +171,7 @@ export function transportConformance(
       assert.match(at2, words)
     })
 
-    it('refuses a protocol that it does not speak', async () => {
+    it("refuses an unsupported protocol", async () => {
       const [at1, at2] = await refusals({ protocol: { min: 3, max: 5 } }, { protocol: { min: 1, max: 2 } })
       const words =
         /n1 speaks versions 3 to 5 of the peer protocol, n2 speaks versions 1 to 2 of the peer protocol: run releases/
@@ -179,11 +179,11 @@ export function transportConformance(
       assert.match(at2, words)
     })
 
-    it('accepts a protocol range that overlaps', async () => {
+    it("accepts an overlapping protocol range", async () => {
       await pair({ protocol: { min: 1, max: 2 } }, { protocol: { min: 2, max: 3 } })
     })
 
-    it('refuses who looked for another node', async () => {
+    it("refuses a peer that expected a different node", async () => {
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n3']]) })
       const n3 = await lab.start('n3', { peers: new Map([['n1', 'n2']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n3.heard.refusal('n1')))
@@ -192,7 +192,7 @@ export function transportConformance(
       assert.match(n3.heard.refusal('n1')!, words)
     })
 
-    it('refuses who is no member', async () => {
+    it("refuses a non-member", async () => {
       const n1 = await lab.start('n1')
       const n2 = await lab.start('n2', { peers: new Map([['n3', 'n3']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n2.heard.refusal('n1')))
@@ -256,7 +256,7 @@ export function transportConformance(
       })
     }
 
-    it('reports one refusal once, however often it is repeated', async () => {
+    it("reports a repeated refusal only once", async () => {
       const n1 = await lab.start('n1')
       const n2 = await lab.start('n2', { clusterId: Buffer.from('another') })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n2.heard.refusal('n1')))
@@ -265,7 +265,7 @@ export function transportConformance(
       assert.equal(n1.heard.events.filter((event) => event.startsWith('refused n2')).length, 1)
     })
 
-    it('ends the stream of a peer whose message makes no sense, says why, and goes on over a new one', async () => {
+    it("closes the stream of a peer that sends an invalid message, reports why, and reconnects", async () => {
       const isOdd = (message: Message): boolean => message.type === 'heartbeat' && message.readContext === 13
       const faultOf: NodeOptions['faultOf'] = (messages) => (messages.some(isOdd) ? 'unlucky' : undefined)
       const [n1, n2] = await pair({}, { faultOf })
@@ -280,7 +280,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 2)])
     })
 
-    it('does not lose the stream that stands to somebody who uses the same name', async () => {
+    it("does not lose an established stream to an impostor with the same name", async () => {
       const known = new Set([1])
       const admit: NodeOptions['admit'] = async (peer) =>
         known.has(peer.incarnation) ? undefined : { reason: 'not the n1 I know' }
@@ -295,7 +295,7 @@ export function transportConformance(
       )
     })
 
-    it('gives up the older stream where a peer connects anew', async () => {
+    it("drops the older stream when a peer reconnects", async () => {
       const [n1, n2] = await pair()
       const again = await lab.start('n1', { at: 'n3' })
       await lab.until('it has taken the place', () => again.heard.isConnected('n2'))
@@ -321,7 +321,7 @@ export function transportConformance(
       })
     }
 
-    it('connects again after the link was cut', async () => {
+    it("reconnects after the link was cut", async () => {
       const [n1, n2] = await pair()
       lab.cut('n2')
       await lab.until('both miss the other', () => !n1.heard.isConnected('n2') && !n2.heard.isConnected('n1'))
@@ -329,7 +329,7 @@ export function transportConformance(
       await connected(n1, n2)
     })
 
-    it('gives up a peer that takes nothing in, at no cost to another', async () => {
+    it("drops a peer that stops reading, without affecting others", async () => {
       const limits = { maxUnsentBytes: 1 << 20, electionMs: 60_000 }
       const n1 = await lab.start('n1', limits)
       const n2 = await lab.start('n2', limits)
@@ -350,7 +350,7 @@ export function transportConformance(
       assert(n1.heard.isConnected('n3'))
     })
 
-    it('drops what is for nobody, and what is for somebody who is not there', async () => {
+    it("drops messages for unknown and disconnected nodes", async () => {
       const n1 = await lab.start('n1')
       n1.transport.send([])
       n1.transport.send([heartbeat('n1', 'n2', 1), heartbeat('n1', 'n9', 1)])
@@ -361,7 +361,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 2)])
     })
 
-    it('says and hears nothing once it is closed, and can be closed twice', async () => {
+    it("sends and receives nothing once closed, and can be closed twice", async () => {
       const [n1, n2] = await pair()
       const before = n1.heard.events.length
       await n1.transport.close()
@@ -373,14 +373,14 @@ export function transportConformance(
       assert.deepEqual([...n1.heard.messages, ...n2.heard.messages], [])
     })
 
-    it('has a last word for those who are connected, where its owner wants one', async () => {
+    it("can send a final refusal to connected peers on close", async () => {
       const [n1, n2] = await pair()
       await n1.transport.close({ reason: 'n1 takes its start back', verdict: 'withdrawn' })
       await lab.until('it is heard', () => n2.heard.events.includes('judged n1: withdrawn'))
       assert(n2.heard.events.includes('refused n1: n1 takes its start back'))
     })
 
-    it('forgets an admission that ends after it was closed', async () => {
+    it("ignores an admission that completes after close", async () => {
       let admit: (refusal: Refusal | undefined) => void = () => {}
       const decision = new Promise<Refusal | undefined>((resolve) => (admit = resolve))
       const n1 = await lab.start('n1', { clusterId: CLUSTER, admit: () => decision })

@@ -96,8 +96,8 @@ class Cores {
   }
 }
 
-describe('the picture of Raft', () => {
-  it('shows an election that nobody watched, in order although the clocks differ', async () => {
+describe("the Raft view", () => {
+  it("shows an unobserved election in order, despite clock skew", async () => {
     const cores = new Cores()
     cores.down.add('n1')
     for (const id of ['n2', 'n3']) cores.step(id, { type: 'linkLost', peer: 'n1' })
@@ -118,7 +118,7 @@ describe('the picture of Raft', () => {
     )
   })
 
-  it('files a refusal under the term that was asked for', async () => {
+  it("records a refusal under the requested term", async () => {
     const cores = new Cores()
     cores.down.add('n3')
     cores.put()
@@ -132,7 +132,7 @@ describe('the picture of Raft', () => {
     )
   })
 
-  it('forgets a pre-vote if the leader was there all along', async () => {
+  it("discards a pre-vote if the leader was alive all along", async () => {
     const cores = new Cores()
     cores.tick('n3', 20)
     assert.equal((await cores.look()).elections[0]!.term, 2)
@@ -140,7 +140,7 @@ describe('the picture of Raft', () => {
     assert.equal((await cores.look()).elections[0]!.term, 1)
   })
 
-  it('times the newest entries, and tells nothing of their content', async () => {
+  it("times the newest entries, without exposing their content", async () => {
     const cores = new Cores()
     await cores.look()
     for (let i = 0; i < 20; i++) cores.put()
@@ -163,7 +163,7 @@ describe('the picture of Raft', () => {
     )
   })
 
-  it('does not even read the clock for a put while nobody looks', async () => {
+  it("does not even read the clock for a put while nobody is watching", async () => {
     const cores = new Cores()
     await cores.look()
     cores.now += TIMING_WINDOW_MS
@@ -173,7 +173,7 @@ describe('the picture of Raft', () => {
     assert.equal(cores.clockReadings, 0)
   })
 
-  it('keeps a bounded number of events, and a repeated one once', () => {
+  it("keeps a bounded number of events, without duplicates", () => {
     const cores = new Cores()
     const kept = () => cores.nodes.get('n2')!.recorder.report().events
     cores.down.add('n1').add('n3')
@@ -187,7 +187,7 @@ describe('the picture of Raft', () => {
     assert.equal(kept().length, MAX_EVENTS)
   })
 
-  it('knows the vote of an older node from the others, and keeps the last state of a dead one', async () => {
+  it("infers an older node's vote from the others, and keeps the last state of a dead node", async () => {
     const cores = new Cores()
     cores.old.add('n3')
     await cores.look()
@@ -204,7 +204,7 @@ describe('the picture of Raft', () => {
     )
   })
 
-  it('asks each node once for many tabs', async () => {
+  it("queries each node once for many tabs", async () => {
     const cores = new Cores()
     await Promise.all([cores.gatherer.overview(), cores.gatherer.overview()])
     await cores.gatherer.overview()

@@ -36,7 +36,7 @@ describe('docs/errors.md', () => {
     .map((Class) => new Class(''))
     .filter((error) => error instanceof errors.BalsaError)
 
-  it('has a row for every code, and none for others', () => {
+  it("has a row for every code, and no others", () => {
     assert.deepEqual(codes.map(([code]) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
     assert.deepEqual(balsaErrors.map(({ code }) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
   })
@@ -66,7 +66,7 @@ describe('docs/errors.md', () => {
     for (const [reason, , meaning] of rows) assert.ok(meaning, reason)
   })
 
-  it('has the exit codes of a node', () => {
+  it("lists a node's exit codes", () => {
     const stops = classes.map((Class) => new Class('')).filter((error) => error instanceof errors.StopError)
     stops.sort((one, other) => one.exitCode - other.exitCode)
     assert.deepEqual(
@@ -75,7 +75,7 @@ describe('docs/errors.md', () => {
     )
   })
 
-  it('has the exit codes of a node that its help lists', async () => {
+  it("lists the same node exit codes as the help", async () => {
     const world = fakeWorld()
     await world.run('help', 'serve')
     const [, listed = ''] = /Exit codes: ([^]*?)\. /.exec(world.stdout.text) ?? []
@@ -85,7 +85,7 @@ describe('docs/errors.md', () => {
     )
   })
 
-  it('has the exit codes of the commands', () => {
+  it("lists the exit codes of the commands", () => {
     assert.deepEqual(
       rowsUnder('Command exit codes').map(([exitCode]) => Number(exitCode)),
       Object.values(ExitCode),

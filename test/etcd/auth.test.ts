@@ -13,7 +13,7 @@ function rightsWith(password: string): AccessControl {
 }
 
 describe("users of etcd's API", () => {
-  it('get a token that ends with the password they have shown, also if it is changed meanwhile', async () => {
+  it("get a token tied to the password they presented, even if it changes concurrently", async () => {
     const machine = { rights: rightsWith('old') }
     const callers = {
       userWith() {
@@ -41,7 +41,7 @@ describe("users of etcd's API", () => {
     await assert.rejects(UserGet!({ name: 'bob' } as never, {}, 0), errors.permissionDenied)
   })
 
-  it('are asked who they are before a password is hashed, which keeps a node busy', async () => {
+  it("are authenticated before a password is hashed, which is expensive", async () => {
     const node = { check: () => Promise.reject(errors.userEmpty) }
     const { UserAdd } = authMethods(node as unknown as EtcdNode, {} as Callers)
     let refusal: unknown

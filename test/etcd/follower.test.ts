@@ -13,7 +13,7 @@ const plain = (response: object): object => {
   return { ...rest, header: { ...header, member_id: '' } }
 }
 
-describe("etcd's API of a node that follows", () => {
+describe("etcd's API on a follower", () => {
   let cluster: LiveCluster
   const asks: (Ask & Disposable)[] = []
   /** Clients of gRPC take 4 MiB at most. */
@@ -35,7 +35,7 @@ describe("etcd's API of a node that follows", () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it('answers reads like the leader', async () => {
+  it("serves reads like the leader", async () => {
     const requests: [string, object][] = [
       ['KV.Range', { key: b('k1') }],
       ['KV.Range', { key: b('none') }],
@@ -58,7 +58,7 @@ describe("etcd's API of a node that follows", () => {
     )
   })
 
-  it('writes like the leader, and says what has become of it', async () => {
+  it("writes like the leader, and reports the outcome", async () => {
     const ask = asks[1]!
     await ask('KV.Put', { key: b('x'), value: b('old') })
     const put = (await ask('KV.Put', { key: b('x'), value: b('new'), prev_kv: true })) as {

@@ -155,12 +155,12 @@ describe("the errors of etcd's API", () => {
         assert.deepEqual(answerTo(refusalFor(reason, message)), WANTED[reason])
     })
 
-  it("are Balsa's own words if etcd has none, whatever these are", () => {
+  it("use Balsa's own message if etcd has no equivalent", () => {
     for (const message of ['no key is given', 'lease 7 is not known'])
       assert.deepEqual(answerTo(refusalFor('INVALID_REQUEST', message)), [3, message])
   })
 
-  it('have their reason from the place that refuses, and words that a node of 6a6adbf takes for the same', async () => {
+  it("get their reason at the source, with a message that a 6a6adbf node maps to the same error", async () => {
     const found = await refusals()
     for (const [reason, detail] of found) {
       assert.deepEqual([detail.reason, detail.code], [reason, REASONS[reason]], detail.message)

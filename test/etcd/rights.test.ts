@@ -56,7 +56,7 @@ const CASES: readonly (readonly [user: string, method: string, request: Fields, 
   ['ann', 'Cluster.MemberRemove', { ID: '5' }, DENIED],
 ]
 
-describe("rights in etcd's API", () => {
+describe("permissions in etcd's API", () => {
   let cluster: LiveCluster
   const asks = new Map<string, Ask & Disposable>()
 
@@ -95,7 +95,7 @@ describe("rights in etcd's API", () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it("are etcd's", async () => {
+  it("match etcd's", async () => {
     for (const [user, method, request, refusal] of CASES)
       assert.equal(
         messageOf(await asks.get(user)!(method, request)),

@@ -48,7 +48,7 @@ class Unread {
 }
 
 describe("streams of etcd's API", () => {
-  it('refuse a request that cannot be read, of any method', async () => {
+  it("reject a malformed request for any method", async () => {
     await using one = await startLiveNode()
     const client = new Client(one.clientAddress, credentials.createInsecure())
     const same = (bytes: Buffer): Buffer => bytes
@@ -71,7 +71,7 @@ describe("streams of etcd's API", () => {
     client.close()
   })
 
-  it('wait for a client that does not read, take one request, and end what was begun when it goes', async () => {
+  it("wait for a client that does not read, accept one request, and clean up when it disconnects", async () => {
     const stream = new Unread()
     const begun: { send: Send; caller: Caller }[] = []
     const handle = serverStreamHandler(OBSERVE, async (_request, caller, send) => {
@@ -100,7 +100,7 @@ describe("streams of etcd's API", () => {
     assert.ok(stream.isOver)
   })
 
-  it('take no more renewals from a client that reads none', () => {
+  it("accept no more renewals from a client that reads no responses", () => {
     const stream = new Unread()
     const never = { store: { read: () => new Promise(() => {}) }, header: () => ({}) }
     const renew = methodsOf(loadEtcdProtos(), 'etcdserverpb.Lease').LeaseKeepAlive!
@@ -115,7 +115,7 @@ describe("streams of etcd's API", () => {
     assert.ok(!stream.isPaused)
   })
 
-  it('end a watch when the token of its client does, before it hears of anything later', async () => {
+  it("end a watch when its client's token expires, before delivering later events", async () => {
     const stream = new Unread()
     let sink!: WatchSink<EtcdEventBatch>
     const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
@@ -151,7 +151,7 @@ describe("streams of etcd's API", () => {
     assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [false, true])
   })
 
-  it('answer every request for progress with what there was when it came', async () => {
+  it("respond to every progress request with the state at the time it arrived", async () => {
     const stream = new Unread()
     const told: number[] = []
     const after: (() => void)[] = []

@@ -56,7 +56,7 @@ describe("etcd's transactions", () => {
     for (const [at, ask] of asks.entries()) await checkReferences(ask, `${at + 1}`)
   })
 
-  it('do so while not all nodes know its rules', async () => {
+  it("do the same while not all nodes support etcd's rules", async () => {
     await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
     using ask = byGrpc(older.clientAddress)
     await checkReferences(ask, '1')
@@ -78,7 +78,7 @@ describe("etcd's transactions", () => {
     }
   })
 
-  it('compare the conditions of nested ones before the first write', async () => {
+  it("evaluate nested conditions before the first write", async () => {
     for (const [at, ask] of asks.entries()) {
       const inner = { compare: [exists(`in-${at}`)], success: [put('z')] }
       await txn(ask, { success: [put(`in-${at}`), { request_txn: inner }] })

@@ -56,7 +56,7 @@ function shown(
 }
 
 describe('a cursor over all changes', () => {
-  it('shows each once, in order, with what it replaced: old ones, and new ones as they come', async () => {
+  it("returns each past and live change once, in order, with the value it replaced", async () => {
     let past = 0
     let inherited = 0
     let parts = 0

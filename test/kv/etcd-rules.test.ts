@@ -56,7 +56,7 @@ function read(result: ApplyResult): string[] {
   return [...first.entries].map((entry) => `${text(entry!.key)}=${text(entry!.value)}`)
 }
 
-describe('the branch of a transaction that is not taken', () => {
+describe("the untaken branch of a transaction", () => {
   const large = put('b', 'x'.repeat(900))
   const refused: readonly (readonly [what: string, steps: Step[]])[] = [
     ['a missing lease', [put('k', 'x', { lease: LEASE })]],
@@ -79,7 +79,7 @@ describe('the branch of a transaction that is not taken', () => {
       assert.equal(replica.machine.revision, revision)
     })
 
-  it('counts in a nested transaction that comes after a write, which may decide', async () => {
+  it("is still checked in a nested transaction after a write, which may change the branch", async () => {
     const replica = await leveled()
     const inner = nested({ conditions: [exists('a')], otherwise: [put('k', 'x', { lease: LEASE })] })
     const body = { then: [put('a', ''), inner] }
@@ -90,8 +90,8 @@ describe('the branch of a transaction that is not taken', () => {
   })
 })
 
-describe("transactions by etcd's rules", () => {
-  it('compare all conditions before the first write; others see what was written', async () => {
+describe("transactions under etcd's rules", () => {
+  it("evaluate all conditions before the first write, whereas other transactions see earlier writes", async () => {
     for (const [etcdRules, value] of [
       [true, 'was missing'],
       [false, 'exists'],
@@ -107,7 +107,7 @@ describe("transactions by etcd's rules", () => {
     }
   })
 
-  it('keep the value or the lease of a key, and are refused if there is none', async () => {
+  it("keep a key's value or lease, and are refused if the key does not exist", async () => {
     const replica = await leveled()
     replica.run({ type: 'grantLease', lease: LEASE, ttlMs: 1000 })
     replica.run({ type: 'grantLease', lease: 8n, ttlMs: 1000 })
@@ -132,7 +132,7 @@ describe("transactions by etcd's rules", () => {
     assert.deepEqual([replica.value('b'), replica.machine.revision], [undefined, revision + 2])
   })
 
-  it('read older revisions as they were, if they are still there and the branch is taken', async () => {
+  it("read older revisions if they are still available and the branch is taken", async () => {
     const replica = await leveled()
     const first = succeeded(replica.put('a', '1')).revision
     replica.put('b', '1')
@@ -154,7 +154,7 @@ describe("transactions by etcd's rules", () => {
     assert.deepEqual(read(run(replica, then(scan(first + 2)))), ['a=2', 'b=1'])
   })
 
-  it('are refused if what they read at older revisions is too large, before they write', async () => {
+  it("are refused before writing if their reads of older revisions are too large", async () => {
     const replica = await leveled()
     replica.put('a', 'x'.repeat(300))
     replica.put('b', 'x'.repeat(300))
@@ -169,7 +169,7 @@ describe("transactions by etcd's rules", () => {
     assert.equal(replica.value('c'), 'new')
   })
 
-  it('have the same effect when the log is applied again', async () => {
+  it("have the same effect when the log is replayed", async () => {
     const replica = await Replica.create()
     const missing = [put('k', 'x', { lease: LEASE })]
     const body = { conditions: [exists('missing')], then: missing, otherwise: [put('a', '1')] }
@@ -186,7 +186,7 @@ describe("transactions by etcd's rules", () => {
 })
 
 describe('reads of older revisions in a transaction', () => {
-  it('are refused if they could look at too much, before anything is read or written', async () => {
+  it("are refused before any read or write if they could scan too much", async () => {
     const replica = await leveled()
     for (let i = 0; i < 1000; i++) replica.put(`b${i}`, '')
     const { revision } = replica.machine

@@ -27,7 +27,7 @@ describe('what outlives an operation', () => {
     return { replica, session, answer }
   }
 
-  it('the answer that a session keeps, and what was given out of it', async () => {
+  it("a session's stored response, and data returned from it", async () => {
     const { replica, session, answer } = await failedComparison()
     assert.equal(Buffer.from(answer.current!.value).toString(), 'was there')
     assert.deepEqual(succeeded(replica.run(cas, session, 1, 1)), answer)
@@ -38,7 +38,7 @@ describe('what outlives an operation', () => {
     assert.deepEqual(succeeded(replica.run(cas, session, 1, 1)), answer)
   })
 
-  it('the answer that nobody keeps', async () => {
+  it("a response that is not stored", async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     replica.put('a', 'was there')
     const answer = succeeded(replica.run(cas))
@@ -50,7 +50,7 @@ describe('what outlives an operation', () => {
     assert.equal(Buffer.from(read.value).toString(), 'was there')
   })
 
-  it('a multi-put of more than fits in memory', async () => {
+  it("a multi-put larger than fits in memory", async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     const names = Array.from({ length: 200 }, (_, i) => `${i}`)
     for (let round = 1; round <= 3; round++) {
@@ -61,7 +61,7 @@ describe('what outlives an operation', () => {
     }
   })
 
-  it('a read of the past that takes several turns', async () => {
+  it("a historical read that takes several turns", async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
     const names = ['a', 'b', 'c', 'd']
     for (const name of names) replica.put(name, `old ${name}`)

@@ -8,7 +8,7 @@ import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
 const lives = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
 
 describe('a lineage', () => {
-  it('knows which revisions there are, and numbers those of changes without gaps', () => {
+  it("knows which revisions exist, and numbers those with changes consecutively", () => {
     fc.assert(
       fc.property(lives, (each) => {
         let revision = 1
@@ -48,7 +48,7 @@ describe('a lineage', () => {
   })
 })
 
-describe('a state that another cluster has inherited', () => {
+describe("a state inherited by another cluster", () => {
   const GAP = 2 ** 50
 
   async function inherited(replica: Replica): Promise<Replica> {
@@ -57,7 +57,7 @@ describe('a state that another cluster has inherited', () => {
     return await Replica.restored(replica)
   }
 
-  it('is read as before, goes on far above, and knows nothing in between', async () => {
+  it("reads as before, continues at a much higher revision, and has none in between", async () => {
     const old = await Replica.create()
     for (const value of ['1', '2', '3']) old.put('a', value)
     const { machine } = await inherited(old)
@@ -78,7 +78,7 @@ describe('a state that another cluster has inherited', () => {
     )
   })
 
-  it('has another hash if its ancestors differ', async () => {
+  it("has a different hash if its ancestors differ", async () => {
     const hashes = new Set<string>()
     for (const gap of [GAP, GAP, GAP + 1]) {
       const old = await Replica.create()

@@ -63,7 +63,7 @@ const historyOf = (machine: KvStateMachine): string[] =>
   rest(machine.changesFrom(machine.compactedRevision + 1)!)
 
 describe('a replay', () => {
-  it('skips what the store has, joins parts, and refuses gaps as a whole', async () => {
+  it("skips what the store already has, joins parts, and refuses a batch with a gap", async () => {
     const replica = await Replica.create()
     const parts = [
       { ...recordOf(3, 'b'), more: true },
@@ -78,7 +78,7 @@ describe('a replay', () => {
     assert.equal(reasonOf(mirror(replica, FOLLOW)), 'INVALID_REQUEST')
   })
 
-  it('keeps rights that are newer than those of a record', async () => {
+  it("keeps permissions that are newer than a record's", async () => {
     const replica = await Replica.create()
     const withRole = (name: string, changes: number): RevisionRecord => ({
       ...{ ...EMPTY_RECORD, revision: 1 },
@@ -89,7 +89,7 @@ describe('a replay', () => {
     assert.equal(replica.machine.rights.table.roles[0]?.name, 'new')
   })
 
-  it('gives the same state however its records fall into entries', async () => {
+  it("yields the same state however its records are split into entries", async () => {
     const leases = [{ id: 7n, ttlMs: 1000, isOwn: false }]
     const records = [{ ...recordOf(2, 'a', 7n), leases }, recordOf(3, 'b', 8n)]
     const hashes = new Set<string>()
@@ -102,7 +102,7 @@ describe('a replay', () => {
     assert.equal(hashes.size, 1)
   })
 
-  it('is all that changes the keys of a standby, until it is promoted', async () => {
+  it("is the only way to change a standby's keys until it is promoted", async () => {
     const replica = await standby()
     succeeded(replay(replica, recordOf(5, 'a', 7n)))
     const writes: Operation[] = [
@@ -126,7 +126,7 @@ describe('a replay', () => {
     assert.deepEqual(historyOf(replica.machine), ['5 a', '1001 a'])
   })
 
-  it('leaves a restored cluster the history, but neither archive nor source', async () => {
+  it("gives a restored cluster the history, but no archive or source", async () => {
     const replica = await standby()
     succeeded(
       mirror(replica, { type: 'setArchive', archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2 } }),
@@ -139,7 +139,7 @@ describe('a replay', () => {
     assert.deepEqual(historyOf(restored), ['5 a'])
   })
 
-  it('of any entries, sensible or not, gives the same state through checkpoints, cleaning and restarts', async () => {
+  it("of arbitrary entries, valid or not, yields the same state across checkpoints, cleaning and restarts", async () => {
     const id = fc.constantFrom(0n, 0n, 7n, 8n)
     const change = fc.record({
       key: fc.constantFrom(...'abcd'),

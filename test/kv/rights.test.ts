@@ -38,7 +38,7 @@ const WITH_ALICE = [
   { action: 'enable' },
 ]
 
-describe('the reach of permissions', () => {
+describe("permission coverage", () => {
   it('is the union of their ranges, for any ranges', () => {
     const letter = fc.integer({ min: 0, max: 9 })
     // An end of 10 stands for the end of all keys.
@@ -69,8 +69,8 @@ describe('the reach of permissions', () => {
   })
 })
 
-describe('a change of rights', () => {
-  it('is refused where it makes no sense, and says why', () => {
+describe("an access control change", () => {
+  it("is refused with a reason if it is invalid", () => {
     const rights = after(...WITH_ALICE)
     for (const [words, change] of [
       [/there is a user alice already/, { action: 'addUser', user: 'alice' }],
@@ -97,7 +97,7 @@ describe('a change of rights', () => {
     assert.match(early.message, /add the user root first/)
   })
 
-  it('takes nearly all names, once all nodes do', () => {
+  it("accepts almost any name, once all nodes support it", () => {
     const add = (name: string, level: number): readonly boolean[] =>
       [
         { action: 'addUser', user: name },
@@ -113,7 +113,7 @@ describe('a change of rights', () => {
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [false, false, false, false], name)
   })
 
-  it('takes a role that is deleted from all users', () => {
+  it("removes a deleted role from all users", () => {
     const rights = after(...WITH_ALICE, { action: 'deleteRole', role: 'editor' })
     assert.deepEqual(rights.user('alice')!.roles, [])
     assert.match(
@@ -123,8 +123,8 @@ describe('a change of rights', () => {
   })
 })
 
-describe('a caller that another node names', () => {
-  it('is nobody if the name cannot be read', () => {
+describe("a caller identified by another node", () => {
+  it("is anonymous if the name cannot be decoded", () => {
     const headers = { get: () => '%' } as unknown as Headers
     assert.equal(callerOf(headers), '')
   })
@@ -144,7 +144,7 @@ describe('the state machine', () => {
     return replica
   }
 
-  it('checks the user of every entry, also of one that was proposed before a change', async () => {
+  it("checks the user of every entry, even one proposed before a change", async () => {
     const replica = await checking()
     const write = (user: string | undefined, key: string): string =>
       refusal(replica.apply(EntryKind.Command, ofUser(user, put(key, 'v'))))
@@ -154,7 +154,7 @@ describe('the state machine', () => {
     assert.equal(write('bob', 'a'), 'PERMISSION_DENIED')
   })
 
-  it('keeps the session of a user for that one', async () => {
+  it("restricts a session to the user who opened it", async () => {
     const replica = await checking()
     const opened = replica.apply(
       EntryKind.Session,
@@ -168,7 +168,7 @@ describe('the state machine', () => {
     assert.equal(refusal(replica.apply(EntryKind.Session, closing)), 'SESSION_EXPIRED')
   })
 
-  it('brings back no fast write whose user may not write the key', async () => {
+  it("recovers no fast write whose user may not write the key", async () => {
     const replica = await checking()
     const open = withUser(encodeSessionChange({ type: 'open', ttlMs: 0 }), 'alice')
     const { session } = succeeded(replica.apply(EntryKind.Session, open))
@@ -181,7 +181,7 @@ describe('the state machine', () => {
     assert.equal(replica.machine.get(bytes('b')), undefined)
   })
 
-  it('has its users again after a restart, and hashes them', async () => {
+  it("restores its users after a restart, and hashes them", async () => {
     const replica = await checking()
     const before = replica.machine.stateHash()
     succeeded(
@@ -195,8 +195,8 @@ describe('the state machine', () => {
   })
 })
 
-describe('a lease that several users share', () => {
-  it('can get another key from whoever may write one that it has, by the rules of etcd', async () => {
+describe("a lease shared by several users", () => {
+  it("can get another key from anyone who may write one of its keys, under etcd's rules", async () => {
     const replica = await Replica.create()
     replica.raise()
     const attach = (key: string, lease: bigint): Operation => ({

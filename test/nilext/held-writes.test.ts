@@ -17,8 +17,8 @@ class Disk {
   }
 }
 
-describe('the writes that a follower holds', () => {
-  it('have no key in common, until the first one is applied', () => {
+describe("a follower's held writes", () => {
+  it("share no key until the first one is applied", () => {
     const held = new HeldWrites()
     assert.equal(held.take(a, 1, 0), true)
     assert.equal(held.take(fastPut(8, 1, 'a'), 1, 0), false)
@@ -28,7 +28,7 @@ describe('the writes that a follower holds', () => {
     assert.equal(held.size, 2)
   })
 
-  it('are gone with the first entry of a later term, which has brought back what was done', () => {
+  it("are dropped at the first entry of a later term, which recovers the completed ones", () => {
     const held = new HeldWrites()
     held.take(a, 1, 0)
     held.applied(entryOf(undefined, 5, 1))
@@ -38,7 +38,7 @@ describe('the writes that a follower holds', () => {
     assert.deepEqual(held.commands(), [b.data])
   })
 
-  it('survive a restart, and leave the disk when they are gone', () => {
+  it("survive a restart, and are removed from disk once dropped", () => {
     const disk = new Disk()
     const held = new HeldWrites()
     held.take(a, 1, 0)
@@ -54,7 +54,7 @@ describe('the writes that a follower holds', () => {
     assert.deepEqual(disk.records, [])
   })
 
-  it('do not come back after a restart if a later write of the same key shows that they were gone', () => {
+  it("are not restored after a restart if a later write to the same key shows that they were dropped", () => {
     const disk = new Disk()
     const held = new HeldWrites()
     held.take(a, 1, 0)
@@ -71,7 +71,7 @@ describe('the writes that a follower holds', () => {
     assert.equal(disk.records.length, 1)
   })
 
-  it('go back to the leader if it has not appended them for a while, again and again', () => {
+  it("are resent to the leader periodically until it appends them", () => {
     const held = new HeldWrites()
     held.take(a, 1, 100)
     assert.deepEqual(held.overdue(1000, 1000), [])

@@ -13,7 +13,7 @@ function sequencesIn(held: readonly (readonly Uint8Array[])[], voters: number): 
 }
 
 describe('the first entry of a term', () => {
-  it('has the writes that more than half of the voters of this leader hold', () => {
+  it("contains the writes held by more than half of the nodes that voted for this leader", () => {
     assert.deepEqual(sequencesIn([[a, b], [b]], 3), [2])
     assert.deepEqual(sequencesIn([[a, b], [b, c], [c]], 5), [2, 3])
     assert.deepEqual(sequencesIn([[a]], 1), [1])
@@ -24,7 +24,7 @@ describe('the first entry of a term', () => {
     assert.equal(firstEntry([[], []], 3).kind, EntryKind.NoOp)
   })
 
-  it('has the writes of a session in their order: a later one may say that the client has the answers before it', () => {
+  it("keeps a session's writes in order, since a later one may acknowledge earlier responses", () => {
     assert.deepEqual(
       sequencesIn(
         [

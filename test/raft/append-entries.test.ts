@@ -34,7 +34,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.terms, [1, 2, 2], 'the conflict alone deletes nothing')
   })
 
-  it('2: accepts what fits (etcd: FollowerCheckMsgApp)', () => {
+  it("2: accepts entries that match (etcd: FollowerCheckMsgApp)", () => {
     const log = entriesOfTerms([1, 2])
     for (const after of [undefined, log[0]!, log[1]!]) {
       const lone = new Lone({ log: [1, 2] })
@@ -51,7 +51,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.server.disk.entries, lone.server.log)
   })
 
-  it('3: entries that do not conflict stay, also behind an old, shorter message', () => {
+  it("3: non-conflicting entries are kept, even past the end of an old, shorter message", () => {
     const lone = new Lone({ log: [1, 1, 1, 1] })
     assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [answer({ matchIndex: 2 })])
     assert.deepEqual(lone.terms, [1, 1, 1, 1])
@@ -83,7 +83,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     }
   })
 
-  it('4: the same message twice is answered the same, and appends once', () => {
+  it("4: a duplicate message gets the same reply, and appends once", () => {
     const lone = new Lone()
     const message = append({ entries: entriesOfTerms([1, 1]) })
     const first = lone.receive(message)
@@ -103,13 +103,13 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     }
   })
 
-  it('5: what follows the last new entry is not known to equal the leader’s, and so not committed', () => {
+  it("5: entries after the last new one are not known to match the leader’s, so they are not committed", () => {
     const lone = new Lone({ log: [1, 1, 1] })
     lone.receive(append({ term: 2, entries: entriesOfTerms([1]), leaderCommit: 3 }))
     assert.equal(lone.view.commitIndex, 1)
   })
 
-  it('5: commitIndex does not go back', () => {
+  it("5: commitIndex does not decrease", () => {
     const lone = new Lone()
     lone.receive(append({ entries: entriesOfTerms([1, 1]), leaderCommit: 2 }), append({ leaderCommit: 1 }))
     assert.equal(lone.view.commitIndex, 2)
@@ -124,7 +124,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.throws(() => lone.receive(bad), InvariantViolation)
   })
 
-  it('§3.5: equal index and term with other bytes stop the node: a disk lied', () => {
+  it("§3.5: the same index and term with different bytes stops the node: a disk is faulty", () => {
     const lone = new Lone({ log: [1, 1] })
     const after = { ...entriesOfTerms([1, 1]).at(-1)!, checksum: 7 }
     assert.throws(() => lone.receive(append({ after })), /a different checksum/)
@@ -136,7 +136,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.throws(() => lone.receive(append({ from: 'n3' })), /two leaders/)
   })
 
-  it('§3.8: the acknowledgement leaves only when the entries are on disk; the rejection at once', () => {
+  it("§3.8: an acknowledgment is sent only once the entries are on disk, a rejection immediately", () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [])
@@ -155,7 +155,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.equal(lone.sent().length, 2)
   })
 
-  it('a heartbeat is answered without waiting for the disk', () => {
+  it("replies to a heartbeat without waiting for the disk", () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
@@ -166,7 +166,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     )
   })
 
-  it('a heartbeat that only tells of a commit is not answered', () => {
+  it("does not reply to a heartbeat that only announces a commit", () => {
     const lone = new Lone()
     lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
     assert.deepEqual(lone.receive(heartbeat({ leaderCommit: 2, isNews: true })), [])

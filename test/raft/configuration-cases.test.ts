@@ -65,7 +65,7 @@ function describeAll(configuration: Configuration, progress: ReadonlyMap<NodeId,
 
 const { skip, files } = recordedCases('raft-confchange')
 
-describe('changes of the configuration, in cases recorded by others', { skip }, () => {
+describe("configuration changes, in third-party test cases", { skip }, () => {
   for (const [file, recorded] of files) {
     const cases = recorded.map(parse)
     it(`${file}: ${cases.length} cases`, () => {

@@ -7,15 +7,15 @@ const FOLDER = join(import.meta.dirname, '../../src/raft')
 const README = readFileSync(join(FOLDER, 'README.md'), 'utf8')
 const listed = [...README.matchAll(/^\| \[([\w./-]+)\]\(([\w./-]+)\)/gm)].map((match) => match[2]!)
 
-describe('the README of the core', () => {
-  it('lists every file of the folder, once', () => {
+describe("the core's README", () => {
+  it("lists every file in the directory once", () => {
     const files = readdirSync(FOLDER, { recursive: true, encoding: 'utf8' }).filter((file) =>
       file.endsWith('.ts'),
     )
     assert.deepEqual([...listed].sort(), files.sort())
   })
 
-  it('lists each file after those that it needs', () => {
+  it("lists each file after its dependencies", () => {
     for (const [place, file] of listed.entries()) {
       const source = readFileSync(join(FOLDER, file), 'utf8')
       for (const [, path] of source.matchAll(/^import (?!type).* from '(\.[\w./-]+)'$/gm)) {

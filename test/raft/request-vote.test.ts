@@ -20,13 +20,13 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.server.disk.hardState, { currentTerm: 1, votedFor: 'n2' })
   })
 
-  it('2: grants again if votedFor is candidateId: a repeated request is answered the same', () => {
+  it("2: grants again if votedFor is candidateId, so a repeated request gets the same reply", () => {
     const lone = new Lone()
     lone.receive(vote())
     assert.deepEqual(lone.receive(vote()), [answer(1, true)])
   })
 
-  it('2: at most one vote a term, first come, first served (§3.4; etcd: FollowerVote)', () => {
+  it("2: at most one vote per term, first come, first served (§3.4; etcd: FollowerVote)", () => {
     for (const [votedFor, candidate, granted] of [
       [undefined, 'n2', true],
       [undefined, 'n3', true],
@@ -70,13 +70,13 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     }
   })
 
-  it('a request of a higher term that is refused still brings the term', () => {
+  it("a refused request with a higher term still updates the term", () => {
     const lone = new Lone({ log: [1, 1] })
     assert.deepEqual(lone.receive(vote({ term: 5 })), [answer(5, false)])
     assert.deepEqual(lone.server.disk.hardState, { currentTerm: 5, votedFor: undefined })
   })
 
-  it('§3.8: the vote is on disk before the reply leaves; a refusal promises nothing', () => {
+  it("§3.8: the vote is on disk before the reply is sent; a refusal promises nothing", () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(vote()), [])
@@ -85,7 +85,7 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.sent(), [answer(1, true)])
   })
 
-  it('§3.8: a repeated request waits for the same disk', () => {
+  it("§3.8: a repeated request waits for the same disk write", () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(vote(), vote()), [])

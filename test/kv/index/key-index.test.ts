@@ -43,8 +43,8 @@ function mixed(count: number, name: (i: number) => string): Buffer[] {
   return Array.from({ length: count }, (_, i) => Buffer.from(name((i * 7919) % count), 'latin1'))
 }
 
-describe('cells of keys', () => {
-  it('keep all that is known of a key, whatever is made and freed around them', () => {
+describe("key cells", () => {
+  it("preserve a key's data, whatever is allocated and freed around them", () => {
     const numbers = { revision: fc.maxSafeNat(), createRevision: fc.maxSafeNat(), version: fc.maxSafeNat() }
     const word = fc.integer({ min: 0, max: 2 ** 32 - 2 })
     const known = fc.record({
@@ -104,7 +104,7 @@ describe('cells of keys', () => {
     )
   })
 
-  it('use freed memory again, for keys of about the same length', () => {
+  it("reuse freed memory for keys of about the same length", () => {
     const cells = new KeyCells()
     for (let i = 0; i < 300_000; i++) {
       const cell = cells.allocate(Buffer.alloc(i % 100, i))
@@ -125,15 +125,15 @@ describe('cells of keys', () => {
     assert.equal(cells.allocate(Buffer.alloc(MIB, 3)), one)
   })
 
-  it('take about 60 bytes beside the key', () => {
+  it("take about 60 bytes in addition to the key", () => {
     const cells = new KeyCells()
     for (let i = 0; i < 100_000; i++) cells.allocate(Buffer.alloc(35, i))
     assert.ok(cells.bytes < 100_000 * 100, `${cells.bytes} bytes`)
   })
 })
 
-describe('the table of keys', () => {
-  it('finds what was added and not removed, in as many steps as it likes', () => {
+describe("the key table", () => {
+  it("finds keys that were added and not removed, as it grows and shrinks", () => {
     const cells = new KeyCells()
     const table = new KeyTable(cells)
     const known = new Map<string, number>()
@@ -162,8 +162,8 @@ describe('the table of keys', () => {
   })
 })
 
-describe('sorting by keys', () => {
-  it('is that of their bytes', () => {
+describe("sorting keys", () => {
+  it("uses byte order", () => {
     const keys = fc.uniqueArray(key, { selector: (each) => each.toString('latin1'), maxLength: 200 })
     fc.assert(
       fc.property(keys, (list) => void checkSort(list)),
@@ -171,7 +171,7 @@ describe('sorting by keys', () => {
     )
   })
 
-  it('is right for no key, the empty key, and keys of a megabyte that differ at their end', () => {
+  it("handles no keys, the empty key, and megabyte keys that differ at the end", () => {
     checkSort([])
     checkSort([Buffer.alloc(0)])
     const long = Array.from({ length: 20 }, (_, i) => Buffer.alloc(MIB - (i % 3), 7))
@@ -179,7 +179,7 @@ describe('sorting by keys', () => {
     checkSort([...long, Buffer.alloc(0), Buffer.alloc(5, 7)])
   })
 
-  it('is right for thousands of keys with the same beginning', () => {
+  it("handles thousands of keys with a common prefix", () => {
     const prefix = '/registry/pods/default/'.repeat(10)
     checkSort(mixed(5000, (i) => `${prefix}${i}`))
     checkSort(mixed(5000, (i) => `${prefix}${i % 2 === 0 ? '' : 'x'.repeat(20)}${i}`))
@@ -188,16 +188,16 @@ describe('sorting by keys', () => {
     checkSort(mixed(2000, (i) => '\0'.repeat(i)))
   })
 
-  it('gives other work a turn', () => {
+  it("yields to other work", () => {
     assert.ok(checkSort(mixed(60_000, (i) => `${i % 10}/${i}`)) >= 1)
   })
 })
 
-describe('the index of keys', () => {
+describe("the key index", () => {
   type Step = { type: 'add' | 'remove' | 'from'; key: Buffer }
   const step: fc.Arbitrary<Step> = fc.record({ type: fc.constantFrom('add', 'add', 'remove', 'from'), key })
 
-  it('behaves as a sorted list', () => {
+  it("behaves like a sorted list", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), fc.array(step, { maxLength: 100 }), (before, after) => {
         const index = new KeyIndex()
@@ -228,7 +228,7 @@ describe('the index of keys', () => {
     )
   })
 
-  it('stays in order while blocks of keys fill up, divide, and run empty', () => {
+  it("stays sorted while key blocks fill up, split and empty", () => {
     for (const order of ['ascending', 'descending', 'mixed'] as const) {
       const index = new KeyIndex()
       const count = 20_000

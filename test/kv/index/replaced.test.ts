@@ -83,7 +83,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ type: fc.constant('move' as const), cell, back: fc.nat(4), place: location }) },
 )
 
-describe('what was replaced', () => {
+describe("the queue of replaced changes", () => {
   // From the beginning, over the end of a piece, and over the end of 32 bits.
   for (const start of [undefined, PIECE - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
     it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
@@ -102,7 +102,7 @@ describe('what was replaced', () => {
     })
   }
 
-  it('is in pieces, which go when the queue has passed them, and may run empty at their edge', () => {
+  it("frees chunks once it has passed them, and may become empty at a chunk boundary", () => {
     const twin = new Twin()
     for (let i = 1; i < 3 * PIECE; i++) {
       twin.push(1 + (i % 500), i, i % 3 > 0)
@@ -116,7 +116,7 @@ describe('what was replaced', () => {
     twin.check()
   })
 
-  it('knows revisions however far the store is', () => {
+  it("tracks revisions of any size", () => {
     const twin = new Twin()
     twin.revision = 2 ** 45
     for (let i = 0; i < 2 * PIECE; i++) twin.push(1 + (i % 5000), i, true)

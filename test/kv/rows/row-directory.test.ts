@@ -15,8 +15,8 @@ interface Row {
   }[]
 }
 
-describe('the directory of rows', () => {
-  it('knows of each change what it was told, while rows come and go', () => {
+describe("the row directory", () => {
+  it("retains each change's metadata while rows are added and removed", () => {
     const step = fc.record({
       type: fc
         .constantFrom('add', 'change', 'change', 'change', 'need', 'release', 'present', 'absent')
@@ -121,7 +121,7 @@ describe('the directory of rows', () => {
     )
   })
 
-  it('gives out marks that stay as they are, whatever happens to the rows', () => {
+  it("returns marks that stay unchanged, whatever happens to the rows", () => {
     const directory = new RowDirectory()
     const places = Array.from({ length: 100 }, (_, i) =>
       directory.addChange(directory.add(i + 1), i + 2, 100),
