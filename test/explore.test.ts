@@ -19,7 +19,7 @@ function framesOf(name: string): readonly Frame[] {
   return record(findScript(name, ROOT).text)
 }
 
-/** The first step of a script in which something like this is said. */
+/** The first step of a script whose narration matches the pattern. */
 function stepSaying(name: string, said: RegExp): Frame {
   const frame = framesOf(name).find((step) => said.test(step.narration.join('\n')))
   assert.ok(frame, `${name} never says ${said}`)
@@ -65,7 +65,7 @@ describe("explore: every bundled script", () => {
           assert.equal(screen.length, 24)
           const text = screen.map((line) => line.replaceAll(COLOURS, ''))
           assert.ok(text.every((line) => line.length <= width))
-          // Whatever else there is no room for: what happened, its rule and the indexes are in sight.
+          // However little room there is, the event, its rule and the indexes stay visible.
           const seen = text.join(' ').replaceAll(/[\s│]+/g, ' ')
           assert.match(seen, /commitIndex.*lastApplied.*log/)
           if (frame.narration.length > 0) assert.ok(seen.includes(frame.narration[0]!.slice(0, 30)), seen)

@@ -9,7 +9,7 @@ const EVERYTHING: OpenLogOptions = { tailBytes: 1 << 30, anchorIndex: 0 }
 const shape = (entries: readonly LogEntry[]) => entries.map(({ index, term }) => [index, term])
 const bytesOf = (entries: readonly LogEntry[]) => Buffer.concat(entries.map((entry) => entry.encoded))
 
-/** Appends nothing until what is to be cut is off the disk: the store looks for the pieces beside. */
+/** Issues empty appends until the trimmed entries are off the disk, since the store finds them in the background. */
 async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
   const deadline = performance.now() + 10_000
   while ((await store.read(upTo.index, upTo.index, 1)).entries.length > 0) {
@@ -19,7 +19,7 @@ async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
   }
 }
 
-/** How every log store is cut at its begin: behind a checkpoint, and by a snapshot (§5). */
+/** How every log store must trim its start: after a checkpoint, and for a snapshot (§5). */
 export function logCuttingConformance(name: string, open: () => Promise<LogStoreHost>): void {
   describe(`log store, trimming: ${name}`, () => {
     let host: LogStoreHost
@@ -40,7 +40,7 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
       }
     }
 
-    /** Thirty entries in ten records of three; of those up to 20 may go. */
+    /** Thirty entries in ten records of three. Entries up to 20 may be trimmed. */
     async function cutLog(store: LogStore, all: readonly LogEntry[]): Promise<LogPosition> {
       for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
       const point = store.trimPoint(20, 0)

@@ -7,11 +7,11 @@ import { configurationCodec } from '../../src/wire/configuration.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { commands, endOf, positionAt, write } from '../support/entries.ts'
 
-/** A place where logs are kept. */
+/** Creates and reopens log stores. */
 export interface LogStoreHost {
-  /** A store over a new, empty log, not opened yet. */
+  /** An unopened store for a new, empty log. */
   create(): Promise<LogStore>
-  /** Closes the store and gives one, not opened yet, over the same log. */
+  /** Closes the store and returns an unopened one for the same log. */
   reopen(store: LogStore): Promise<LogStore>
 }
 
@@ -171,7 +171,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
     })
 
     it("overwrites everything from the first new entry on", async () => {
-      // Three records: 1-4, 5-8, 9-12. Cut within one, at a border, over several, and everything.
+      // Three records: 1-4, 5-8, 9-12. Truncate within one, at a boundary, across several, and completely.
       for (const keep of [11, 10, 8, 7, 4, 3, 1, 0]) {
         for (const added of [1, 3, 20]) {
           const all = commands(LOG_START, 1, 12)

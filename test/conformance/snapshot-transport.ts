@@ -8,12 +8,12 @@ import {
 } from '../../src/transport/transport.ts'
 import type { TransportLab } from './transport-lab.ts'
 
-/** A snapshot of so many chunks, each of which says its number. */
+/** A snapshot with a given number of chunks, each containing its own number. */
 class CountedSource implements SnapshotSource {
   readonly offer = { term: 7, id: 42, meta: Buffer.from('what is in it') }
   readonly #count: number
   readonly #bytes: number
-  /** From where it was asked to begin, each time. */
+  /** The starting chunk of each read. */
   readonly begins: number[] = []
   read = 0
 
@@ -32,12 +32,12 @@ class CountedSource implements SnapshotSource {
   }
 }
 
-/** Takes chunks, and remembers them over connections. */
+/** Accepts chunks, and keeps them across connections. */
 class Shelf implements SnapshotSink {
   readonly chunksTaken: string[] = []
   readonly count: number
   finished = 0
-  /** Called with the number of each chunk before it counts. */
+  /** Called with each chunk's number before it is accepted. */
   before: (number: number) => void | Promise<void> = () => {}
 
   constructor(count: number) {
@@ -62,7 +62,7 @@ class Shelf implements SnapshotSink {
   }
 }
 
-/** How every transport brings a snapshot. */
+/** How every transport must transfer a snapshot. */
 export function snapshotTransportConformance(
   name: string,
   makeLab: () => TransportLab | Promise<TransportLab>,
@@ -75,7 +75,7 @@ export function snapshotTransportConformance(
     })
     afterEach(() => lab.close())
 
-    /** n1 brings n2 a snapshot, or the other way round; `answers` one after the other, the last again and again. */
+    /** Sends a snapshot, by default from n1 to n2. The receiver gives `answers` in order, repeating the last one. */
     async function bring(source: SnapshotSource, answers: SnapshotDecision[], from = 'n1', to = 'n2') {
       const offers: [string, number][] = []
       const offered = async (peer: string, { id }: { id: number }): Promise<SnapshotDecision> => {
@@ -152,7 +152,7 @@ export function snapshotTransportConformance(
         if (number === 4 && damaged++ === 0) throw new TransferError('damaged', { resumable: true })
       }
       const { isOver, ended } = await bring(new CountedSource(8), [{ type: 'take', sink: shelf }])
-      // What waits for a better day in the twin without time: something heals.
+      // The in-memory transport has no timers, so it retries only when something heals.
       await lab.until('it is there', () => {
         lab.heal('n2')
         return isOver()

@@ -6,11 +6,11 @@ import type { StateChange } from '../../src/kv/types.ts'
 import type { StateStore } from '../../src/storage/state/state-store.ts'
 import { LogMaker, put } from '../kv/support.ts'
 
-/** A place where states are kept. */
+/** Creates and reopens state stores. */
 export interface StateStoreHost {
-  /** A store over a new, empty state, not opened yet. */
+  /** An unopened store for a new, empty state. */
   create(): Promise<StateStore>
-  /** Closes the store and gives one, not opened yet, over the same state. */
+  /** Closes the store and returns an unopened one for the same state. */
   reopen(store: StateStore): Promise<StateStore>
 }
 

@@ -17,15 +17,14 @@ import {
 } from './transport-lab.ts'
 
 /**
- * An address that stays while what is behind it comes and goes: a TCP proxy, with which a test can also cut and
- * freeze what was dialled.
+ * A TCP proxy that gives a node a stable address across restarts, and lets a test cut or freeze connections to it.
  */
 export class Front {
   readonly #server: NetServer = createServer((socket) => this.#relay(socket))
   readonly #sockets = new Set<Socket>()
   #frozen = false
   #cut = false
-  /** The port to which it leads now; undefined: nobody listens. */
+  /** The current target port, or undefined if nothing is listening. */
   target: number | undefined
 
   async listen(): Promise<void> {
@@ -37,7 +36,7 @@ export class Front {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`
   }
 
-  /** Connections that stand, counted once. */
+  /** The number of open connections, each counted once. */
   get connections(): number {
     return this.#sockets.size / 2
   }
@@ -98,12 +97,12 @@ export interface GrpcLab extends TransportLab {
   front(id: NodeId): Front
 }
 
-/** A link is taken for dead after one and a half of these. Short ones cut links on a machine that stalls. */
+/** A link is considered dead after 1.5 times this. Shorter values break links on a machine that stalls. */
 const ELECTION_MS = 1500
 
 const SILENT = { info: () => {}, warn: () => {} }
 
-/** Nodes with gRPC servers of their own, each behind a front. */
+/** Nodes with their own gRPC servers, each behind a proxy. */
 export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Promise<GrpcLab> {
   const fronts = new Map(ids.map((id) => [id, new Front()]))
   for (const front of fronts.values()) await front.listen()

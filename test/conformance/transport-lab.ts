@@ -16,52 +16,52 @@ import type {
 
 export const CLUSTER = Buffer.from('the-same-cluster')
 
-/** How a node of a lab differs from the usual one. */
+/** How a lab node differs from the default. */
 export interface NodeOptions {
   readonly incarnation?: number
   readonly clusterId?: Uint8Array
   readonly protocol?: ProtocolRange
-  /** Who it believes the others are, and at whose address in the lab. Default: n1 to n3, each at its own. */
+  /** Maps each peer to the node whose lab address is used for it. Default: n1 to n3, each at its own address. */
   readonly peers?: ReadonlyMap<NodeId, NodeId>
-  /** At whose address it listens. Default: its own. */
+  /** The node whose address it listens on. Default: its own. */
   readonly at?: NodeId
   readonly maxUnsentBytes?: number
-  /** In milliseconds; only a network with time in it asks, and has a default. */
+  /** In milliseconds. Used only by networks with timers, which have a default. */
   readonly electionMs?: number
   readonly admit?: TransportHandler['admit']
   readonly greeting?: Greeting
   readonly offered?: SnapshotReceiver['offered']
-  /** What is wrong with messages. Default: nothing. */
+  /** Validates incoming messages. Default: accepts all. */
   readonly faultOf?: (messages: readonly Message[]) => string | undefined
-  /** Only a network with time in it asks. Default: the machine's. */
+  /** Used only by networks with timers. Default: the system clock. */
   readonly clock?: Clock
 }
 
-/** Nodes on one kind of network, with what a test may do to it. */
+/** Nodes on one kind of network, with the faults that a test can inject. */
 export interface TransportLab {
-  /** A transport that is started, with a handler that writes down what it is told. */
+  /** Starts a transport with a handler that records its calls. */
   start(id: NodeId, options?: NodeOptions): Promise<LabNode>
-  /** Breaks every connection that was dialled to the node at `id`'s address, and lets none come about. */
+  /** Breaks every connection to `id`'s address, and blocks new ones. */
   cut(id: NodeId): void
   heal(id: NodeId): void
-  /** The node at `id`'s address takes nothing in, and whoever dialled it is not told: as if it were paused. */
+  /** Makes the node at `id`'s address stop reading without notifying its peers, as if it were paused. */
   freeze(id: NodeId): void
   thaw(id: NodeId): void
-  /** Lets things happen until the condition holds. */
+  /** Runs the network until the condition holds. */
   until(what: string, condition: () => boolean): Promise<void>
   close(): Promise<void>
 }
 
-/** What a handler was told, in words that a test can compare. */
+/** Records a handler's calls as strings that a test can compare. */
 export class Recorder implements TransportHandler {
   readonly events: string[] = []
   readonly messages: Message[] = []
-  /** Whose signs of life it was told. */
+  /** The peers reported as alive. */
   readonly lives: NodeId[] = []
   readonly admitted: Peer[] = []
-  /** What is on the disk of the others, by what they say. */
+  /** The log batch numbers that peers reported as on disk. */
   readonly logBatches: number[] = []
-  /** What becomes of the snapshots that peers bring. */
+  /** Handles the snapshots that peers send. */
   readonly snapshots: SnapshotReceiver
   readonly #admit: TransportHandler['admit']
   readonly #greeting: Greeting
@@ -111,7 +111,7 @@ export class Recorder implements TransportHandler {
     this.events.push(`${refused ? 'refused' : 'lost'} ${id}: ${reason}`)
   }
 
-  /** Whether the last word on a peer is that it is connected. */
+  /** Whether the latest event for a peer says that it is connected. */
   isConnected(id: NodeId): boolean {
     return this.events.findLast((event) => event.split(/[ :]/)[1] === id) === `connected ${id}`
   }
@@ -125,18 +125,18 @@ export interface LabNode {
   readonly id: NodeId
   readonly transport: Transport
   readonly heard: Recorder
-  /** Its members have changed: who the others are now, and at whose address in the lab. */
+  /** Applies a membership change: the new peers, and the lab address of each. */
   follow(peers: ReadonlyMap<NodeId, NodeId>): void
-  /** Ends the node: its transport, and what it listens on. */
+  /** Stops the node's transport and its listener. */
   stop(): Promise<void>
 }
 
-/** What a node believes of the others unless a test says otherwise. */
+/** A node's default peers. */
 export function usualPeers(self: NodeId): ReadonlyMap<NodeId, NodeId> {
   return new Map(['n1', 'n2', 'n3'].filter((id) => id !== self).map((id) => [id, id]))
 }
 
-/** A small message that can be told from others by its `readContext`. */
+/** A small message, identified by its `readContext`. */
 export function heartbeat(from: NodeId, to: NodeId, readContext: number): Message {
   return { type: 'heartbeat', from, to, term: 7, leaderCommit: 0, readContext }
 }
@@ -148,7 +148,7 @@ export function bigAppend(from: NodeId, to: NodeId, data: Uint8Array): Message {
   return { type: 'append', from, to, term: 7, ...previous, entries, leaderCommit: 0 }
 }
 
-/** Runs `step` until the condition holds; fails after 20 seconds, which only a broken test reaches. */
+/** Runs `step` until the condition holds. Fails after 20 seconds, which only a broken test reaches. */
 export async function poll(
   what: string,
   condition: () => boolean,

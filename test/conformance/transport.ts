@@ -12,7 +12,7 @@ import {
   type TransportLab,
 } from './transport-lab.ts'
 
-/** What a node says that knows nothing of starts, and has no leader. */
+/** The greeting of a node with no record of starts and no leader. */
 const SILENT_GREETING: Greeting = {
   ...{ starts: [], inMajority: false, isNew: false, peerAddress: '', featureLevel: 0 },
   members: undefined,
@@ -20,7 +20,7 @@ const SILENT_GREETING: Greeting = {
   memoryBytes: undefined,
 }
 
-/** What every transport has to do. `makeLab` makes a network of its own for each test. */
+/** What every transport must do. `makeLab` creates a separate network for each test. */
 export function transportConformance(
   name: string,
   makeLab: () => TransportLab | Promise<TransportLab>,
@@ -33,7 +33,7 @@ export function transportConformance(
     })
     afterEach(() => lab.close())
 
-    /** Starts n1 and n2 and waits until both say that they are connected. */
+    /** Starts n1 and n2 and waits until both are connected. */
     async function pair(first?: NodeOptions, second?: NodeOptions): Promise<[LabNode, LabNode]> {
       const n1 = await lab.start('n1', first)
       const n2 = await lab.start('n2', second)
@@ -45,7 +45,7 @@ export function transportConformance(
       return lab.until(`${a.id} and ${b.id} are connected`, () => bothConnected(a, b))
     }
 
-    /** Starts n1 and n2, which refuse each other, and returns what each was told. */
+    /** Starts n1 and n2, which refuse each other, and returns the reason that each received. */
     async function refusals(first: NodeOptions, second: NodeOptions): Promise<[string, string]> {
       const n1 = await lab.start('n1', first)
       const n2 = await lab.start('n2', second)
@@ -343,7 +343,7 @@ export function transportConformance(
         n1.transport.send([bigAppend('n1', 'n2', data), heartbeat('n1', 'n3', sent++)])
         return !n1.heard.isConnected('n2')
       })
-      // What is under way in the kernel and in the window of HTTP/2 is not ours to count: 64 MiB are more than both.
+      // Data in the kernel and the HTTP/2 window is not counted. 64 MiB exceeds both.
       assert(sent < 1000, `gave up after ${sent} frames`)
       assert.match(n1.heard.events.at(-1)!, /^lost n2: n2 is not keeping up: \d+ bytes were queued for it$/)
       await lab.until('the other one has everything', () => n3.heard.messages.length === sent)

@@ -66,12 +66,12 @@ describe("the cluster overview", () => {
   })
 
   it("shows the same lag, index and revision in the console, metrics, top and status", async () => {
-    // Only a leader that has heard from n3 knows its lag.
+    // The leader knows n3's lag only after n3 has responded to it.
     await cluster.client.transferLeader('n1')
     await until('n3 to confirm the log', async () => (await status()).nodes[2]?.lag === 0)
     await cluster.nodes[2]!.stop()
     for (const key of ['a', 'b', 'c']) await cluster.client.put(key, '1')
-    // They cannot be read at one instant, and the leader may append an entry in between.
+    // They cannot be read atomically, and the leader may append an entry in between.
     const [lag] = await until('all four to agree', async () => {
       const [shown, { nodes, leader }, cell] = await Promise.all([overview(), status(), top()])
       const leading = nodes.find(({ id }) => id === leader)

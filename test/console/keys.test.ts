@@ -19,7 +19,7 @@ describe("the console's key methods, on a follower", () => {
   }
 
   before(async () => {
-    // A change of leader would leave the outcome of a write unknown.
+    // A leader change would leave the outcome of a write unknown.
     cluster = await LiveCluster.start(temporaryFolder(), 2, 'keys', { electionMs: '1500' })
     await allFeatures(cluster.nodes)
     const { nodes } = await cluster.client.status()
@@ -27,7 +27,7 @@ describe("the console's key methods, on a follower", () => {
     await cluster.client.putMany(
       Array.from({ length: 2600 }, (_, i) => [`many/${1000 + i}`, `${i}`] as const),
     )
-    // The follower answers these once it has applied them, and so all before them.
+    // The follower responds once it has applied these, and therefore all earlier writes.
     for (const key of ['app/', 'app/a/1', 'app/a/2', 'app/b/1', 'app/c/1', 'app/Name', '\xff\xff/\0'])
       await save(key, key)
   })
@@ -44,7 +44,7 @@ describe("the console's key methods, on a follower", () => {
   it('lists again only if the node has applied something since', async () => {
     const request = { prefix: 'many/', from: '' }
     let applied: number | undefined
-    // The leader writes time stamps now and then.
+    // The leader writes timestamps periodically.
     await until('an answer without a page', async () => {
       const answer = await call('listKeys', { ...request, applied })
       ;({ applied } = answer)

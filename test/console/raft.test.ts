@@ -15,7 +15,7 @@ import { vote } from '../raft/support/messages.ts'
 const IDS = ['n1', 'n2', 'n3']
 const empty = () => new Lone().server.disk.load()
 
-/** A core whose steps are published as the driver does it. */
+/** A core whose steps are published the way the driver publishes them. */
 class RecordedCore {
   readonly #core: RaftNode
   readonly #events = new ReplicaEvents()
@@ -35,7 +35,10 @@ class RecordedCore {
   }
 }
 
-/** Three recorded cores, of which n1 leads, and a gatherer on n2. Each step takes 1 ms, and is compared with a plain core's. */
+/**
+ * Three recorded cores, with n1 as leader and a gatherer on n2. Each step takes 1 ms and is compared with an
+ * unrecorded core's.
+ */
 class Cores {
   now = 0
   clockReadings = 0

@@ -41,7 +41,7 @@ const byHttp2: Ask = async (method, path, { host = node.clientAddress, ...header
   }
 }
 
-/** Returns the headers of a page that calls the host from which it came. */
+/** Returns the headers of a same-origin request from a page. */
 const pageAt = (origin: string) => ({ origin, host: new URL(origin).host })
 
 describe('the console is served', () => {

@@ -6,7 +6,7 @@ import { status } from '../../src/rpc/status.ts'
 import { statusResponse, type StatusResponse } from '../../src/wire/cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-/** Surveys the follower n1 and its leader n2. Each takes a sample at every full second. */
+/** Surveys the follower n1 and its leader n2. Each takes a sample on every full second. */
 function surveying(answerOfLeader?: () => Promise<StatusResponse>) {
   const clock = new ManualClock()
   const began = clock.now()

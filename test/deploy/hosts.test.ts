@@ -22,7 +22,7 @@ describe('deploy/systemd', () => {
     for (const error of [new DamagedDataError(''), new OlderCopyError('')]) {
       assert.ok(codes?.includes(error.exitCode))
     }
-    // A full disk may have space again, and the machine its address.
+    // A full disk may get space again, and the machine may get its address back.
     for (const error of [new DiskFullError(''), new NotReadyError('')]) {
       assert.ok(!codes?.includes(error.exitCode))
     }

@@ -30,7 +30,7 @@ const pod = nodes.template.spec as PodSpec
 const container = pod.containers[0] as Container
 const labels = nodes.template.metadata?.labels
 
-/** The environment of the pod with this ordinal, with its variables filled in as the kubelet does. */
+/** The environment of the pod with this ordinal, with variables expanded as the kubelet does. */
 function environmentOf(ordinal: number): Record<string, string> {
   const name = `balsa-${ordinal}`
   const fields: Record<string, string> = {
@@ -41,13 +41,13 @@ function environmentOf(ordinal: number): Record<string, string> {
   for (const { name, value, valueFrom } of container.env ?? []) {
     const text = value ?? fields[valueFrom?.fieldRef?.fieldPath ?? '']
     assert.ok(text !== undefined, `${name} has no value`)
-    // Only variables that stand before it are known there.
+    // Only variables defined earlier are expanded.
     env[name] = text.replaceAll(/\$\((\w+)\)/g, (whole, key: string) => env[key] ?? whole)
   }
   return env
 }
 
-/** What the image sets by itself. */
+/** The variables that the image itself sets. */
 function imageEnvironment(): Record<string, string> {
   const dockerfile = readFileSync(fileURLToPath(new URL('../../Dockerfile', import.meta.url)), 'utf8')
   return Object.fromEntries(
@@ -148,7 +148,7 @@ describe('deploy/kubernetes', () => {
     const { config } = resolveConfig({ env: { ...imageEnvironment(), ...environmentOf(0) } })
     const { periodSeconds = 10, failureThreshold = 3 } = container.readinessProbe!
     assert.ok(config.drainMs > 1000 * periodSeconds * failureThreshold)
-    // Twice the ten seconds that the program itself takes at most.
+    // Twice the program's own ten-second limit.
     assert.ok(pod.terminationGracePeriodSeconds! * 1000 >= config.drainMs + 20_000)
   })
 

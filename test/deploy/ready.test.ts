@@ -20,7 +20,7 @@ describe("the image's health check", () => {
   let folder = ''
   before(async () => {
     folder = temporaryFolder()
-    // In the place of the program, it tells how it was called.
+    // A stand-in for the program, which prints its arguments.
     writeFileSync(join(folder, 'balsa'), '#!/bin/sh\necho "$*"\nexit 3\n')
     chmodSync(join(folder, 'balsa'), 0o755)
     node = await startLiveNode({ healthListen: '127.0.0.1:0', drainMs: '600000' })

@@ -28,7 +28,7 @@ describe('three containers', () => {
     const leader = await cluster.leader()
     const id = cluster.ids.find((id) => id !== leader)!
     await cluster.kill(id)
-    // In its place, under its name and with an empty disk, comes one of another cluster.
+    // Replace it with a node from another cluster that has the same name and an empty disk.
     const other = ['--env', 'BALSA_CLUSTER_NAME=other', '--env', 'BALSA_DATA=/dev/shm/data']
     const run = ['run', '--detach', '--no-deps', '--use-aliases', ...other, id]
     const stranger = (await cluster.compose(...run)).trim().split('\n').at(-1)!

@@ -9,7 +9,7 @@ import { ComposeCluster } from './support/compose.ts'
 
 const FILES = ['docker-compose.yaml', 'docker/compose.members.yaml']
 
-/** Asks until the leader agrees: it refuses what would endanger the cluster while nodes are down. */
+/** Retries until the leader accepts the change. It refuses unsafe changes while nodes are down. */
 async function change(client: BalsaClient, wanted: MemberChange): Promise<void> {
   const isDone = () =>
     client.changeMembers([wanted]).then(

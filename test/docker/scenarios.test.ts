@@ -15,7 +15,10 @@ import { ComposeCluster } from './support/compose.ts'
 
 const FOLDER = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url))
 
-/** How long everything mixed goes on, in minutes, and with what. Half an hour by hand, less where others wait. */
+/**
+ * The duration in minutes and the seed of the mixed-fault run. Use half an hour for manual runs, and less when others
+ * are waiting.
+ */
 const MIXED_MINUTES = Number(process.env.BALSA_CHAOS_MINUTES ?? '3')
 const MIXED_SEED = Number(process.env.BALSA_CHAOS_SEED ?? '6')
 
@@ -24,7 +27,7 @@ const scenarios = readdirSync(FOLDER)
   .sort()
   .map((file) => ({ file, scenario: parseScenario(readFileSync(`${FOLDER}${file}`, 'utf8')) }))
 
-/** Runs it, and fails with everything that was wrong. */
+/** Runs a scenario, and fails with all its violations. */
 async function run(options: Omit<ChaosOptions, 'onEvent'>): Promise<ChaosResult> {
   const events: string[] = []
   const { result } = await new ChaosRun({

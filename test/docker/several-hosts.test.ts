@@ -9,7 +9,7 @@ const execute = promisify(execFile)
 const FILE = fileURLToPath(new URL('../../deploy/compose/compose.yaml', import.meta.url))
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
-/** Each machine is an address of the loopback network here: the containers have the machine's own network anyway. */
+/** Each machine is a loopback address here, since the containers use host networking anyway. */
 const HOSTS = [1, 2, 3].map((i) => ({ id: `n${i}`, host: `127.0.0.1${i}`, project: `balsa-host-${i}` }))
 const [CLIENTS, PEERS] = [17_301, 18_301]
 

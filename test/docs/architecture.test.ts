@@ -16,7 +16,7 @@ function section(heading: string): string {
   return found
 }
 
-/** The rows of a section's table: their cells, without back-ticks. */
+/** The rows of a section's table, as cells without backticks. */
 function rows(heading: string): string[][] {
   const lines = section(heading)
     .split('\n')

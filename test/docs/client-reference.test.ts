@@ -8,7 +8,7 @@ const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf
 const LIBRARY = fileURLToPath(new URL('../../src/index.ts', import.meta.url))
 const CLIENT = fileURLToPath(new URL('../../src/client', import.meta.url))
 
-// Only the client's own names are compared, so what it imports is left out: that takes seconds to load.
+// Only the client's own names are compared, so skip its imports, which take seconds to load.
 const program = ts.createProgram([LIBRARY, ...ts.sys.readDirectory(CLIENT, ['.ts'])], {
   noResolve: true,
   module: ts.ModuleKind.NodeNext,
@@ -25,7 +25,7 @@ function exported(name: string): ts.Type {
   return checker.getDeclaredTypeOfSymbol(checker.getAliasedSymbol(symbol))
 }
 
-/** The public members of a type or, of a union, those of all its forms. */
+/** The public members of a type, or of all variants of a union. */
 function membersOf(type: ts.Type): string[] {
   if (type.isUnion()) return type.types.flatMap(membersOf)
   return type
@@ -45,7 +45,7 @@ function optionsOf(method: string): string[] {
     .getTypeOfSymbol(member)
     .getCallSignatures()
     .flatMap(({ parameters }) => {
-      // The compiler numbers parameters that are destructured.
+      // The compiler numbers destructured parameters.
       const options = parameters.find(({ name }) => /^(options|__\d)$/.test(name))
       return options === undefined ? [] : membersOf(checker.getTypeOfSymbol(options))
     })
@@ -57,7 +57,7 @@ function sectionOf(heading: string): string {
   return section
 }
 
-/** The rows under a heading that begin with code. Each cell is the list of the names that it has as code. */
+/** The rows under a heading that start with code. Each cell is the list of names formatted as code in it. */
 function rowsUnder(heading: string): string[][][] {
   return Array.from(sectionOf(heading).matchAll(/^\| (`.*)\|$/gm), ([, row]) =>
     row!.split('|').map((cell) => Array.from(cell.matchAll(/`(\w*)[^`]*`/g), ([, name]) => name!)),

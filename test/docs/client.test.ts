@@ -20,7 +20,7 @@ function sectionOf(heading: string): string {
   return section
 }
 
-/** The rows of the table under a heading that begin with code. */
+/** The table rows under a heading that start with code. */
 function rowsUnder(heading: string): string[][] {
   return Array.from(sectionOf(heading).matchAll(/^\| `(.*)\|$/gm), ([, row]) =>
     row!.split('|').map((cell) => cell.trim()),
@@ -43,7 +43,7 @@ describe('docs/client.md', () => {
     try {
       await using cluster = await LiveCluster.start(join(dir, 'data'), 1, 'examples')
       const examples = Array.from(text.matchAll(/^```ts\n(.*?)^```$/gms), ([, code]) => code!)
-      // Those with certificates are in the tests of TLS.
+      // The examples with certificates are covered by the TLS tests.
       const local = examples.filter((code) => !code.includes('https://'))
       assert.ok(local.length > 3)
       for (const [index, code] of local.entries()) {

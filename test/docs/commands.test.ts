@@ -11,20 +11,20 @@ import { fakeWorld } from '../cli/support/fake-context.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 
-/** The code in a page: its blocks, and what stands in back-ticks. */
+/** The code in a page: code blocks and inline code. */
 function codeOf(text: string): string[] {
   const blocks = Array.from(text.matchAll(/^ *```\w*\n(.*?)^ *```$/gms), ([, block]) => block!)
   const rest = text.replaceAll(/^ *```\w*\n.*?^ *```$/gms, '')
   return [...blocks, ...Array.from(rest.matchAll(/`([^`]+)`/g), ([, span]) => span!)]
 }
 
-/** What follows a word wherever a command begins with that word. */
+/** The text after `start` in every command that starts with it. */
 function after(start: string, code: readonly string[]): string[] {
   const pattern = new RegExp(`(?:^|[\\n;|&(] *|\\$ |npx )${start} ([a-z][\\w:-]*)`, 'g')
   return code.flatMap((text) => Array.from(text.matchAll(pattern), ([, name]) => name!))
 }
 
-/** Returns a function that says whether a name is a command of `balsa`, also a short one. */
+/** Returns a function that checks whether a name is a `balsa` command or alias. */
 async function knownToBalsa(): Promise<(name: string) => boolean> {
   const program = new Command()
   await addCommands(program, { context: fakeWorld().context, exitCode: 0 }, COMMANDS)
@@ -45,7 +45,7 @@ describe('the commands in the documentation', () => {
 
   it("are balsa commands", async () => {
     const isKnown = await knownToBalsa()
-    // The first line of a file, such as `balsa changes 1`, is no command.
+    // A file header such as `balsa changes 1` is not a command.
     const commands = code.filter((text) => !/^balsa (backup|changes) \d+$/.test(text))
     const named = after('balsa', commands)
     assert.ok(named.length > 50)

@@ -95,7 +95,7 @@ describe('docs/configuration.md', () => {
       [/^users and roles/, size(MAX_ACCESS_CONTROL_BYTES)],
       [/token/, `${MAX_TOKEN_SECONDS / 86_400} days`],
       [/^concurrent backups/, `${MAX_CONCURRENT_BACKUPS} per node`],
-      // Cells are addressed by 32 bits, in units of 8 bytes.
+      // Cells have 32-bit addresses, in units of 8 bytes.
       [/^in-memory key index/, `${(2 ** 32 * 8) / 2 ** 30} GiB`],
     ]
     const rows = cellsOf(tableUnder('Limits')).slice(2)

@@ -8,7 +8,7 @@ import { fakeWorld } from '../cli/support/fake-context.ts'
 
 const text = readFileSync(new URL('../../docs/errors.md', import.meta.url), 'utf8')
 
-/** The rows of the table under a heading, each a list of its cells without back-ticks. */
+/** The table rows under a heading, as cells without backticks. */
 function rowsUnder(heading: string): string[][] {
   const section = text.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
   assert.ok(section, `docs/errors.md has no section "${heading}"`)
@@ -49,7 +49,7 @@ describe('docs/errors.md', () => {
       assert.equal(name, error.constructor.name)
       assert.ok(meaning)
       assert.equal(retryable, error.retryable ? 'yes' : 'no')
-      // A session that expired is reported only where the outcome is unknown: see the client's tests.
+      // An expired session is reported only when the outcome is unknown. See the client tests.
       const unknown = error.outcomeUnknown || error.code === 'SESSION_EXPIRED'
       assert.equal(outcome, unknown ? 'unknown' : 'not applied')
       assert.equal(grpcStatus, errors.GRPC_STATUS[error.code])

@@ -7,7 +7,7 @@ import { anchorsOf, deadLinks, linksOf } from './links.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 
-/** True for a page that holds nothing but links under headings: its subject has moved, and others still link to it. */
+/** True for a page with only headings and links: its content has moved, but others still link to it. */
 function isSignpost(text: string): boolean {
   return text.split('\n').every((line) => /^(#.*|\[[^\]]*\]\([^)]*\))?$/.test(line))
 }

@@ -9,7 +9,7 @@ import { writeRecipes } from '../support/recipes.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
-/** The functions of the recipes, as this test calls them. */
+/** The recipe functions, as this test calls them. */
 interface Recipes {
   readonly 'Live configuration': {
     readonly followConfig: (
@@ -209,7 +209,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
       return 'old'
     })
     await until('the report', () => paused)
-    // As if its time were over.
+    // Simulate the lock expiring.
     await client.deleteRange({ prefix: 'locks/report/' })
     await report(client, store, () => Promise.resolve('new'))
     pause.dispatchEvent(new Event('over'))

@@ -5,12 +5,15 @@ import { balsaIn, realWorld } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-/** Pages with sessions: blocks of `$ balsa …` or `$ export …`, and what is printed. Those of a page share a new cluster. */
+/**
+ * Pages with terminal sessions: blocks of `$ balsa …` or `$ export …` and their output. The sessions on a page share
+ * a new cluster.
+ */
 const PAGES = ['cli.md', 'history.md', 'users.md']
 
 interface Step {
   readonly command: string
-  /** What is printed. `…` stands for anything. */
+  /** The expected output. `…` matches anything. */
   readonly printed: string
 }
 
@@ -27,7 +30,7 @@ function stepsOf(page: string): Step[] {
   )
 }
 
-/** The words of a command, as a shell has them if it holds nothing but words and quotes. */
+/** Splits a command as a shell would, if it contains only words and quotes. */
 function wordsOf(command: string): string[] {
   return Array.from(command.matchAll(/(?:'[^']*'|"[^"]*"|[^\s'"])+/g), ([word]) =>
     word.replaceAll(/'([^']*)'|"([^"]*)"/g, '$1$2'),

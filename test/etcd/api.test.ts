@@ -11,7 +11,7 @@ import { type Ask, byGrpc, byJson, byJsonOverHttp2, ETCD_PROTOS } from './suppor
 
 type Fields = Readonly<Record<string, unknown>>
 
-/** Longer than the headers of a request may take, in milliseconds. */
+/** Longer than the timeout for request headers, in milliseconds. */
 const SLOW_MS = 6500
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
@@ -23,10 +23,10 @@ const kv = (key: string, created: number, changed: number, version: number, valu
 const put = (key: string, value: string): object => ({ request_put: { key: b(key), value: b(value) } })
 const range = (key: string, more: object = {}): object => ({ request_range: { key: b(key), ...more } })
 
-/** The fields of the answer. A number instead of a header is the revision in it. */
+/** The expected response fields. A number in place of the header is its revision. */
 type Wanted = { readonly header?: number } & Fields
 
-/** Requests to a new store in their order, with what etcd 3.7 answers. */
+/** Requests to a new store, in order, with the responses of etcd 3.7. */
 const CASES: readonly (readonly [method: string, request: object, wanted: Wanted])[] = [
   ['KV.Range', { key: b('a') }, { header: 1 }],
   ['KV.Put', { key: b('a'), value: b('1') }, { header: 2 }],
@@ -115,7 +115,7 @@ const CASES: readonly (readonly [method: string, request: object, wanted: Wanted
     error(3, 'duplicate key given in txn request'),
   ],
   [
-    // Not "key not found": what makes no sense comes first.
+    // Not "key not found", because validation errors come first.
     'KV.Txn',
     { success: [{ request_put: { key: b('no'), ignore_lease: true } }, put('x', '1'), put('x', '2')] },
     error(3, 'duplicate key given in txn request'),
@@ -200,7 +200,7 @@ const CASES: readonly (readonly [method: string, request: object, wanted: Wanted
   ],
   ['Election.Resign', { leader: { name: b('e'), key: b('e/7fffffffffffffff'), rev: '12' } }, { header: 14 }],
 
-  // The shortest time to live. Nothing may depend on this lease later on.
+  // The minimum TTL. Nothing later may depend on this lease.
   ['Lease.LeaseGrant', { TTL: '1', ID: '9' }, { ID: '9', TTL: '2' }],
 
   ['Auth.Authenticate', { name: 'root', password: 'pw' }, error(9, 'authentication is not enabled')],
@@ -247,7 +247,7 @@ const CASES: readonly (readonly [method: string, request: object, wanted: Wanted
   ['KV.Range', { key: b('a') }, error(3, 'user name is empty')],
 ]
 
-/** These are in a test of their own, or have nothing that is the same everywhere. */
+/** These have their own test, or no deterministic output. */
 const ELSEWHERE = ['Maintenance.Status', 'Cluster.MemberList']
 
 describe("etcd's API", () => {
@@ -334,7 +334,7 @@ describe("etcd's API", () => {
       (await fetch(`http://${one.clientAddress}/v3/${path}`, { method: 'POST', body })).json() as never
     const lease = '2878297581972350612'
     assert.equal((await post('lease/grant', `{"TTL": 60, "ID": ${lease}}`)).ID, lease)
-    // In a string, the same digits are no number.
+    // Inside a string, the same digits are not a number.
     const value = Buffer.from(`{"id": ${lease}}`).toString('base64')
     await post('kv/put', `{"key": "YQ==", "value": "${value}", "lease":${lease}}`)
     const large = Buffer.alloc(1_000_000).toString('base64')
@@ -383,10 +383,10 @@ async function check(ask: Ask): Promise<void> {
   for (const [method, request, wanted] of CASES) {
     const { header, ...answer } = (await ask(method, request)) as { header?: { revision?: string } }
     const { header: revision, ...fields } = wanted
-    // The only answer of etcd without a header.
+    // The only etcd response without a header.
     assert.equal(header === undefined, 'code' in answer || method === 'Maintenance.Defragment', method)
     const shown = JSON.stringify(request).slice(0, 200)
-    // Where a value is not the same each time, it only has to be there.
+    // Nondeterministic values only have to be present.
     const known = Object.entries(answer).map(([name, value]) => [
       name,
       fields[name] === 'any' ? 'any' : value,

@@ -6,7 +6,7 @@ import { type Ask, byGrpc } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 
-/** Resolves when a queue has so many places. */
+/** Resolves when a queue has `count` entries. */
 async function queued(ask: Ask, name: string, count: number): Promise<void> {
   const range = { key: b(`${name}/`), range_end: b(`${name}0`), count_only: true }
   await until(`${count} places in ${name}`, async () => {
@@ -81,7 +81,7 @@ describe("locks and elections of etcd's API", () => {
     assert.equal(refused.code, 9)
     const second = ask('Lock.Lock', { name: b('q'), lease: '22' })
     await queued(ask, 'q', 4)
-    // Without its lease, it is a key like any other.
+    // Without its lease, it is an ordinary key.
     await ask('KV.Put', { key, value: b('') })
     assert.equal(((await second) as { key: string }).key, b('q/16'))
   })

@@ -7,7 +7,7 @@ import { type Ask, byGrpc, byJson } from './support/etcd-client.ts'
 const b = (text: string): string => Buffer.from(text).toString('base64')
 const prefix = { key: b('k'), range_end: b('l') }
 
-/** The response without the member that has sent it. */
+/** The response without the ID of the member that sent it. */
 const plain = (response: object): object => {
   const { header, ...rest } = response as { header?: { member_id?: string } }
   return { ...rest, header: { ...header, member_id: '' } }
@@ -16,7 +16,7 @@ const plain = (response: object): object => {
 describe("etcd's API on a follower", () => {
   let cluster: LiveCluster
   const asks: (Ask & Disposable)[] = []
-  /** Clients of gRPC take 4 MiB at most. */
+  /** gRPC clients accept at most 4 MiB. */
   let askJson: Ask
 
   before(async () => {
@@ -26,7 +26,7 @@ describe("etcd's API on a follower", () => {
     const [follower] = nodes.filter(({ role }) => role === 'follower')
     for (const node of [leader!, follower!]) asks.push(byGrpc(node.clientAddress))
     askJson = byJson(follower!.clientAddress)
-    // More than fits into one answer between the nodes.
+    // More than fits into one response between nodes.
     for (let i = 0; i < 6; i++)
       await asks[1]!('KV.Put', { key: b(`k${i}`), value: b(`${9 - i}`.repeat(2 ** 20)) })
   })

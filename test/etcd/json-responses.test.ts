@@ -15,7 +15,7 @@ const protos = loadEtcdProtos()
 const codec = new JsonCodec(protos)
 const responses = new JsonResponses(codec)
 
-/** The model: the JSON mapping of a message that the generic decoder has decoded. */
+/** The reference: the JSON mapping of a message decoded by the generic decoder. */
 function shown(type: string, message: Record<string, unknown>): object {
   const valueOf = (field: Field, value: unknown): unknown => {
     if (value instanceof Uint8Array) return Buffer.from(value).toString('base64')

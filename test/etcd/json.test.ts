@@ -159,7 +159,7 @@ describe("etcd's JSON", () => {
       ])
       assert.equal((await linesOf(await post('lease/keepalive', '{"ID":7}'.repeat(3000)))).length, 3000)
       assert.deepEqual(await linesOf(await post('lease/keepalive', '')), [])
-      // Nothing is done if one of them is wrong.
+      // Nothing is executed if one of them is invalid.
       assert.equal((await post('lease/keepalive', '{"ID":7}{"ID":"x"}')).status, 400)
     })
 

@@ -7,7 +7,9 @@ import { rangeResponse } from '../../src/wire/unary/reads.ts'
 
 const PLACE = { key: Buffer.from('q/1f'), revision: 5, lease: 0x1fn }
 
-/** A node that has applied everything up to a revision; its leader has more. It takes note of what it is asked. */
+/**
+ * A node that has applied everything up to a revision, while its leader is further ahead. It records its requests.
+ */
 function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: string[] } {
   const asked: string[] = []
   const own = { ...PLACE, value: Buffer.alloc(0), createRevision: 5, modRevision: 5, version: 1 }

@@ -34,7 +34,7 @@ interface Listing {
   readonly more: boolean
 }
 
-/** A node with a budget of 2 MiB by default, whose store has `ENTRIES` and cannot be written. */
+/** A node with a default budget of 2 MiB and a read-only store containing `ENTRIES`. */
 function setUp(budgetBytes = 2 * 2 ** 20) {
   const clock = new ManualClock()
   const store = {

@@ -10,7 +10,7 @@ const MINUTE = 60_000
 const GET = { key: Buffer.from('k').toString('base64') }
 const WRONG = 'etcdserver: invalid auth token'
 
-/** Moves the time of day, by which tokens end. Leases have another clock, which goes on as ever. */
+/** Moves the wall clock, by which tokens expire. Leases use another clock, which is unaffected. */
 function movableTime(t: TestContext): (minutes: number) => void {
   const now = Date.now.bind(Date)
   let ahead = 0

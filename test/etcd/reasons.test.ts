@@ -20,7 +20,7 @@ import { readAt, Replica } from '../kv/support.ts'
 
 type Wanted = readonly [code: number, message: string]
 
-/** The errors that etcd 3.7 has for Balsa's reasons. */
+/** The etcd 3.7 error for each Balsa reason. */
 const WANTED: Readonly<
   Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY'>, Wanted>
 > = {
@@ -43,7 +43,7 @@ const WANTED: Readonly<
 
 const reasons = Object.keys(WANTED) as (keyof typeof WANTED)[]
 
-/** The error that a client of etcd gets at a node that another one has sent this. */
+/** The error that an etcd client gets from a node that received this detail from another node. */
 function answerTo(detail: ErrorDetail): Wanted {
   const { code, message } = errorOf(decodeErrorDetail(encodeErrorDetail(detail)), true)
   return [code, message]
@@ -65,7 +65,7 @@ function rightsAfter(changes: readonly Partial<RightsChange>[]): AccessControl |
 const addAnn = { action: 'addUser', user: 'ann' }
 const addRole = { action: 'addRole', role: 'editor' }
 
-/** Changes of rights of which the last one is refused. */
+/** Sequences of access control changes in which the last one is refused. */
 const RIGHTS: readonly (readonly [reason: ErrorReason, ...changes: Partial<RightsChange>[]])[] = [
   ['USER_NOT_FOUND', { action: 'deleteUser', user: 'ann' }],
   ['USER_EXISTS', addAnn, addAnn],
@@ -88,7 +88,7 @@ const RIGHTS: readonly (readonly [reason: ErrorReason, ...changes: Partial<Right
   ],
 ]
 
-/** Refusals from the places that make them. */
+/** Refusals produced by the real code paths. */
 async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
   const found: (readonly [ErrorReason, unknown])[] = []
   const replica = await Replica.create()
@@ -164,7 +164,8 @@ describe("the errors of etcd's API", () => {
     const found = await refusals()
     for (const [reason, detail] of found) {
       assert.deepEqual([detail.reason, detail.code], [reason, REASONS[reason]], detail.message)
-      // During a rolling upgrade, followers of 6a6adbf answer clients of etcd by the words of the leader. It keeps nothing yet.
+      // During a rolling upgrade, 6a6adbf followers derive etcd errors from the leader's message. That version cannot
+      // keep a value or lease yet.
       if (reason !== 'KEY_NOT_FOUND')
         assert.equal(reasonFromMessage(detail.code, detail.message), reason, detail.message)
     }

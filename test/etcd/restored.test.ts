@@ -15,7 +15,7 @@ interface Answer {
   readonly message?: string
 }
 
-/** Restores a cluster at revision 4, which had been at 6, with a node that leads and one that follows. */
+/** Restores a cluster to revision 4 after it had reached 6, with one leader and one follower. */
 async function withRestored(
   use: (nodes: { address: string; ask: Ask }[], revision: number) => Promise<void>,
 ): Promise<void> {
@@ -43,7 +43,7 @@ async function withRestored(
   }
 }
 
-/** What a client gets that reads `a` at a revision: its value, or the error. */
+/** What a client gets when it reads `a` at a revision: the value or the error. */
 async function valueAt(ask: Ask, revision: number): Promise<string> {
   const { kvs, message } = (await ask('KV.Range', { key: b('a'), revision: `${revision}` })) as Answer
   return message ?? Buffer.from(kvs![0]!.value, 'base64').toString()
@@ -76,7 +76,7 @@ describe("etcd clients of a restored cluster", () => {
       const wanted = [
         [3, ['+a@3', '+a@4']],
         [5, []],
-        // Clients go on from where they are told, or one after it.
+        // Clients resume from the reported revision, or the one after it.
         [revision, []],
         [revision + 1, []],
       ] as const

@@ -11,7 +11,7 @@ const DENIED = 'etcdserver: permission denied'
 const WHO = 'etcdserver: user name is empty'
 const WRONG = 'etcdserver: invalid auth token'
 
-/** Who asks what, and the message with which etcd 3.7 refuses it; undefined if it does not. */
+/** The user, the request, and etcd 3.7's error message, or undefined if it succeeds. */
 const CASES: readonly (readonly [user: string, method: string, request: Fields, refusal?: string])[] = [
   ['ann', 'Auth.UserGet', { name: 'ann' }],
   ['ann', 'Auth.UserGet', { name: 'team/app' }, DENIED],

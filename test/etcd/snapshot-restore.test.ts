@@ -25,7 +25,7 @@ function recorded(version: string): Buffer {
   return gunzipSync(readFileSync(new URL(`../recorded/etcd/${version}.db.gz`, import.meta.url)))
 }
 
-/** Replaces bytes everywhere in a snapshot, and gives it the right hash again. */
+/** Replaces bytes throughout a snapshot, and recomputes its hash. */
 function altered(from: string, to: string): Buffer {
   const pages = Buffer.from(
     recorded('3.7').subarray(0, -32).toString('latin1').replaceAll(from, to),
@@ -114,7 +114,7 @@ describe("restoring an etcd snapshot", () => {
   it('gives members the same state, from a file or a pipe, far above the old revisions', async () => {
     const [one, other] = [temporaryFolder(), temporaryFolder()]
     const stdin = recorded('3.7')
-    // The built program, which has to find the modules that it loads late.
+    // Use the built program, which must be able to find its lazily loaded modules.
     const main = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
     await run(process.execPath, [main, 'restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one)])
     await balsaIn(realWorld({ stdin }), 'restore', '-', ...PASSWORD, ...member('n2', 'n1,n2', other))
@@ -173,7 +173,7 @@ describe("restoring an etcd snapshot", () => {
     for (const state of states) assert.deepEqual(state, states[0])
   })
 
-  /** The zip file with other bytes in a field of its index. */
+  /** The zip file with a field of its index overwritten. */
   function zipWith(offset: number, ...bytes: number[]): Buffer {
     const zip = Buffer.from(zipped)
     zip.set(bytes, zip.lastIndexOf('PK\x01\x02') + offset)

@@ -81,7 +81,7 @@ describe('a snapshot for etcd', () => {
     await using node = await startLiveNode({ minFreeBytes: '1000000' })
     await allFeatures([node])
     t.mock.method(SpaceProbe.prototype, 'space', () => Promise.resolve({ freeBytes: 2e6, totalBytes: 1e9 }))
-    // More often than snapshots may run at once: a failed one gives up its place.
+    // More than the limit on concurrent snapshots, to check that a failed one releases its slot.
     for (let i = 0; i < 3; i++)
       await assert.rejects(save(node.clientAddress), {
         code: status.RESOURCE_EXHAUSTED,
@@ -99,7 +99,7 @@ describe('a snapshot for etcd', () => {
       await using second = await startMember(two!)
       await allFeatures([first, second])
       await balsa('put', 'key', 'acknowledged', '--endpoints', first.clientAddress)
-      // On a busy machine, an election may come in between.
+      // On a busy machine, an election may interrupt this.
       for (const { clientAddress } of [first, second])
         await until('a snapshot with the write', () => hasWrite(clientAddress).catch(() => false))
     }

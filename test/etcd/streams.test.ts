@@ -81,7 +81,7 @@ describe("streams of etcd's API", () => {
     })
     handle(stream as unknown as EtcdStream)
     stream.listener.message(Buffer.alloc(0))
-    // Each would watch until the end of the node: only the last one would hear that the client is gone.
+    // Otherwise each would watch until the node stops, since only the last one is notified of the disconnect.
     stream.listener.message(Buffer.alloc(0))
     assert.equal(begun.length, 1)
     let sent = 0

@@ -19,7 +19,7 @@ const txn = (ask: Ask, request: object): Promise<Answer> => ask('KV.Txn', reques
 const entry = async (ask: Ask, key: string): Promise<Record<string, string> | undefined> =>
   ((await ask('KV.Range', { key: b(key) })) as { kvs?: Record<string, string>[] }).kvs?.[0]
 
-/** What works before all nodes know the rules, too. */
+/** Checks the behavior that also works before all nodes support etcd's rules. */
 async function checkReferences(ask: Ask, lease: string): Promise<void> {
   const key = `kept-${lease}`
   await ask('Lease.LeaseGrant', { ID: lease, TTL: '600' })

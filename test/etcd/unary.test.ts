@@ -7,7 +7,7 @@ import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 it("an etcd response that cannot be sent fails its call, not the node", async () => {
   const { Compact } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
   const details = await new Promise((resolve) => {
-    // So it is with an answer that is longer as JSON than a string may be.
+    // This happens when a response's JSON exceeds the maximum string length.
     const answer = (): never => {
       throw new RangeError('Invalid string length')
     }

@@ -61,10 +61,10 @@ describe("etcd's watches", () => {
     const progress = await watching.next()
     assert.deepEqual([progress.watch_id, progress.header.revision], ['-1', header.revision])
     await watching.create({ key: b('q'), start_revision: '1000000' })
-    // A client would resume at the revision of the answer, and hear of changes from before its watch.
+    // A client would resume at the response's revision, and receive changes from before its watch.
     watching.ask({ progress_request: {} })
     const { created, header: later } = await watching.create({ key: b('q') })
-    // All answers of the node would have said the same revision of the future for ever.
+    // Otherwise every response from the node would report the same future revision forever.
     assert.deepEqual([created, later.revision], [true, header.revision])
   })
 

@@ -15,7 +15,7 @@ function event(key: string, revision: number, version: number, more = {}): Watch
   return { kv: { key: Buffer.from(key), value: Buffer.alloc(0), ...numbers, ...more } }
 }
 
-/** The revisions after 1, the reports of progress, and the code of the final error. */
+/** The revisions after 1, the progress reports, and the code of the final error. */
 async function outcomeOf(...responses: Partial<WatchResponse>[]): Promise<string[]> {
   const usual = { header: { revision: '9' }, compact_revision: '0', events: [] }
   const stream = Readable.from(responses.map((response) => ({ ...usual, ...response })))

@@ -10,7 +10,7 @@ import { reservePorts } from '../support/ports.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
-/** A cluster of one node, which keeps its address over restarts. */
+/** A single-node cluster that keeps its address across restarts. */
 class Site implements AsyncDisposable {
   readonly data = join(temporaryFolder(), 'data')
   readonly #name: string

@@ -36,7 +36,7 @@ const deleteAll: Operation = {
   then: [{ type: 'delete', from: bytes(''), to: undefined, previous: false }],
 }
 
-/** What a cursor shows, such as `7 a=3 was 2`. After each call, another one may go on from where it is. */
+/** What a cursor returns, such as `7 a=3 was 2`. After each call, a new cursor may resume from its position. */
 function shown(
   machine: KvStateMachine,
   given: ChangeRead,

@@ -48,7 +48,7 @@ async function leveled(): Promise<Replica> {
   return replica
 }
 
-/** What the first step has read, as text. */
+/** What the first step read, as text. */
 function read(result: ApplyResult): string[] {
   const [first] = stepResultsOf({ bytes: succeeded(result).results!.bytes })
   assert.equal(first?.type, 'range')
@@ -144,7 +144,7 @@ describe("transactions under etcd's rules", () => {
     assert.deepEqual(read(run(replica, then(scan(revision)))), ['a=2', 'b=1'])
     assert.equal(refusal(run(replica, then(put('a', '5'), scan(99)))), 'FUTURE_REVISION')
     replica.run({ type: 'compact', revision: first + 1 })
-    // That is a compaction at the next revision for etcd.
+    // In etcd's terms, this is a compaction at the next revision.
     for (const gone of [first, first + 1]) {
       assert.equal(refusal(run(replica, then(put('a', '5'), scan(gone)))), 'COMPACTED')
       const other = { conditions: [exists('missing')], then: [scan(gone)], otherwise: [put('b', `${gone}`)] }

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { IdleSessions, Session, SINCE_LAST_TIMESTAMP } from '../../src/kv/sessions.ts'
 import { Random } from '../../src/raft/random.ts'
 
-/** A session that counts how often anybody looks at when it was active. */
+/** A session that counts reads of its last activity time. */
 class CountedSession extends Session {
   readonly #seen: { looks: number }
   #activeMs = SINCE_LAST_TIMESTAMP
@@ -18,7 +18,7 @@ class CountedSession extends Session {
   }
 }
 
-/** The least recently active of those that count; of several the oldest. */
+/** The least recently active eligible session. Ties go to the oldest. */
 function least(sessions: Iterable<Session>): Session | undefined {
   return [...sessions].sort((a, b) => a.lastActiveMs - b.lastActiveMs || a.id - b.id)[0]
 }
@@ -73,7 +73,7 @@ describe('idle sessions', () => {
       idle.firstWithResponses(Infinity)
       add(id)
     }
-    // 2,000 at each of 4,000 times would be 8 million.
+    // Scanning 2,000 sessions 4,000 times would be 8 million reads.
     assert.ok(seen.looks < 100_000, `${seen.looks} looks`)
   })
 })

@@ -4,7 +4,7 @@ import { bytes, put, Replica, succeeded } from './support.ts'
 
 const MIB = 1024 * 1024
 
-/** Writes so much that new rows lie where the first ones were. */
+/** Writes enough that new rows reuse the memory of the first ones. */
 function useMemoryAgain(replica: Replica): void {
   for (let round = 0; round < 4; round++) {
     for (let i = 0; i < 40; i++) replica.put(`${i}`, 'y'.repeat(10_000))
@@ -15,7 +15,7 @@ function useMemoryAgain(replica: Replica): void {
 describe('what outlives an operation', () => {
   const cas = { type: 'cas', key: bytes('a'), expected: { type: 'absent' }, newValue: bytes('x') } as const
 
-  /** Puts a session's failed comparison in the past, and everything that lay in memory then too. */
+  /** Runs a failed comparison in a session, then writes until the memory from that time has been reused. */
   async function failedComparison() {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     const session = replica.open()

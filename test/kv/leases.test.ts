@@ -288,15 +288,15 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
 )
 
-/** The leases with their keys, as a plain list would have them. */
+/** A simple model of leases and their keys. */
 class Model {
-  /** By id, with the index of the entry that granted each. */
+  /** The index of the entry that granted each lease, by ID. */
   readonly leases = new Map<bigint, number>()
   readonly keys = new Map<string, bigint>()
-  /** Those that were granted with a key. */
+  /** The leases that were granted together with a key. */
   readonly own = new Set<bigint>()
 
-  /** Returns false if the operation has to be refused. */
+  /** Returns false if the operation must be refused. */
   apply(operation: Operation, index: number): boolean {
     switch (operation.type) {
       case 'grantLease':

@@ -4,7 +4,10 @@ import fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
 
-/** A store that made some changes, inherited its own state, and so on: for each time the changes, and the gap after them. */
+/**
+ * A store that repeatedly makes changes and inherits its own state. Each generation has a number of changes and a gap
+ * after them.
+ */
 const lives = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
 
 describe('a lineage', () => {

@@ -63,7 +63,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 const steps = fc.array(step, { minLength: 20, maxLength: 120 })
 
-/** Turns a step into an entry. Clients repeat themselves, overtake each other and skip: `back` says how far. */
+/** Turns a step into an entry. Clients repeat, reorder and skip sequences; `back` says by how much. */
 class Clients {
   readonly log = new LogMaker()
   readonly #sessions: number[] = []
@@ -139,7 +139,7 @@ describe('determinism', () => {
   })
 })
 
-/** The naive twin: a Map, no sessions, and a list of all changes. */
+/** The naive model: a Map, no sessions, and a list of all changes. */
 class Model {
   revision = 1
   readonly keys = new Map<string, KeyRecord>()
@@ -232,7 +232,7 @@ describe('against a naive model', () => {
   })
 })
 
-/** All of history as the model has it: the rows in their order are the changes in theirs. */
+/** The whole history in the model's format. Row order is change order. */
 function history(store: MemoryReader): Model['changes'] {
   const present = new Map<string, KeyRecord>()
   const changes: Model['changes'] = []

@@ -120,7 +120,7 @@ describe('the set hash', () => {
         changed[part] = Math.floor(base[part]! / mask) % 2 === 1 ? base[part]! - mask : base[part]! + mask
         const hash = new SetHash()
         hash.add(...changed)
-        // Both lanes count: neither half alone may repeat in so few elements.
+        // Both lanes matter: neither half may collide among so few elements.
         seen.add(hash.value >> 32n).add((hash.value & 0xffff_ffffn) + 2n ** 40n)
         count += 2
       }

@@ -6,7 +6,7 @@ import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
 import { bytes, changesOf, hashOf, inherit, presentOf, readAt, Replica, restore, rowsOf } from './support.ts'
 
-/** Everything that ever was, by key: what a store would be that forgot nothing. */
+/** Every version of every key, as in a store that never compacts. */
 class FullHistory {
   readonly versions = new Map<string, { revision: number; record: KeyRecord | undefined }[]>()
 
@@ -91,10 +91,13 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 class CleaningCount {
   moved = 0
   deletedRows = 0
-  /** Deletions that are gone although their keys were not created again: nothing is left that they guard against. */
+  /**
+   * Deletions that were dropped although their keys were not recreated, because no older value is left to guard
+   * against.
+   */
   dismissed = 0
 
-  /** Looks at the rows before and after a checkpoint that began at `revision`. */
+  /** Compares the rows before and after a checkpoint that started at `revision`. */
   add(before: string[][], after: string[][], revision: number, machine: KvStateMachine): void {
     const known = new Set(before.map((row) => row.join()))
     const left = new Set(after.map((row) => row.join()))
@@ -151,7 +154,7 @@ describe("against a store that never compacts", () => {
               apply({ type: 'delete', key: bytes(key) })
               full.learn(machine, [key])
             }
-            // Guards go in a round that begins long after them.
+            // Guards are dropped in a round that starts long after them.
             for (let i = 0; i < 17; i++) apply({ type: 'put', key: bytes('a'), value: bytes(`${i}`) })
             full.learn(machine, ['a'])
             compacted = machine.revision

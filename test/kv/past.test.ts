@@ -203,7 +203,7 @@ describe('reads at a revision', () => {
     replica.run({ type: 'putMany', puts })
     for (const key of ['a', 'b', 'c']) replica.put(key, 'new')
     replica.checkpoint()
-    // The second of three rows of the same revision. What it has is not the present of any key.
+    // The second of three rows with the same revision. It holds no key's current value.
     replica.store.records.delete(replica.store.under('r')[1]![0].toString('latin1'))
     await assert.rejects(restore(replica.store), /found 5 rows, expected 6/)
   })

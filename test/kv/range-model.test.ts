@@ -44,14 +44,14 @@ const query = fc.record({
 
 type Known = ReadonlyMap<string, KeyRecord>
 
-/** The changes of a key that can be read at a revision, the newest first: `revision value`, or `revision` of a deletion. */
+/** A key's changes readable at a revision, newest first: `revision value`, or just `revision` for a deletion. */
 function changesIn(versions: ReadonlyMap<number, Known>, name: string, from: number, to: number): string[] {
   const found: string[] = []
   let before: KeyRecord | undefined
   for (let revision = 1; revision <= to; revision++) {
     const record = versions.get(revision)?.get(name)
     if (record?.modRevision === before?.modRevision) continue
-    // Of what is compacted, the last change counts, unless it is a deletion.
+    // Of the compacted changes, only the last is kept, unless it is a deletion.
     if (revision <= from) found.length = 0
     if (record !== undefined)
       found.unshift(`${revision} ${Buffer.from(record.value).toString()} ${record.version}`)
@@ -61,7 +61,7 @@ function changesIn(versions: ReadonlyMap<number, Known>, name: string, from: num
   return found
 }
 
-/** What a plain sorted list would answer. */
+/** What a plain sorted list would return. */
 function expected(
   store: Known,
   { from, to, ...asked }: RangeQuery,

@@ -6,7 +6,7 @@ import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { bytes, put, Replica } from './support.ts'
 
-/** A fast write, as a new leader brings it back. */
+/** A fast write, as recovered by a new leader. */
 function fast(session: number, sequence: number, operation: Operation): Uint8Array {
   return encodeCommand({ session, sequence, firstUnacked: 1, operation, fast: true })
 }

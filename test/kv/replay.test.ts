@@ -207,7 +207,7 @@ describe('a replay', () => {
         if (upkeep === 'checkpoint') {
           store.write(changesOf(other.freeze()!))
           other.checkpointWritten()
-          // A snapshot is verified in this way.
+          // This is how a snapshot is verified.
           assert.equal(await hashOf(store, other), machine.stateHash())
         }
         assert.equal(other.stateHash(), machine.stateHash())

@@ -7,7 +7,7 @@ import { Replica, restore, succeeded } from './support.ts'
 
 const POLICY: RetentionPolicy = { historyRevisions: 100, historyMs: 10_000, maxHistoryBytes: 1_000_000 }
 
-/** Marks of a store that made `rate` revisions of `size` bytes a second, up to `seconds`. */
+/** The marks of a store that wrote `rate` revisions of `size` bytes per second for `seconds` seconds. */
 function marked(seconds: number, rate: number, size = 100): RevisionMarks {
   const marks = new RevisionMarks()
   for (let i = 1; i <= seconds; i++)

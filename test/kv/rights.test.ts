@@ -18,7 +18,7 @@ const NONE: RightsChange = {
   permission: null,
 }
 
-/** The rights after some changes. Fails if one is refused. */
+/** The access control state after some changes. Fails if one is refused. */
 function after(...changes: Partial<RightsChange>[]): AccessControl {
   return changes.reduce<AccessControl>((rights, change) => {
     const next = applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL)
@@ -41,7 +41,7 @@ const WITH_ALICE = [
 describe("permission coverage", () => {
   it('is the union of their ranges, for any ranges', () => {
     const letter = fc.integer({ min: 0, max: 9 })
-    // An end of 10 stands for the end of all keys.
+    // An end of 10 means the end of the keyspace.
     const span = fc.tuple(letter, fc.integer({ min: 1, max: 10 })).filter(([from, to]) => from < to)
     const key = (place: number): Buffer => Buffer.of(97 + place)
     fc.assert(
@@ -52,7 +52,7 @@ describe("permission coverage", () => {
             ...{ read: true, write: true },
           })),
         )
-        // Between two letters there are always more keys, so each letter stands for all that begin with it.
+        // There are always more keys between two letters, so each letter represents all keys that start with it.
         const all = Array.from({ length: to - from }, (_, i) => from + i)
         const expected = all.every((place) => spans.some(([first, end]) => first <= place && place < end))
         assert.equal(
@@ -62,7 +62,7 @@ describe("permission coverage", () => {
       }),
       { numRuns: 2000 },
     )
-    /** To reach the end of all keys, a permission must say so. */
+    /** To cover the end of the keyspace, a permission must do so explicitly. */
     function covers10(spans: readonly (readonly [number, number])[], to: number): boolean {
       return to < 10 || spans.some(([, end]) => end === 10)
     }
@@ -108,7 +108,7 @@ describe("an access control change", () => {
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [true, true, true, true], name)
     for (const name of ['team/app', 'a:b', 'a b', '-x', '*', 'zoë', '猫', '<b>', "'"])
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [false, false, true, true], name)
-    // The last ones would make a log or a terminal show something else than what is there.
+    // The last ones could spoof what a log or terminal shows.
     for (const name of ['', ' ', ' expired', 'x'.repeat(129), 'a\nb', 'a\0', '\x1b[2J', '\u202eb', 'a\u2028'])
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [false, false, false, false], name)
   })
@@ -134,7 +134,7 @@ describe('the state machine', () => {
   const ofUser = (user: string | undefined, operation: Operation, session = 0, sequence = 0): Uint8Array =>
     withUser(encodeCommand({ session, sequence, firstUnacked: sequence, operation, fast: session > 0 }), user)
 
-  /** A replica on which rights are checked. */
+  /** A replica with access control on. */
   async function checking(): Promise<Replica> {
     const replica = await Replica.create()
     for (const change of WITH_ALICE) {
@@ -204,7 +204,8 @@ describe("a lease shared by several users", () => {
       then: [{ type: 'put', key: bytes(key), value: bytes(''), lease, previous: false }],
     })
     for (const lease of [1n, 2n, 3n]) replica.run({ type: 'grantLease', lease, ttlMs: 1000 })
-    // The first lease has a key of ann's between those of others, the second only one of others, and the third none.
+    // The first lease has one of ann's keys among other users' keys, the second only another user's key, and the
+    // third none.
     for (const [key, lease] of [
       ['x', 1n],
       ['a', 1n],

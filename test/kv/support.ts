@@ -23,13 +23,13 @@ import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/w
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
-/** All changes of a checkpoint in their order. */
+/** All changes in a checkpoint, in order. */
 export function* changesOf({ early, final }: Checkpoint): Iterable<StateChange> {
   yield* early
   yield* final
 }
 
-/** A state store in memory: sorted, with pages of three so that paging is met. */
+/** A sorted in-memory state store, with pages of three to exercise paging. */
 export class MemoryReader implements StateReader {
   readonly records = new Map<string, Uint8Array>()
 
@@ -47,7 +47,7 @@ export class MemoryReader implements StateReader {
 
   async pause(): Promise<void> {}
 
-  /** Takes a whole batch; copies, as a real store does. */
+  /** Writes a whole batch, copying the data as a real store does. */
   write(changes: Iterable<StateChange>): void {
     for (const [key, value] of [...changes]) {
       const name = Buffer.from(key).toString('latin1')
@@ -77,7 +77,7 @@ export function rowsOf(store: MemoryReader): string[][] {
   })
 }
 
-/** A log that grows at its end: each call makes the next entry. */
+/** An append-only log. Each call creates the next entry. */
 export class LogMaker {
   readonly entries: LogEntry[] = []
 
@@ -129,7 +129,7 @@ export class Replica {
     return new Replica(store, await restore(store, limits, tuning))
   }
 
-  /** A replica with the same store, after a restart. Its log begins anew: nothing can be applied. */
+  /** A replica with the same store, after a restart. Its log starts over, so nothing can be applied. */
   static async restored({ store }: Replica, tuning: Partial<KvTuning> = {}): Promise<Replica> {
     const copy = new MemoryReader()
     for (const [key, record] of store.records) copy.records.set(key, record)
@@ -166,7 +166,7 @@ export class Replica {
     this.apply(EntryKind.FeatureLevel, encodeFeatureLevel(level))
   }
 
-  /** The value as text; undefined: no such key. */
+  /** The value as text, or undefined if there is no such key. */
   value(key: string): string | undefined {
     const record = this.machine.get(bytes(key))
     return record === undefined ? undefined : Buffer.from(record.value).toString()
@@ -180,7 +180,7 @@ export class Replica {
     this.machine.checkpointWritten()
   }
 
-  /** Checkpoints and cleans until no row is left that is worth it. */
+  /** Checkpoints and cleans until no row is worth cleaning. */
   cleanUp(): void {
     for (let round = 0; round < 3; round++) {
       while (this.machine.tidy());
@@ -198,7 +198,7 @@ export function restore(
   return KvStateMachine.restore(store, { ...KV_LIMITS, ...limits }, { ...KV_TUNING, ...tuning })
 }
 
-/** Undoes a checkpoint that was not finished, as a real store does when it is opened. */
+/** Rolls back an unfinished checkpoint, as a real store does when it is opened. */
 export function takeBack(store: MemoryReader): void {
   const meta = store.get(META_KEY)
   const lastRow = meta === undefined ? 0 : decodeMeta(meta).lastRow
@@ -210,14 +210,16 @@ export function takeBack(store: MemoryReader): void {
   )
 }
 
-/** Makes what is in a store the state of a new cluster, as a restore does, but with a small gap, and with the same log. */
+/**
+ * Turns a store's contents into the state of a new cluster, as a restore does, but with a small gap and the same log.
+ */
 export function inherit(store: MemoryReader, gap: number): void {
   const meta = decodeMeta(store.get(META_KEY)!)
   const from = { clusterId: Uint8Array.of(gap), firstRevision: meta.revision + gap }
   store.write([[META_KEY, encodeMeta({ ...successorOf(meta, from), applied: meta.applied })]])
 }
 
-/** The hash of a store, computed anew from its rows and the marks of what was present. */
+/** The hash of a store, recomputed from its rows and the marks of current values. */
 export async function hashOf(store: StateReader, machine: KvStateMachine): Promise<string> {
   const hasher = new StateHasher()
   const marks = machine.liveRows()
@@ -241,7 +243,7 @@ export async function hashOf(store: StateReader, machine: KvStateMachine): Promi
   )
 }
 
-/** A read at a revision, to its end. */
+/** Runs a read at a revision to completion. */
 export function readAt(
   machine: KvStateMachine,
   keys: readonly string[],
@@ -256,7 +258,7 @@ export function readAt(
   }
 }
 
-/** The present of a key, as the models have it: without the key. */
+/** A key's current record in the models' format, which omits the key. */
 export function presentOf(machine: KvStateMachine, key: string): KeyRecord | undefined {
   return recordOf(key, machine.get(bytes(key)))
 }
@@ -276,13 +278,13 @@ export function put(key: string, value: string): Operation {
   return { type: 'put', key: bytes(key), value: bytes(value) }
 }
 
-/** The result, which must not be a refusal. */
+/** Asserts that the result is not a refusal, and returns it. */
 export function succeeded(result: ApplyResult): CommandResult {
   assert.ok(!('code' in result), 'code' in result ? result.message : '')
   return result
 }
 
-/** The code of the refusal, which the result must be. */
+/** Asserts that the result is a refusal, and returns its code. */
 export function refusal(result: ApplyResult): string {
   assert.ok('code' in result, 'the entry is refused')
   return result.code

@@ -67,7 +67,7 @@ function transactionOf(step: fc.Arbitrary<Step>): fc.Arbitrary<Transaction> {
 }
 const inner = transactionOf(leaf).map((body): Step => ({ type: 'transaction', ...body }))
 const transaction = transactionOf(fc.oneof({ weight: 5, arbitrary: leaf }, { weight: 1, arbitrary: inner }))
-/** Transactions as they are before the feature level `EtcdRules`, after it, and by etcd's rules. */
+/** Transaction semantics before the `EtcdRules` feature level, after it, and under etcd's rules. */
 const RULES = ['old', 'new', 'etcd'] as const
 const action = fc.oneof(
   { weight: 8, arbitrary: transaction },
@@ -76,15 +76,15 @@ const action = fc.oneof(
 
 const actions = fc.array(action, { minLength: 20, maxLength: 60 })
 
-/** A store as a plain list would have it. */
+/** A simple model of the store. */
 class Plain {
   revision = 1
   keys = new Map<string, KeyRecord>()
 
-  /** What the conditions of each transaction have said before the first write. */
+  /** The result of each transaction's conditions before the first write. */
   readonly #decided = new Map<Transaction, boolean>()
 
-  /** The results; undefined: the transaction might change a key twice. */
+  /** The results, or undefined if the transaction might change a key twice. */
   apply(body: Transaction, isEtcd: boolean): { succeeded: boolean; results: StepResult[] } | undefined {
     for (const writes of this.#ways(body)) {
       const puts = writes.flatMap((step) => (step.type === 'put' ? [String(step.key)] : []))
@@ -116,7 +116,7 @@ class Plain {
     })
   }
 
-  /** The writes of every way that a transaction can go. */
+  /** The writes on every possible path through a transaction. */
   #ways({ then, otherwise }: Transaction): Step[][] {
     const ofSteps = (steps: readonly Step[]): Step[][] =>
       steps.reduce<Step[][]>(
@@ -180,7 +180,7 @@ function holds(found: string | number | bigint, { comparison: how, with: operand
   return how === 'less' ? found < wanted : found > wanted
 }
 
-/** The same with plain buffers and without fields that say nothing, so that it can be compared. */
+/** Normalizes a value for comparison: plain buffers and no empty fields. */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString()
   if (Array.isArray(value)) return value.map(plain)

@@ -34,7 +34,7 @@ describe('transactions', () => {
     assert.deepEqual(apply(replica, { then }, 1000, session, 1), first)
     replica.checkpoint()
     const restarted = await Replica.restored(replica)
-    // The log of the restarted one begins anew, so it needs as many entries.
+    // The restarted replica's log starts over, so pad it to the same length.
     while (restarted.log.entries.length < replica.log.entries.length) restarted.log.time(0)
     const again = apply(restarted, { then }, 1000, session, 1)
     assert.ok(again !== undefined && 'results' in again)
@@ -95,7 +95,7 @@ describe('transactions', () => {
     const began = process.cpuUsage()
     assert.ok('results' in apply(replica, { then: Array(2000).fill(scan) as Step[] }, 100_000))
     const { user } = process.cpuUsage(began)
-    // One look at each key would be forty million.
+    // Visiting each key would take forty million steps.
     assert.ok(user < 500_000, `${user} µs`)
   })
 

@@ -18,7 +18,7 @@ it("a completed write is held by enough nodes of every majority, and no other wr
     const majority = majorityOf(voters)
     const [quorum, threshold] = [fastQuorum(voters), recoveryThreshold(voters)]
     assert.ok(quorum <= voters)
-    // The majority with the fewest holders has all nodes that are none.
+    // The majority with the fewest holders includes every non-holder.
     assert.ok(quorum + majority - voters >= threshold, `${voters} voters: a write that is done can be missed`)
     assert.ok(2 * threshold > majority, `${voters} voters: two writes of one key can both be found`)
   }

@@ -9,7 +9,7 @@ export function fastPut(session: number, sequence: number, key: string, value = 
   return fastWriteOf(command, new Uint8Array(encodeCommand(command)))!
 }
 
-/** The entry in which this write is committed; without one, a no-op. */
+/** The entry that commits this write, or a no-op if there is no write. */
 export function entryOf(write: FastWrite | undefined, index: LogIndex, term: Term): LogEntry {
   const kind = write === undefined ? EntryKind.NoOp : EntryKind.Command
   const data = write?.data ?? new Uint8Array(0)

@@ -14,7 +14,7 @@ import { OLDER_PROGRAM, PROGRAM, RUNTIME_PROGRAM, typedProgram } from './program
 const ROOT = dirname(dirname(import.meta.dirname))
 const execute = promisify(execFile)
 
-/** Runs npm as a user does who never heard of the `npm test` around this: without what that says to its scripts. */
+/** Runs npm as a user would, without the variables that the enclosing `npm test` sets for its scripts. */
 async function npm(folder: string, ...args: string[]): Promise<string> {
   const own = Object.entries(process.env).filter(
     ([name]) => !/^npm_(package|lifecycle|command|config_local_prefix)/.test(name),
@@ -28,7 +28,7 @@ const registry = await npm(tmpdir(), 'view', 'typescript', 'version', '--fetch-r
   () => false,
 )
 
-/** The files below a folder, without those of other packages. */
+/** The files under a directory, excluding those of other packages. */
 function filesOf(folder: string): string[] {
   const entries = readdirSync(folder, { recursive: true, withFileTypes: true })
   return entries
@@ -50,7 +50,7 @@ describe('the packages', { skip: SKIP }, () => {
   const both = folder('both')
   /** Has `balsa-client` from its tarball. */
   const light = folder('light')
-  /** Has test runners and Keyv, and finds the packages in the folder above. */
+  /** Has test runners and Keyv, and resolves the packages from the parent directory. */
   const runners = folder('both/runners')
   /** Has Bun, Deno and pnpm. */
   const tools = folder('tools')
@@ -58,7 +58,7 @@ describe('the packages', { skip: SKIP }, () => {
   let endpoints: string[] = []
 
   before(async () => {
-    // What would be committed now, as a fresh clone has it.
+    // A fresh clone of what would be committed now.
     const git = (...args: string[]) => execFileSync('git', args, { cwd: clone, stdio: 'ignore' })
     const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
     const files = execFileSync('git', list, { cwd: ROOT, encoding: 'utf8' }).split('\0')
@@ -186,7 +186,7 @@ describe('the packages', { skip: SKIP }, () => {
     const size = filesOf(modules).reduce((sum, file) => sum + statSync(join(modules, file)).size, 0)
     assert.ok(size < 1_000_000, `${size} bytes`)
     assert.ok(!('scripts' in JSON.parse(readFileSync(join(modules, 'balsa-client/package.json'), 'utf8'))))
-    // Of the processor, so that other processes do not count.
+    // Measure CPU time, so that other processes do not count.
     const load = `const before = process.cpuUsage()
       await import('balsa-client')
       const { user, system } = process.cpuUsage(before)
@@ -208,7 +208,7 @@ describe('the packages', { skip: SKIP }, () => {
       for (const [file, load] of [
         ['program.mjs', `import { BalsaClient, InvalidArgumentError } from '${name}'`],
         ['program.cjs', `const { BalsaClient, InvalidArgumentError } = require('${name}')`],
-        // What Node takes below 20.19, and Jest.
+        // What Node before 20.19 and Jest load.
         [
           'bundle.cjs',
           `const { BalsaClient, InvalidArgumentError } = require('./node_modules/${name}/dist/index.cjs')`,
@@ -244,7 +244,7 @@ describe('the packages', { skip: SKIP }, () => {
     ['pass the tests of Keyv', `${vitest} keyv.spec.mjs`, /Tests +\d\d+ passed/],
   ] as const) {
     it(what, async () => {
-      // Otherwise `node --test` takes itself for a part of the run around it.
+      // Otherwise `node --test` assumes that it is part of the enclosing run.
       const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
       const { stdout, stderr } = await execute(process.execPath, command.split(' '), { cwd: runners, env })
       assert.match(stripVTControlCharacters(stdout + stderr), summary)

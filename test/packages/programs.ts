@@ -1,4 +1,4 @@
-// Programs of users, as text: they import packages that this clone does not have.
+// User programs, kept as text because they import packages that this clone does not have.
 
 /** Follows a line that loads `BalsaClient` and `InvalidArgumentError`. */
 export const PROGRAM = `
@@ -37,7 +37,7 @@ console.log(await client.get('large', { signal: AbortSignal.abort() }).catch((er
 await root.close()
 `
 
-/** Uses the types of all entry points, some of which are for modules only. */
+/** Uses the types of all entry points, some of which are ESM-only. */
 export function typedProgram(format: 'mts' | 'cts'): string {
   const others = `
 import { startNode, type RunningNode } from 'balsa/server'
@@ -79,7 +79,7 @@ export async function main(): Promise<void> {
 `
 }
 
-/** Compiled with the release before operations had types of their own. */
+/** Compiled against the release before operations had their own types. */
 export const OLDER_PROGRAM = `
 import { BalsaClient, type Entry, type Operation, type TransactionBody, type TransactionResult } from 'balsa'
 

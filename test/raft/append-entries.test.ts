@@ -5,7 +5,7 @@ import { entriesOfTerms } from './support/entries.ts'
 import { Lone } from './support/lone.ts'
 import { append, appendReply, heartbeat } from './support/messages.ts'
 
-/** What the server under test answers n2. */
+/** The reply from the server under test to n2. */
 function answer(fields: Parameters<typeof appendReply>[0]): object {
   return appendReply({ from: 'n1', to: 'n2', ...fields })
 }

@@ -25,7 +25,7 @@ interface Case {
 function parse({ input, output: expected }: RecordedCase): Case {
   const [command = '', ...lines] = input.split('\n')
   const words = lines.join(' ').split(' ').filter(Boolean)
-  // Their node 0 is no node.
+  // In these cases, node 0 means no node.
   return { command, changes: words.filter((word) => !word.endsWith('0')).map(changeOf), expected }
 }
 
@@ -44,7 +44,7 @@ function next(configuration: Configuration, { command, changes }: Case): Configu
   return leaveJoint(configuration)
 }
 
-/** As the cases have it: the configuration, then a line for each member. */
+/** In the format of the cases: the configuration, then one line per member. */
 function describeAll(configuration: Configuration, progress: ReadonlyMap<NodeId, Progress>): string {
   const { voters, outgoing, learners, learnersNext, autoLeave } = configuration
   const sorted = (ids: Iterable<NodeId>): NodeId[] => [...ids].sort((a, b) => Number(a) - Number(b))

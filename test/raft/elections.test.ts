@@ -42,7 +42,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     const lone = new Lone({ voters: ['n1', 'n2'], term: 1 })
     lone.server.auto.persist = false
     lone.timeout()
-    lone.receive(vote({ term: 1 })) // a write: its vote for another
+    lone.receive(vote({ term: 1 })) // causes a write: its vote for another server
     lone.receive(preVoteReply({ term: 2 }))
     assert.equal(lone.view.role, 'candidate')
     lone.server.persist(1)

@@ -35,7 +35,7 @@ function read(lone: Lone, id: number): number | undefined {
   return requestsIn(lone.sent())[0]
 }
 
-/** Time passes, and the leader's heartbeats keep coming. */
+/** Advances time while the leader's heartbeats keep arriving. */
 function pass(lone: Lone, ticks: number): void {
   for (let i = 0; i < ticks; i++) {
     lone.tick()

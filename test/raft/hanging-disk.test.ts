@@ -4,12 +4,12 @@ import { Cluster, type ClusterOptions } from './support/cluster.ts'
 import { command } from './support/entries.ts'
 import type { ModelServer } from './support/server.ts'
 
-/** The model's election time-out, in ticks. */
+/** The model's election timeout, in ticks. */
 const ELECTION = 10
 
-/** A cluster whose disks take their time: one write after the other, each with all that has gathered since the last. */
+/** A cluster with slow disks. Writes run one at a time, each batching everything queued since the previous one. */
 class SlowCluster extends Cluster {
-  /** How many ticks a write takes; absent: none. */
+  /** How many ticks a write takes. Default: none. */
   readonly delays = new Map<string, number>()
   readonly #underWay = new Map<string, { writes: number; left: number }>()
 
@@ -30,7 +30,7 @@ class SlowCluster extends Cluster {
     }
   }
 
-  /** Lets time pass until somebody leads. Returns who, and after how many ticks. */
+  /** Advances time until there is a leader. Returns it and the number of ticks. */
   untilLed(most: number): { leader: ModelServer; ticks: number } {
     for (let ticks = 1; ticks <= most; ticks++) {
       this.pass(1)
@@ -54,7 +54,7 @@ class SlowCluster extends Cluster {
   }
 }
 
-/** Keeps a leader busy for a while: a command whenever its disk has the last one. */
+/** Keeps a leader busy for a while by proposing a command whenever the previous one is on disk. */
 function load(cluster: SlowCluster, leader: ModelServer, ticks: number): void {
   for (let i = 0; i < ticks && leader.view.role === 'leader'; i++) {
     if (leader.pendingWrites.length === 0) leader.propose(command(`set a ${i}`))

@@ -5,7 +5,7 @@ import type { HeldWrites } from '../../src/raft/voting/votes.ts'
 import { Lone } from './support/lone.ts'
 import { vote, voteReply } from './support/messages.ts'
 
-/** Remembers what the core asks. */
+/** Records the core's calls. */
 class Recorder implements HeldWrites {
   readonly own = [Buffer.from('own')]
   readonly asked: [string[][], number][] = []

@@ -162,7 +162,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     assert.deepEqual(told(), [['n2', 2]])
     lone.receive(appendReply({ from: 'n3', matchIndex: 2 }))
     assert.deepEqual(told(), [['n3', 2]])
-    // The next entry takes the news along.
+    // The next entry carries the commit index.
     lone.server.propose(command('set a 2'))
     lone.receive(appendReply({ matchIndex: 3 }))
     lone.server.propose(command('set a 3'))
@@ -201,7 +201,7 @@ describe('rules for leaders (Figure 3.1)', () => {
 })
 
 describe('parallel write (§10.2.1)', () => {
-  /** A leader whose disk stands still, with an acknowledged no-op. */
+  /** A leader with a stalled disk and an acknowledged no-op. */
   function slowLeader(): Lone {
     const lone = new Lone()
     lone.lead()

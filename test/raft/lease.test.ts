@@ -7,7 +7,7 @@ import { command } from './support/entries.ts'
 import { Lone, type LoneOptions } from './support/lone.ts'
 import { appendReply, heartbeat, heartbeatReply, preVote, vote, voteReply } from './support/messages.ts'
 
-// An election time-out is 10 ticks, of which a leader may count on 90 ms.
+// An election timeout is 10 ticks, of which a leader may rely on 90 ms.
 
 function beats(messages: readonly Message[]): Heartbeat[] {
   return messages.filter((message) => message.type === 'heartbeat')
@@ -19,13 +19,13 @@ function replies(messages: readonly Message[]): HeartbeatReply[] {
 
 let lastRead = 0
 
-/** Asks for a read under the lease. Returns whether it was answered at once, and what the server sent. */
+/** Requests a lease read. Returns whether it was served immediately, and what the server sent. */
 function read(lone: Lone, now: number): { served: boolean; sent: Heartbeat[] } {
   const { reads } = lone.server.step({ type: 'readIndex', id: ++lastRead, now })
   return { served: reads.includes(lastRead), sent: beats(lone.sent()) }
 }
 
-/** n1 leads term 1, whose first entry is committed. At 1000 ms it has asked n2 and n3 for their promise. */
+/** n1 leads term 1, whose first entry is committed. At 1000 ms it requested a promise from n2 and n3. */
 function leader(options: LoneOptions = {}): Lone {
   const lone = new Lone(options)
   lone.lead()
@@ -121,7 +121,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
   })
 })
 
-/** A follower of n2 that has promised to vote for nobody. */
+/** A follower of n2 that has promised not to vote. */
 function abstaining(options: LoneOptions = {}): Lone {
   const lone = new Lone(options)
   lone.receive(heartbeat({ leaseFrom: 1000 }))

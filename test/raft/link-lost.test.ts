@@ -8,7 +8,7 @@ import { heartbeat, preVote, preVoteReply } from './support/messages.ts'
 const VOTERS = ['n3', 'n1', 'n2', 'n4', 'n5']
 const raft = { electionTicks: 100, heartbeatTicks: 5 }
 
-/** A follower (n3 of five, unless told) that has heard from n1, the leader, a few ticks ago. */
+/** A follower (by default n3 of five) whose last message from the leader n1 was a few ticks ago. */
 function following(options: LoneOptions = {}): Lone {
   const lone = new Lone({ voters: VOTERS, raft, ...options })
   lone.receive(heartbeat({ from: 'n1', to: 'n3' }))
@@ -87,7 +87,7 @@ describe('a follower whose link to the leader breaks', () => {
 })
 
 describe('a cluster whose leader dies', () => {
-  /** Kills the leader, as all see at once. Returns how many ticks it takes until there is another. */
+  /** Kills the leader, which all nodes notice immediately. Returns the ticks until there is a new one. */
   function ticksWithoutLeader(cluster: Cluster, leader: string): number {
     cluster.crash(leader)
     for (const server of cluster.servers.values()) {

@@ -61,7 +61,10 @@ describe('log consistency (§3.5)', () => {
 })
 
 describe('safety: entries of earlier terms (§3.6.2, Figure 3.7)', () => {
-  /** S1 led term 2 and got its entry to S2; S5 led term 3 and has one nobody else has; S1 leads term 4. */
+  /**
+   * S1 led term 2 and replicated its entry to S2. S5 led term 3 and has an entry that no one else has. S1 leads term
+   * 4.
+   */
   function figure(): Cluster {
     const found = {
       n1: { log: [1, 2], term: 3 },
@@ -81,7 +84,7 @@ describe('safety: entries of earlier terms (§3.6.2, Figure 3.7)', () => {
 
   it('(c) an entry of term 2 on a majority is not committed by the leader of term 4', () => {
     const cluster = figure()
-    // The logs agree at entry 1 only: what the leader sends to S3 first is rejected, then comes what it lacks.
+    // The logs agree only at entry 1. S3 rejects the leader's first append, and then gets what it lacks.
     const server = cluster.server('n3')
     cluster.take({ to: 'n2' })
     cluster.deliver({ to: 'n3', type: 'append' })
@@ -91,7 +94,7 @@ describe('safety: entries of earlier terms (§3.6.2, Figure 3.7)', () => {
       repair!.entries.map(({ term }) => term),
       [2, 4],
     )
-    // Only the entry of term 2 gets there.
+    // Only the entry from term 2 arrives.
     cluster.hand({ ...repair!, entries: repair!.entries.slice(0, 1) })
     assert.deepEqual(
       server.log.map(({ term }) => term),
@@ -106,9 +109,9 @@ describe('safety: entries of earlier terms (§3.6.2, Figure 3.7)', () => {
     const cluster = figure()
     cluster.crash('n1')
     cluster.take()
-    cluster.pass(1) // so long those who voted for S1 wait for its first word
+    cluster.pass(1) // how long S1's voters wait for its first message
     cluster.timeout('n5')
-    cluster.run() // it asks for term 4, in which S2 and S3 are already, and learns that
+    cluster.run() // it requests term 4, and learns that S2 and S3 are already in it
     cluster.elect('n5')
     cluster.pass(2)
     for (const id of ['n2', 'n3', 'n4']) {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { Cluster } from './support/cluster.ts'
 import { command } from './support/entries.ts'
 
-/** commitIndex, lastApplied and the value of `x`, of each server. */
+/** Each server's commitIndex, lastApplied and value of `x`. */
 function standing(cluster: Cluster): unknown[] {
   return [...cluster.servers.values()].map(({ view, values }) => [
     view.commitIndex,

@@ -9,9 +9,9 @@ interface Case {
   readonly name: string
   readonly command: string
   readonly voters: NodeId[]
-  /** Undefined where the case is of a simple majority. */
+  /** Undefined for a simple majority. */
   readonly outgoing: NodeId[] | undefined
-  /** What each voter has reached, or its vote, in the order in which the voters are named: `_` for none. */
+  /** Each voter's index or vote, in the order in which the voters are listed. `_` means none. */
   readonly values: ReadonlyMap<NodeId, string>
   readonly expected: string
 }

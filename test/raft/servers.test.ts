@@ -16,7 +16,7 @@ import {
 } from './support/messages.ts'
 import type { Message } from '../../src/raft/messages.ts'
 
-/** A server in each role, in term 1 unless told. */
+/** A server in each role, in term 1 by default. */
 const ROLES = {
   follower: (term = 1): Lone => {
     const lone = new Lone({ term })

@@ -6,7 +6,7 @@ import { Lone } from './support/lone.ts'
 import { appendReply, appends } from './support/messages.ts'
 
 describe('a leader with a follower behind its log’s start (§5)', () => {
-  /** n1 leads with a log that is cut behind entry 4; n3 is at 1. */
+  /** n1 is the leader, with its log trimmed through entry 4. n3 is at entry 1. */
   function behind(): Cluster {
     const cluster = new Cluster()
     cluster.elect('n1')
@@ -108,7 +108,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     for (const from of ['n2', 'n3']) lead.receive(appendReply({ from, term, matchIndex: 4 }))
     lead.server.checkpoint()
     lead.server.compact(4)
-    // n3 has lost its place, as after a restart of another leader's making.
+    // n3's position is no longer known, as after a restart under another leader.
     const late = new Lone({ log: [1, 1, 1] })
     late.lead()
     late.receive(appendReply({ from: 'n2', term, matchIndex: 4 }))

@@ -6,7 +6,7 @@ import { Lone } from './support/lone.ts'
 import { append, appendReply, heartbeat, voteReply } from './support/messages.ts'
 import type { ModelSnapshot } from './support/disk.ts'
 
-/** A snapshot of a log of these terms, as n2 sends it. */
+/** A snapshot of a log with these terms, as n2 sends it. */
 function snapshotOf(terms: readonly Term[], term = terms.at(-1)!): ModelSnapshot {
   const entries = entriesOfTerms(terms)
   const position: LogPosition = entries.at(-1)!
@@ -14,7 +14,7 @@ function snapshotOf(terms: readonly Term[], term = terms.at(-1)!): ModelSnapshot
   return { from: 'n2', term, position, checkpoint: { applied: position.index, values }, entries }
 }
 
-/** What the log of a lone server is, and what of it is committed: a leader of its last term says so. */
+/** A lone server with this log, committed up to `committed` by a leader of its last term. */
 function lone(terms: readonly Term[], committed: number, tail?: number): Lone {
   const lone = new Lone({ log: terms, ...(tail !== undefined && { tail }) })
   const after = entriesOfTerms(terms).at(-1)!
@@ -310,7 +310,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
   })
 })
 
-/** How far the acknowledgements went that a server has sent. */
+/** The indexes that a server has acknowledged. */
 function appendRepliesIn(one: Lone): number[] {
   return one.sent().flatMap((message) => (message.type === 'appendReply' ? [message.matchIndex] : []))
 }

@@ -11,7 +11,7 @@ function transfer(server: ModelServer, ...to: string[]): void {
   server.step({ type: 'transferLeadership', to })
 }
 
-/** Who leads in which term, as every server sees it. */
+/** The leader and term, as seen by each server. */
 function leaders(cluster: Cluster): string[] {
   return [...cluster.servers.values()].map(({ view }) => `${view.leader} ${view.term}`)
 }

@@ -6,7 +6,7 @@ import { parse, parseAllDocuments } from 'yaml'
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 
-/** Where each kind that is deployed has its schema in `kubernetes-types`, and under what name. */
+/** The module and type name of each deployed kind's schema in `kubernetes-types`. */
 const SCHEMAS: Readonly<Record<string, string>> = Object.freeze({
   'v1 Namespace': 'core/v1',
   'v1 Service': 'core/v1',
@@ -15,31 +15,31 @@ const SCHEMAS: Readonly<Record<string, string>> = Object.freeze({
   'networking.k8s.io/v1 NetworkPolicy': 'networking/v1',
 })
 
-/** What every object of the API has. */
+/** The fields common to all API objects. */
 export interface Manifest {
   readonly apiVersion: string
   readonly kind: string
   readonly metadata: { readonly name: string; readonly labels?: Readonly<Record<string, string>> }
 }
 
-/** What we use of a kustomization. */
+/** The parts of a kustomization that we use. */
 export interface Kustomization {
   readonly namespace: string
   readonly resources: readonly string[]
   readonly images: readonly { name: string; newName: string; newTag: string }[]
 }
 
-/** Reads a file of the project. */
+/** Reads a project file. */
 export function readText(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8')
 }
 
-/** Reads a YAML file of the project that holds one document. */
+/** Reads a single-document YAML file from the project. */
 export function readYaml(path: string): unknown {
   return parse(readText(path))
 }
 
-/** Reads every document of a YAML file. Throws where it is not YAML. */
+/** Reads every document in a YAML file. Throws on invalid YAML. */
 export function readManifests(path: string): Manifest[] {
   const documents = parseAllDocuments(readText(path))
   return documents.map((document) => {
@@ -49,9 +49,10 @@ export function readManifests(path: string): Manifest[] {
 }
 
 /**
- * Holds manifests to the API's schemas, which `kubernetes-types` has as TypeScript: they are written down as literals of
- * those types and given to the compiler, which refuses a missing field, an unknown one, and a value of the wrong type.
- * @returns what is wrong, in the compiler's words; empty: nothing
+ * Validates manifests against the API schemas, which `kubernetes-types` provides as TypeScript. Each manifest is
+ * compiled as a literal of its type, so the compiler rejects missing fields, unknown fields and values of the wrong
+ * type.
+ * @returns the compiler's errors; empty if there are none
  */
 export function schemaProblems(manifests: readonly Manifest[]): string[] {
   const lines = manifests.map((manifest, i) => {
@@ -73,7 +74,7 @@ export function schemaProblems(manifests: readonly Manifest[]): string[] {
   }
   const host = ts.createCompilerHost(options)
   const disk = { ...host }
-  // The one file that is on no disk.
+  // The only file that is not on disk.
   host.fileExists = (path) => path === file || disk.fileExists(path)
   host.readFile = (path) => (path === file ? text : disk.readFile(path))
   host.getSourceFile = (path, language, ...rest) =>

@@ -11,27 +11,27 @@ const execute = promisify(execFile)
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 
-/** How long something may take that is bound to happen, such as an election, in milliseconds. */
+/** How long to wait for something that is certain to happen, such as an election, in milliseconds. */
 const PATIENCE_MS = 60_000
 
-/** Which cluster: the plain one of three if nothing is said. */
+/** Selects the cluster. Default: the plain three-node cluster. */
 export interface ComposeClusterOptions {
-  /** Compose files, from the project's root. */
+  /** Compose files, relative to the project root. */
   readonly files?: readonly string[]
   readonly count?: number
   /** Where the first node's client port is published; the others follow. */
   readonly basePort?: number
-  /** Its nodes have TLS: `docker/compose.tls.yaml` is among the files. */
+  /** Whether the nodes use TLS, meaning that `docker/compose.tls.yaml` is among the files. */
   readonly hasTls?: boolean
 }
 
-/** A cluster of real containers, from compose files of the project as they stand there. */
+/** A cluster of real containers, from the project's unmodified Compose files. */
 export class ComposeCluster {
   readonly ids: readonly string[]
   readonly endpoints: readonly string[]
   /** The compose files, as absolute paths. */
   readonly files: readonly string[]
-  /** The certificates of a client, if the nodes have TLS. */
+  /** A client's certificates, if the nodes use TLS. */
   tls: TlsOptions | undefined
   readonly #clients: BalsaClient[] = []
 
@@ -45,7 +45,7 @@ export class ComposeCluster {
     this.endpoints = this.ids.map((_, i) => `127.0.0.1:${basePort + i}`)
   }
 
-  /** Builds the image where it is not up to date, and returns when every node is healthy: there is a leader. */
+  /** Builds the image if it is out of date, and returns when every node is healthy, which implies a leader. */
   static async up(options: ComposeClusterOptions = {}): Promise<ComposeCluster> {
     const cluster = new ComposeCluster(options)
     await cluster.#remove()
@@ -54,13 +54,13 @@ export class ComposeCluster {
     return cluster
   }
 
-  /** Ends it, and its volumes with it. */
+  /** Removes the cluster and its volumes. */
   async down(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.close()))
     await this.#remove()
   }
 
-  /** Takes the files of the client `root` out of the container that has made them. */
+  /** Copies the files of the client `root` out of the container that created them. */
   async #certificates(): Promise<TlsOptions> {
     const dir = temporaryFolder()
     await this.compose('cp', 'certs:/certs/.', dir)
@@ -77,7 +77,7 @@ export class ComposeCluster {
     await this.compose('--profile', '*', 'down', '--volumes', '--timeout', '1')
   }
 
-  /** Runs `docker compose` on this project. Resolves with its standard output; rejects with what it said. */
+  /** Runs `docker compose` on this project. Resolves to its standard output, or rejects with its error output. */
   async compose(...args: string[]): Promise<string> {
     const options = { cwd: ROOT, maxBuffer: 64 * 1024 * 1024 }
     const { stdout } = await execute(
@@ -99,7 +99,7 @@ export class ComposeCluster {
     return client
   }
 
-  /** kill -9 of the containers' processes. */
+  /** Kills the containers' processes with kill -9. */
   async kill(...ids: string[]): Promise<void> {
     await this.compose('kill', ...ids)
   }
@@ -118,7 +118,7 @@ export class ComposeCluster {
     }
   }
 
-  /** The node that leads. Waits until there is one other than those given. */
+  /** The current leader. Waits for one that is not among `others`. */
   async leader(...others: string[]): Promise<string> {
     const { leader } = await this.until(
       ({ leader }) => leader !== null && !others.includes(leader),
@@ -127,14 +127,14 @@ export class ComposeCluster {
     return leader!
   }
 
-  /** Resolves with the first status for which `holds`. */
+  /** Resolves to the first status that satisfies `holds`. */
   until(holds: (status: ClusterStatus) => boolean, what: string): Promise<ClusterStatus> {
     let status: ClusterStatus
     const ask = async () => holds((status = await this.status())) && status
     return until(what, ask, { timeoutMs: PATIENCE_MS, evidence: () => `; ${JSON.stringify(status)}` })
   }
 
-  /** Resolves when all nodes hold the same state, that of the same last entry. */
+  /** Resolves when all nodes have the same state at the same last entry. */
   async converged(): Promise<void> {
     await this.until(({ nodes }) => {
       const states = nodes.map(({ reachable, lastApplied, stateHash }) =>
@@ -144,12 +144,12 @@ export class ComposeCluster {
     }, 'all nodes have the same state')
   }
 
-  /** Runs `docker`. Resolves with its standard output; rejects with what it said. */
+  /** Runs `docker`. Resolves to its standard output, or rejects with its error output. */
   async docker(...args: string[]): Promise<string> {
     return (await execute('docker', args)).stdout
   }
 
-  /** Resolves with what a container has logged when there is a line that matches. */
+  /** Resolves to a container's log once a line matches. */
   async logged(container: string, pattern: RegExp): Promise<string> {
     let said = ''
     const ask = async () => pattern.test((said = await this.docker('logs', container))) && said

@@ -4,21 +4,24 @@ import { PROTOS } from '../../../src/wire/proto.ts'
 import { PlainClient } from '../../services/support/plain-client.ts'
 import { http2Request } from '../../support/http2-requests.ts'
 
-/** etcd's API as programs in other languages see it: bytes are base64 here, as in JSON. */
+/** etcd's API as clients in other languages see it. Bytes are base64, as in JSON. */
 export const ETCD_PROTOS = loadSync(['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'], {
   includeDirs: [PROTOS],
   ...{ keepCase: true, longs: String, enums: String, bytes: String },
 })
 
-/** Asks a node: resolves to the response, or to `{ code, message }`. */
+/** Calls a node. Resolves to the response, or to `{ code, message }`. */
 export type Ask = (method: string, request: object) => Promise<object>
 
-/** Asks by gRPC. The method is named like `KV.Range`. That of a stream is asked once, and the last answer counts. */
+/**
+ * Calls over gRPC, with method names like `KV.Range`. A streaming method gets one request, and its last response is
+ * returned.
+ */
 export function byGrpc(address: string): Ask & Disposable {
   return asking(address, {})
 }
 
-/** The same as a user, who has got this token. */
+/** Like `byGrpc`, but authenticated with a token. */
 export function withToken(address: string, token: string): Ask & Disposable {
   return asking(address, { token })
 }
@@ -50,7 +53,7 @@ function asking(address: string, headers: Readonly<Record<string, string>>): Ask
   })
 }
 
-/** Asks by HTTP with JSON. The path is in the options of the method. */
+/** Calls over HTTP with JSON. The path comes from the method's options. */
 export function byJson(address: string): Ask {
   return async (method, request) => {
     const response = await fetch(`http://${address}${pathOf(method)}`, {
@@ -61,7 +64,7 @@ export function byJson(address: string): Ask {
   }
 }
 
-/** The same by HTTP/2. */
+/** Like `byJson`, but over HTTP/2. */
 export function byJsonOverHttp2(address: string): Ask & Disposable {
   const session = connect(`http://${address}`)
   const ask: Ask = async (method, request) => {
@@ -82,7 +85,7 @@ function pathOf(method: string): string {
   return definition[name]!.options['(google.api.http)'].post
 }
 
-/** Drops the fields that are empty, as JSON does: some encoders write them. */
+/** Drops empty fields, as JSON does, because some encoders write them. */
 export function lean(value: object): object {
   const entries = Object.entries(value).flatMap(([name, field]: [string, unknown]) => {
     if (Array.isArray(field)) {

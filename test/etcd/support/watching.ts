@@ -22,7 +22,7 @@ export interface Response {
   readonly events?: readonly Event[]
 }
 
-/** A stream of watches of etcd's API. */
+/** A watch stream of etcd's API. */
 export class Watching implements Disposable {
   readonly #stream: ClientDuplexStream<object, Response>
   readonly #responses: Response[] = []
@@ -33,7 +33,7 @@ export class Watching implements Disposable {
     const { etcdserverpb } = loadPackageDefinition(ETCD_PROTOS) as unknown as {
       readonly etcdserverpb: { readonly Watch: ServiceClientConstructor }
     }
-    // Like etcd's own clients, it takes responses of any size.
+    // Like etcd's own clients, accept responses of any size.
     const options = { 'grpc.max_receive_message_length': -1 }
     const client = new etcdserverpb.Watch(address, credentials.createInsecure(), options)
     this.#stream = (client as unknown as { Watch(): ClientDuplexStream<object, Response> }).Watch()

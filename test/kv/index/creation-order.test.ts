@@ -24,7 +24,7 @@ function join(replica: Replica, number: number) {
   return { key, lease, revision: succeeded(replica.run({ type: 'put', key, value: key, lease })).revision }
 }
 
-/** Counts the keys that range reads look at. */
+/** Counts the keys that range reads visit. */
 async function visitsOf(work: () => Promise<void>): Promise<number> {
   const original = Object.getOwnPropertyDescriptor(KeySpace.prototype, 'revision')!
   let visits = 0

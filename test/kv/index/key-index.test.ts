@@ -6,7 +6,7 @@ import { KeyIndex, KeyTable, sortByKey } from '../../../src/kv/index/key-index.t
 
 const MIB = 1024 * 1024
 
-/** Keys that are hard to tell apart: with zero bytes, prefixes of each other, and long common beginnings. */
+/** Keys that are hard to distinguish: with zero bytes, prefixes of each other, and long common prefixes. */
 const part = fc.constantFrom(
   '',
   '\0',
@@ -21,12 +21,12 @@ const part = fc.constantFrom(
 )
 const key = fc.array(part, { maxLength: 4 }).map((parts) => Buffer.from(parts.join(''), 'latin1'))
 
-/** Does all steps. Returns how often other work got a turn. */
+/** Runs all steps. Returns how often it yielded. */
 function run(steps: Iterable<void>): number {
   return Array.from(steps).length
 }
 
-/** Sorts keys by the index's way and by Node's. */
+/** Sorts keys with the index's algorithm and with Node's. */
 function checkSort(keys: readonly Buffer[]): number {
   const cells = new KeyCells()
   const list = Uint32Array.from(keys, (each) => cells.allocate(each))
@@ -38,7 +38,7 @@ function checkSort(keys: readonly Buffer[]): number {
   return yields
 }
 
-/** Distinct keys, in an order that has nothing to do with theirs. */
+/** Distinct keys, in shuffled order. */
 function mixed(count: number, name: (i: number) => string): Buffer[] {
   return Array.from({ length: count }, (_, i) => Buffer.from(name((i * 7919) % count), 'latin1'))
 }
@@ -183,7 +183,7 @@ describe("sorting keys", () => {
     const prefix = '/registry/pods/default/'.repeat(10)
     checkSort(mixed(5000, (i) => `${prefix}${i}`))
     checkSort(mixed(5000, (i) => `${prefix}${i % 2 === 0 ? '' : 'x'.repeat(20)}${i}`))
-    // Each is the beginning of the next one.
+    // Each is a prefix of the next.
     checkSort(mixed(2000, (i) => 'a'.repeat(i)))
     checkSort(mixed(2000, (i) => '\0'.repeat(i)))
   })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { UndoLog } from '../../../src/kv/index/undo-log.ts'
 
-/** Lines are kept in pieces of this many. */
+/** The number of lines per chunk. */
 const PIECE = 2 ** 14
 
 interface Line {
@@ -13,11 +13,11 @@ interface Line {
   readonly number: number
 }
 
-/** The queue beside a plain list. Each change is of one of a few keys. */
+/** The queue alongside a plain list. Each change affects one of a few keys. */
 class Twin {
   readonly replaced: UndoLog
   readonly lines: Line[] = []
-  /** For each key its newest line, as `push` returned it. */
+  /** The newest line of each key, as returned by `push`. */
   readonly newest = new Map<number, number>()
   revision = 1
 
@@ -35,14 +35,14 @@ class Twin {
   }
 
   shift(): void {
-    // The queue may have a line more, of no key, where numbers begin anew.
+    // The queue may have an extra line, with no key, where the numbers wrap around.
     while (this.replaced.head < this.lines[0]!.number) this.replaced.shift()
     const { number, cell } = this.lines.shift()!
     if (this.replaced.hasRef(number, this.newest.get(cell)!)) this.newest.delete(cell)
     this.replaced.shift()
   }
 
-  /** Moves what a line of a key leads to. */
+  /** Moves the target of one of a key's lines. */
   move(cell: number, back: number, location: number): void {
     const line = this.chain(cell)[back]
     if (line === undefined) return
@@ -50,7 +50,7 @@ class Twin {
     this.lines.filter((each) => each.cell === cell).at(-1 - back)!.location = location
   }
 
-  /** The lines of a key from the newest on. */
+  /** A key's lines, newest first. */
   chain(cell: number): number[] {
     const found: number[] = []
     for (let line = this.newest.get(cell) ?? 0; line !== 0; line = this.replaced.older(line)) found.push(line)
@@ -84,7 +84,7 @@ const step = fc.oneof(
 )
 
 describe("the queue of replaced changes", () => {
-  // From the beginning, over the end of a piece, and over the end of 32 bits.
+  // Start at the beginning, across a chunk boundary, and across the 32-bit boundary.
   for (const start of [undefined, PIECE - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
     it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
       fc.assert(

@@ -6,7 +6,7 @@ import { ValueCache } from '../../../src/kv/index/value-cache.ts'
 
 const KIB = 1024
 
-/** A cache with its cells. Each value is filled with a byte of its own. */
+/** A cache with its cells. Each value is filled with a distinct byte. */
 class Fixture {
   readonly cells = new KeyCells()
   readonly cache: ValueCache
@@ -28,7 +28,10 @@ class Fixture {
     this.cache.put(cell, Buffer.alloc(length, fill))
   }
 
-  /** Length and byte of a value; undefined if it is not there. Without a trace, so that it gets no second chance. */
+  /**
+   * A value's length and fill byte, or undefined if it is not cached. Does not count as a read, so it gives no second
+   * chance.
+   */
   peek(name: string): string | undefined {
     return this.cells.cached(this.cell(name)) === 0 ? undefined : 'there'
   }
@@ -40,7 +43,7 @@ class Fixture {
     return `${value.length} of ${value[0]}`
   }
 
-  /** The key is gone, and its cell is free for another one. */
+  /** Removes the key and frees its cell for reuse. */
   remove(name: string): void {
     const cell = this.cell(name)
     this.cells.delete(cell, 1, 3)
@@ -103,7 +106,7 @@ describe("the value cache", () => {
     assert.equal(fixture.get('c'), undefined)
     fixture.put('b', 50, 3)
     assert.equal(fixture.get('b'), '50 of 3')
-    // The old values leave with their slab, and take nothing with them.
+    // The old values are evicted with their slab, without affecting others.
     fixture.put('c', 100, 4)
     for (let i = 0; i < 1000; i++) {
       fixture.put(`${i}`, 50, 5)

@@ -10,7 +10,7 @@ function compact(replica: Replica, revision: number): void {
   replica.run({ type: 'compact', revision })
 }
 
-/** Writes a checkpoint, then cleans as long as there is something to do. */
+/** Writes a checkpoint, then cleans until there is nothing left to do. */
 function settle(replica: Replica): void {
   replica.time(replica.machine.clusterTimeMs + 1)
   replica.checkpoint()
@@ -21,7 +21,7 @@ function rows(replica: Replica): string[] {
   return rowsOf(replica.store).map((row) => row.join(', '))
 }
 
-/** A start from the store must give what the running machine has, for these keys at every revision. */
+/** Checks that a restart from the store matches the running machine, for these keys at every revision. */
 async function checkStart(replica: Replica, keys: readonly string[]): Promise<void> {
   const { machine, store } = replica
   const restored = await restore(store)
@@ -53,7 +53,7 @@ describe('cleaning', () => {
       const replica = await Replica.create({}, { ...tuning, rowChanges: 1 })
       replica.put('a', 'old')
       replica.checkpoint()
-      // Log only: a crash goes back to the checkpoint, which has the old value.
+      // This is only in the log. A crash reverts to the checkpoint, which has the old value.
       replica.put('a', 'new')
       compact(replica, 3)
       while (replica.machine.tidy());
@@ -79,7 +79,7 @@ describe('cleaning', () => {
       replica.checkpoint()
       compact(replica, 4)
       while (replica.machine.tidy());
-      // This checkpoint has the compaction, but what goes with it was judged before.
+      // This checkpoint has the compaction, but its cleaning was decided earlier.
       replica.checkpoint()
       assert.equal(rows(replica).length, 3)
       settle(replica)
@@ -131,7 +131,7 @@ describe('cleaning', () => {
   })
 
   describe("keeps a deletion as a guard", () => {
-    /** A key that was deleted, while a row that stays has its older value. The deletion is in a row of its own. */
+    /** A deleted key whose older value is in a surviving row. The deletion is in a separate row. */
     async function deleted(maxTombstones: number): Promise<Replica> {
       const replica = await Replica.create({}, { ...tuning, maxTombstones })
       for (const key of ['gone', 'a', 'b', 'c']) replica.put(key, 'old')
@@ -144,7 +144,7 @@ describe('cleaning', () => {
 
     it('as long as a row has an older value of its key', async () => {
       const replica = await deleted(100)
-      // Now nothing else is needed of the row with the deletion.
+      // Now nothing else in the deletion's row is needed.
       for (const key of ['x', 'y', 'z']) replica.put(key, 'new')
       compact(replica, 12)
       for (let i = 0; i < 3; i++) settle(replica)
@@ -166,7 +166,7 @@ describe('cleaning', () => {
       assert.ok(!rows(replica).some((row) => row.includes('x=old')), 'the row of the deletion was cleaned')
       assert.deepEqual(readAt(replica.machine, ['gone'], 12), [undefined])
       await checkStart(replica, ['gone', 'a', 'x'])
-      // Once nobody can read what was before, the new value guards, and the deletion goes.
+      // Once earlier revisions are unreadable, the new value acts as the guard and the deletion is dropped.
       compact(replica, 13)
       for (const key of ['x', 'y', 'z']) replica.put(key, 'newest')
       for (let i = 0; i < 3; i++) settle(replica)
@@ -211,7 +211,7 @@ describe('cleaning', () => {
       const replica = await Replica.create({}, { ...tuning, rowChanges: 4 })
       for (const key of ['a', 'b', 'c', 'moved']) replica.put(key, 'old')
       for (const key of ['a', 'b', 'c', 'a']) replica.put(key, 'new')
-      // The old value is moved behind the newer ones, as what the key was at the compaction.
+      // The old value, which was current at the compaction, is moved after the newer ones.
       replica.put('moved', 'new')
       for (const key of ['p', 'q', 'r', 's']) replica.put(key, 'new')
       replica.put('moved', 'newest')
@@ -219,7 +219,7 @@ describe('cleaning', () => {
       for (let i = 0; i < 2; i++) settle(replica)
       assert.equal(rows(replica).at(-1), '5 moved=old')
       await checkStart(replica, ['a', 'b', 'c', 'moved', 'p'])
-      // The same after the compaction has passed the newer ones, before the old one is cleaned.
+      // The same holds after the compaction has passed the newer values, before the old one is cleaned.
       for (const [revision, value] of [
         [14, 'new'],
         [15, 'newest'],
@@ -239,7 +239,7 @@ describe('cleaning', () => {
   it("skips rows that extend past the compaction, however little of them is needed", async () => {
     const replica = await Replica.create({}, { rowChanges: 16 })
     for (let i = 2; i <= 41; i++) replica.put(i === 33 ? 'b' : 'a', `${i}`)
-    // 18 to 33 are a row. Only its last two are needed, but changes after the compaction stay in their order.
+    // 18 to 33 are one row. Only its last two are needed, but changes after the compaction stay in order.
     compact(replica, 32)
     for (let i = 0; i < 3; i++) settle(replica)
     const left = rowsOf(replica.store).map((row) => row.map((change) => Number.parseInt(change)))
@@ -270,7 +270,7 @@ describe('cleaning', () => {
       while (machine.tidy());
       if (machine.unwrittenBytes > before) moved++
       assert.equal(await hashOf(store, machine), hash, 'with moves that are not written')
-      // Keys change after they were moved, or instead.
+      // Keys change after being moved, or instead of being moved.
       for (let i = 0; i < 6; i++) replica.put(`key${(round + i) % 23}`, 'later')
       if (round % 3 === 0) compact(replica, machine.revision)
       while (machine.tidy());

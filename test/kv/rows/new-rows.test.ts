@@ -82,7 +82,7 @@ describe('new rows', () => {
       const frozen = rows.freeze()
       const first = revision - 99
       fill()
-      // A checkpoint may be read late: its rows are still what they were.
+      // A checkpoint may be read late, and its rows must be unchanged.
       let count = 0
       for (const [key, row] of frozen) {
         checkSeal(key, row!)
@@ -94,7 +94,7 @@ describe('new rows', () => {
       assert.equal(count, 100)
       rows.thaw()
     }
-    // One megabyte of changes needs four blocks, and there are two of them at a time.
+    // One megabyte of changes needs four blocks, and two megabytes are in memory at a time.
     assert.ok(memory.size <= 12, `${memory.size} blocks for 50 MB`)
   })
 

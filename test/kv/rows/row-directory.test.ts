@@ -38,7 +38,7 @@ describe("the row directory", () => {
         }
         const change = (slot: number, revision: number): void => {
           const { changes } = rows.get(slot)!
-          // In KiB beyond 32 KiB, so that the counted sizes are exact.
+          // Whole KiB above 32 KiB, so that the recorded sizes are exact.
           const bytes = revision % 5 === 0 ? 1024 * (32 + (revision % 5000)) : revision % 30_000
           assert.equal(directory.addChange(slot, revision, bytes), slot * MAX_ROW_CHANGES + changes.length)
           changes.push({ revision, bytes, isNeeded: false, isPresent: false, isGuard: false })

@@ -1,4 +1,4 @@
-/** What each runner does with its fake timers on: writes, kills the leader, and reads what it wrote. */
+/** What each runner does with fake timers on: writes, kills the leader, and reads the data back. */
 module.exports = async function failover(cluster) {
   const client = cluster.client({ timeoutMs: 30_000 })
   await client.put('city', 'London')

@@ -10,7 +10,7 @@ const cluster = await startTestCluster()
 const client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 })
 afterAll(() => client.close().then(() => cluster.stop()))
 
-// Some of these read a key within its second to live, which a stalled machine can miss.
+// Some of these read a key within its one-second TTL, which a stalled machine can miss.
 describe("the Keyv test suite", { retry: 3 }, () => {
   keyvTestSuite(vitest, Keyv, () => new KeyvBalsa(client))
   keyvIteratorTests(vitest, Keyv, () => new KeyvBalsa(client))

@@ -5,7 +5,7 @@ import { command, textOf } from './entries.ts'
 import { EntryKind, type NodeId } from '../../../src/raft/types.ts'
 import type { ModelServer } from './server.ts'
 
-/** What happened in a run, to tell that it was worth running. */
+/** What happened in a run, to show that it exercised something. */
 export interface ChaosCounts {
   steps: number
   committed: number
@@ -17,7 +17,7 @@ export interface ChaosCounts {
   snapshots: number
   compactions: number
   transfers: number
-  /** Changes of members that were committed. */
+  /** Committed membership changes. */
   changes: number
   /** Reads that were served under a lease. */
   leased: number
@@ -32,31 +32,31 @@ export interface ChaosOptions {
   readonly size: number
   /** Empty servers that may join. Without any, the members never change. */
   readonly spares?: number
-  /** Clients also read under the lease of each leader. */
+  /** Whether clients also issue lease reads to each leader. */
   readonly leases?: boolean
 }
 
 /**
- * A cluster to which random things happen, all from one seed: messages are delivered, lost, repeated and
- * reordered, servers tick, sleep, crash and restart, disks are slow and lose what was not persisted, clients
- * write and read, leaders hand over. Every invariant is checked after every step.
+ * A cluster subjected to random events from a single seed. Messages are delivered, lost, duplicated and reordered;
+ * servers tick, sleep, crash and restart; disks are slow and lose unpersisted writes; clients write and read; leaders
+ * transfer leadership. Every invariant is checked after every step.
  */
 export class Chaos {
   readonly cluster: Cluster
   readonly counts: ChaosCounts
   readonly #random: Random
-  /** Transfers of leadership have dice of their own: without them, a seed is the run that it was. */
+  /** Leadership transfers use a separate RNG, so that they do not shift a seed's other random choices. */
   readonly #transferDice: Random
-  /** Commands that clients wait for: where they were proposed. */
+  /** Pending commands, and the server at which each was proposed. */
   readonly #waiting = new Map<string, NodeId>()
   #nextId = 1
-  /** Snapshots on their way. */
+  /** Snapshots in flight. */
   readonly #transfers: Transfer[] = []
-  /** A server that does nothing for now and hears nothing, then goes on with what it believed before. */
+  /** A paused server. It does and receives nothing, then resumes with its old state. */
   #asleep: NodeId | undefined
-  /** How often the oldest message comes first, in percent. */
+  /** How often the oldest message is delivered first, in percent. */
   readonly #inOrder: number
-  /** How often time passes, compared with the rest, in thousandths above the least. */
+  /** How often time advances relative to other actions, in thousandths above the minimum. */
   readonly #haste: number
 
   /** How often the members change, in thousandths. */
@@ -89,7 +89,7 @@ export class Chaos {
     this.#inOrder = 30 + this.#random.below(70)
     this.#haste = this.#random.below(60)
     const small = { electionTicks: 4, maxAppendBytes: 120, maxInFlightBytes: 300, maxInFlightEntries: 6 }
-    // The first of the ticks for which a server promises something may come at once, so it does not count.
+    // The first tick of a server's promise may come immediately, so it does not count.
     const longer = { electionTicks: 10, leaseMs: 9, firstElectionTicks: 1 }
     this.cluster = new Cluster({
       size,
@@ -117,13 +117,13 @@ export class Chaos {
     }
   }
 
-  /** Lets `steps` random things happen. */
+  /** Performs `steps` random actions. */
   run(steps: number): void {
     for (let i = 0; i < steps; i++) this.#act()
     this.#count()
   }
 
-  /** Ends all trouble, and lets time pass until everything has come to rest. */
+  /** Ends all faults, and advances time until the cluster has settled. */
   recover(): void {
     this.cluster.heal()
     this.#asleep = undefined
@@ -177,8 +177,8 @@ export class Chaos {
   }
 
   /**
-   * With leases, time passes for all servers at once, and each ticks at most once meanwhile. So a promise lasts for at least
-   * as many units of time as it has ticks, but for the first.
+   * With leases, time advances for all servers together, and each ticks at most once per unit. A promise therefore
+   * lasts at least as many time units as it has ticks, minus one.
    */
   #tick(server: ModelServer): void {
     if (this.#leaseDice === undefined) return server.tick()
@@ -214,13 +214,13 @@ export class Chaos {
     if (!this.cluster.isCut(message.from, message.to)) server.give({ type: 'message', message })
   }
 
-  /** Any server says how far it has applied its log, as with the response to a forwarded write. */
+  /** A random server reports its applied index, as in the response to a forwarded write. */
   #tellApplied(server: ModelServer): void {
     const other = this.#anyServer()
     if (other.up) server.give({ type: 'committed', term: other.view.term, index: other.machineIndex })
   }
 
-  /** And cuts the log, mostly all of it that may go. */
+  /** Also trims the log, usually as far as allowed. */
   #checkpoint(server: ModelServer): void {
     if (this.#chance(80)) server.checkpoint()
     const { firstIndex } = server.view
@@ -230,7 +230,7 @@ export class Chaos {
     if (server.view.firstIndex > firstIndex) this.counts.compactions++
   }
 
-  /** Takes one out of a leader's hands, or brings one that was taken before: late, again, or to be lost. */
+  /** Takes a snapshot from a leader, or handles one taken earlier: delivers it late, duplicates it or loses it. */
   #bringSnapshot(server: ModelServer): void {
     const taken = server.takeSnapshot()
     if (taken !== undefined) this.#transfers.push(taken)
@@ -253,7 +253,7 @@ export class Chaos {
     this.cluster.hand(message)
   }
 
-  /** A message breaks off: pieces of it came. */
+  /** Loses a message partway, after some of its chunks have arrived. */
   #lose(): void {
     const at = this.#anyMessage()
     const message = this.cluster.pool[at]
@@ -263,20 +263,20 @@ export class Chaos {
     this.#removeAt(at)
   }
 
-  /** For long enough that the others miss it; a leader more often than chance would. */
+  /** Pauses a server long enough for the others to notice. Leaders are picked disproportionately often. */
   #sleepOrWake(): void {
     const dice = this.#random.below(1500)
     if (this.#asleep !== undefined) {
       if (dice >= 3) return
       const woken = this.cluster.server(this.#asleep)
       this.#asleep = undefined
-      this.#readAt(woken) // what a client asked meanwhile
+      this.#readAt(woken) // a client request that arrived during the pause
     } else if (dice === 0) {
       this.#asleep = (this.#chance(70) ? this.#anyLeader() : undefined)?.id ?? this.#anyServer().id
     }
   }
 
-  /** Where in the network the next message stands to which something happens. */
+  /** The position in the network of the next message to act on. */
   #anyMessage(): number {
     const { pool } = this.cluster
     let at = this.#chance(this.#inOrder) ? 0 : this.#random.below(pool.length)
@@ -309,7 +309,7 @@ export class Chaos {
     leader.propose(command(text))
   }
 
-  /** Asks a leader for one to three changes at once. It refuses those that make no sense, or come too early. */
+  /** Asks a leader for one to three simultaneous changes. It refuses invalid or premature ones. */
   #changeMembers(): void {
     const changes = Array.from({ length: 1 + this.#random.below(3) }, (): MemberChange => {
       const type = (['voter', 'voter', 'learner', 'remove'] as const)[this.#random.below(4)]!
@@ -318,7 +318,7 @@ export class Chaos {
     this.#anyLeader()?.step({ type: 'reconfigure', changes })
   }
 
-  /** At a leader (of several, any), or at any server. */
+  /** Reads at a random leader, or at any server. */
   #read(): void {
     const server = this.#chance(50) ? this.#anyLeader() : this.#anyServer()
     if (server !== undefined && server.id !== this.#asleep) this.#readAt(server)
@@ -328,14 +328,14 @@ export class Chaos {
     if (server.up) server.step({ type: 'readIndex', id: this.#nextId++ })
   }
 
-  /** At all that believe to lead. A server that wakes up may be asked before it hears anything. */
+  /** Reads at every server that believes it is the leader. A resuming server may get a read before any message. */
   #readUnderLease(): void {
     for (const leader of this.cluster.leaders) {
       if (leader.id !== this.#asleep) leader.step({ type: 'readIndex', id: this.#nextId++, now: this.#now })
     }
   }
 
-  /** To one of the others, or to whichever is ready first. */
+  /** Transfers to one of the others, or to whichever is ready first. */
   #transferLeadership(): void {
     const leader = this.cluster.leaders.find(({ id }) => id !== this.#asleep)
     if (leader === undefined) return
@@ -360,7 +360,7 @@ export class Chaos {
     if (other !== undefined) this.#breakLink(id, other)
   }
 
-  /** What is under way on it may come all the same: on the one that takes its place. */
+  /** Messages in flight on the link may still arrive, over its replacement. */
   #breakLink(a: NodeId, b: NodeId): void {
     for (const [id, peer] of [
       [a, b],
@@ -382,7 +382,7 @@ export class Chaos {
     return this.cluster.server(`n${1 + this.#random.below(this.cluster.servers.size)}`)
   }
 
-  /** Undefined: it is alone. */
+  /** Undefined if there is no other server. */
   #anyOther(id: NodeId): NodeId | undefined {
     const others = this.cluster.ids.filter((other) => other !== id)
     return others[this.#random.below(others.length)]

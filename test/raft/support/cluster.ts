@@ -9,7 +9,7 @@ import type { Output } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { NodeId, Term } from '../../../src/raft/types.ts'
 
-/** Options that suit tests: an election time-out of 10 ticks, a heartbeat every tick. */
+/** Options for tests: an election timeout of 10 ticks, and a heartbeat every tick. */
 export function raftOptions(
   id: NodeId,
   voters: readonly NodeId[],
@@ -45,14 +45,14 @@ export interface ClusterOptions {
   readonly size?: number
   readonly raft?: Partial<RaftOptions>
   readonly found?: Readonly<Record<NodeId, Found>>
-  /** Told of everything, before the invariants are checked. */
+  /** Notified of everything, before the invariants are checked. */
   readonly observer?: Partial<ServerObserver>
 }
 
-/** A snapshot on its way, and for what request. */
+/** A snapshot in flight, and the request it is for. */
 export type Transfer = NonNullable<ReturnType<ModelServer['takeSnapshot']>>
 
-/** Which messages: of a type, from one server, to another. What is absent does not matter. */
+/** Selects messages by type, sender and recipient. Omitted fields match anything. */
 export interface Which {
   readonly type?: Message['type']
   readonly from?: NodeId
@@ -103,7 +103,7 @@ export class Cluster {
     }
   }
 
-  /** Starts an empty server that knows nobody: it waits until a leader adds it. */
+  /** Starts an empty server with no peers, which waits until a leader adds it. */
   join(id: NodeId): ModelServer {
     const seed = (this.#raft?.seed ?? 1) * 1000 + this.#servers.size
     return this.#start(new ModelServer({ ...raftOptions(id, [], this.#raft), seed }, this.#observed))
@@ -125,7 +125,7 @@ export class Cluster {
     return server
   }
 
-  /** The servers that run and lead, of the highest term first. */
+  /** The running leaders, highest term first. */
   get leaders(): ModelServer[] {
     const leaders = [...this.servers.values()].filter((server) => server.up && server.view.role === 'leader')
     return leaders.sort((a, b) => b.view.term - a.view.term)
@@ -133,14 +133,14 @@ export class Cluster {
 
   // ---- messages ----
 
-  /** Delivers the messages that wait now (those of `which`), in order; what they give rise to waits. */
+  /** Delivers the currently queued messages that match `filter`, in order. Messages sent in response stay queued. */
   deliver(which: Which = {}): Message[] {
     const messages = this.take(which)
     for (const message of messages) this.hand(message)
     return messages
   }
 
-  /** Delivers until no message waits. */
+  /** Delivers until no message is queued. */
   run(which: Which = {}): void {
     for (let rounds = 0; this.deliver(which).length > 0; rounds++) {
       if (rounds > 1000) throw new Error('the messages never end')
@@ -148,8 +148,8 @@ export class Cluster {
   }
 
   /**
-   * Pieces of the messages that wait arrive, none of them whole: each receiver learns that its sender lives, and says the
-   * same of itself.
+   * Delivers partial chunks of the queued messages. Each receiver learns that the sender is alive, and reports the
+   * same about itself.
    */
   arrive(which: Which = {}): void {
     for (const { from, to } of this.pool.filter((message) => matches(message, which))) {
@@ -158,7 +158,7 @@ export class Cluster {
     }
   }
 
-  /** Brings every follower the snapshot that its leader wants it to have. False: none waits. */
+  /** Delivers every snapshot that a leader has requested for a follower. Returns false if there is none. */
   bringSnapshots(): boolean {
     let brought = false
     for (const server of this.servers.values()) {
@@ -170,7 +170,7 @@ export class Cluster {
     return brought
   }
 
-  /** Brings a follower one snapshot, and tells the leader so. */
+  /** Delivers one snapshot to a follower, and notifies the leader. */
   bring(sender: ModelServer, { request, snapshot }: Transfer): void {
     const receiver = this.server(request.to)
     const arrives = receiver.up && !this.isCut(sender.id, receiver.id)
@@ -179,14 +179,14 @@ export class Cluster {
     sender.step({ type: 'snapshotSent', request, position: arrives ? snapshot.position : undefined })
   }
 
-  /** Takes messages out of the network: dropped, unless the test hands them over later. */
+  /** Removes messages from the network. They are dropped unless the test delivers them later. */
   take(which: Which = {}): Message[] {
     const taken = this.pool.filter((message) => matches(message, which))
     this.pool = this.pool.filter((message) => !taken.includes(message))
     return taken
   }
 
-  /** Delivers one message, which need not wait in the network: a duplicate, a late one, one made by hand. */
+  /** Delivers one message, which need not be queued: a duplicate, a late one or a handcrafted one. */
   hand(message: Message): Output | undefined {
     const server = this.server(message.to)
     return server.up && !this.isCut(message.from, message.to) ? server.receive(message) : undefined
@@ -230,14 +230,14 @@ export class Cluster {
   }
 
   /**
-   * Makes a server the leader: the other followers' leader counts as silent, it campaigns, all messages run.
-   * A leader that still runs and is connected must be stopped first.
+   * Makes a server the leader: expires the other followers' leader contact, campaigns, and delivers all messages. Any
+   * running, connected leader must be stopped first.
    */
   elect(id: NodeId): ModelServer {
     for (const other of this.servers.values()) {
       if (other.id === id || !other.up || other.view.leader === undefined) continue
       if (other.view.role === 'follower') other.tick(other.options.electionTicks)
-      this.take({ from: other.id }) // it may have begun to campaign itself
+      this.take({ from: other.id }) // it may have started its own campaign
     }
     this.timeout(id)
     this.run()
@@ -246,7 +246,7 @@ export class Cluster {
     return server
   }
 
-  /** Ticks all servers that run, delivering everything after each tick. */
+  /** Ticks all running servers, delivering everything after each tick. */
   pass(ticks: number): void {
     for (let i = 0; i < ticks; i++) {
       for (const server of this.servers.values()) if (server.up) server.tick()
@@ -255,7 +255,7 @@ export class Cluster {
     }
   }
 
-  /** Proposes a command and lets the messages run, and a heartbeat after them, so that all servers apply it. */
+  /** Proposes a command and delivers its messages, followed by a heartbeat, so that all servers apply it. */
   write(id: NodeId, text: string): void {
     this.server(id).propose(command(text))
     this.run()
@@ -263,7 +263,7 @@ export class Cluster {
     this.run()
   }
 
-  /** Whether messages between these two get lost. */
+  /** Whether messages between these two servers are dropped. */
   isCut(a: NodeId, b: NodeId): boolean {
     return this.#cuts.has(`${a}-${b}`)
   }

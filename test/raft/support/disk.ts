@@ -12,35 +12,35 @@ import type { IndexedConfiguration } from '../../../src/raft/configuration.ts'
 import type { InitialState } from '../../../src/raft/state.ts'
 import type { Write } from '../../../src/raft/boundary.ts'
 
-/** The state machine at rest, and the entry up to which it had applied. */
+/** The persisted state machine, and its last applied entry. */
 export interface Checkpoint {
   readonly applied: LogIndex
   readonly values: ReadonlyMap<string, string>
 }
 
-/** A leader's checkpoint on its way to a follower. */
+/** A leader's checkpoint in transit to a follower. */
 export interface ModelSnapshot {
   readonly from: NodeId
   readonly term: Term
   readonly position: LogPosition
   readonly checkpoint: Checkpoint
-  /** What the state came from, so that the model knows the whole of every log, also where a node does not. */
+  /** The entries behind the state, so that the model knows every full log even when a node does not. */
   readonly entries: readonly LogEntry[]
 }
 
-/** What a server of the model has on disk: it survives a crash, and nothing else does. */
+/** A model server's disk: the only state that survives a crash. */
 export class Disk {
   hardState: HardState = { currentTerm: 0, votedFor: undefined }
-  /** The whole log, with what was cut: of that, a node that starts here sees nothing. */
+  /** The whole log, including trimmed entries, which a starting node does not see. */
   entries: LogEntry[] = []
-  /** Where the log begins for the node. */
+  /** Where the log starts for the node. */
   boundary: LogPosition = LOG_START
-  /** The state machine as it was checkpointed last. */
+  /** The state machine as of the last checkpoint. */
   checkpoint: Checkpoint = { applied: 0, values: new Map() }
-  /** Snapshots that were received and do not count (yet), by their directory. */
+  /** Received snapshots that have not taken effect, by directory. */
   readonly received = new Map<string, ModelSnapshot>()
 
-  /** Makes a write durable: its entries replace whatever stands from the first one's index on. */
+  /** Makes a write durable. Its entries replace everything from the first one's index on. */
   store(write: Write): void {
     if (write.hardState !== undefined) this.hardState = write.hardState
     if (write.reset !== undefined) {
@@ -79,7 +79,7 @@ export class Disk {
         termStarts,
         tail: held.slice(held.length - kept),
         tailPrevious: this.positionAt(this.entries.length - kept),
-        // The state machine knows the configuration, where the log was cut.
+        // The state machine knows the configuration at the trim point.
         configurations: configurationsIn(this.entries),
       },
       applied: this.checkpoint.applied,

@@ -15,7 +15,7 @@ export function command(text: string): Proposal {
   return { kind: EntryKind.Command, data: Buffer.from(text) }
 }
 
-/** What an entry says, for people. */
+/** An entry as human-readable text. */
 export function textOf(entry: Pick<LogEntry, 'kind' | 'data'>): string {
   if (entry.kind === EntryKind.NoOp) return 'no-op'
   if (entry.kind === EntryKind.Configuration)
@@ -23,7 +23,9 @@ export function textOf(entry: Pick<LogEntry, 'kind' | 'data'>): string {
   return Buffer.from(entry.data).toString()
 }
 
-/** The members in a few words. In a joint configuration, the new voters come first, `and` the outgoing ones after them. */
+/**
+ * A short description of the members. A joint configuration lists the new voters, then `and`, then the outgoing ones.
+ */
 export function describeConfiguration(configuration: Configuration): string {
   const { voters, outgoing, learners, learnersNext } = configuration
   const groups = { voters, and: outgoing, learners, next: learnersNext }
@@ -32,8 +34,8 @@ export function describeConfiguration(configuration: Configuration): string {
 }
 
 /**
- * Entries of the given terms after `previous`. The same terms after the same entries make the same entries, so
- * that logs written down as terms (as in Figure 3.6) agree just where their terms do.
+ * Entries with the given terms after `previous`. The result is deterministic, so logs written as lists of terms (as
+ * in Figure 3.6) agree exactly where their terms do.
  */
 export function entriesOfTerms(terms: readonly Term[], previous: LogPosition = LOG_START): LogEntry[] {
   const entries: LogEntry[] = []

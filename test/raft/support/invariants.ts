@@ -15,11 +15,11 @@ interface Seen {
 }
 
 /**
- * The guarantees of Figure 3.2 and what they stand on, checked after every step over all servers at once. It
- * believes no server: what is committed it works out from what is on the disks.
+ * The guarantees of Figure 3.2 and their preconditions, checked across all servers after every step. It trusts no
+ * server, and derives what is committed from the disks.
  */
 export class Invariants {
-  /** Steps that were checked. */
+  /** The number of steps checked. */
   steps = 0
   readonly #servers: ReadonlyMap<NodeId, ModelServer>
   readonly #leaders = new Map<Term, NodeId>()
@@ -27,13 +27,13 @@ export class Invariants {
   readonly #checksums = new Map<string, number>()
   /** The committed log, as far as any server knows it. */
   readonly #committed: LogEntry[] = []
-  /** In which term each entry of it was committed. */
+  /** The term in which each entry was committed. */
   readonly #committedIn: Term[] = []
   readonly #votes = new Map<string, NodeId>()
   readonly #seen = new Map<NodeId, Seen>()
-  /** Reads under way, with the index that each of them must see. */
+  /** Pending reads, with the index that each must see. */
   readonly #reads = new Map<string, LogIndex>()
-  /** The last index whose effect somebody outside has seen. */
+  /** The last index whose effect a client has observed. */
   #observed: LogIndex = 0
 
   constructor(servers: ReadonlyMap<NodeId, ModelServer>) {
@@ -44,7 +44,7 @@ export class Invariants {
     return this.#committed
   }
 
-  /** A server starts: what it knew in memory is gone, its disk is not. */
+  /** A server starts, having lost its memory but not its disk. */
   started(server: ModelServer): void {
     this.#seen.delete(server.id)
     for (const key of this.#reads.keys()) if (key.startsWith(`${server.id}:`)) this.#reads.delete(key)
@@ -83,7 +83,7 @@ export class Invariants {
     this.#checkReads(server, input, output)
   }
 
-  /** What a snapshot brought is what everybody committed. */
+  /** Checks that an installed snapshot matches the committed log. */
   installed(server: ModelServer): void {
     const { id, machineIndex, disk } = server
     const known = this.#committed[machineIndex - 1]
@@ -97,7 +97,7 @@ export class Invariants {
     assert.deepEqual(server.values, values, `${id} installs another state than that of entry ${machineIndex}`)
   }
 
-  /** A client saw the answer to the write at `index`. */
+  /** A client saw the response to the write at `index`. */
   acknowledged(index: LogIndex): void {
     this.#observed = Math.max(this.#observed, index)
   }
@@ -132,7 +132,7 @@ export class Invariants {
     }
   }
 
-  /** Log matching: an entry of an index and term is the same everywhere, and so is all before it. */
+  /** Log matching: entries with the same index and term are identical everywhere, as are all earlier entries. */
   #checkMatching(server: ModelServer, { index, term, checksum }: LogEntry): void {
     const key = `${index}:${term}`
     const known = this.#checksums.get(key) ?? checksum
@@ -153,7 +153,7 @@ export class Invariants {
       this.#leaders.set(view.term, id)
       this.#checkElected(server)
       for (const entry of this.#committed) {
-        // Who wins an old election late leads in vain, and need not hold what later terms committed.
+        // A late winner of an old election cannot commit anything, and need not hold what later terms committed.
         if (this.#committedIn[entry.index - 1]! >= view.term) continue
         const own = log[entry.index - 1]
         assert.equal(own?.checksum, entry.checksum, `leader completeness: ${id} lacks entry ${entry.index}`)
@@ -167,8 +167,8 @@ export class Invariants {
   }
 
   /**
-   * The newest configuration that anybody knows to be committed and the one of the newest leader: a majority of the one
-   * has a node in common with each majority of the other (§4.1).
+   * Checks that every majority of the newest known committed configuration overlaps every majority of the newest
+   * leader's configuration (§4.1).
    */
   #checkOverlap({ id, view, log }: ModelServer, written: readonly LogEntry[]): void {
     // A leader writes a no-op when it is elected.
@@ -183,7 +183,7 @@ export class Invariants {
     )
   }
 
-  /** A majority has voted for it in this term, and each voter's disk says so (§3.4). */
+  /** Checks that a majority voted for it in this term, according to each voter's disk (§3.4). */
   #checkElected(leader: ModelServer): void {
     const { id, log } = leader
     const { term } = leader.view
@@ -199,7 +199,7 @@ export class Invariants {
     )
   }
 
-  /** What a leader commits is of its own term, and with it all before (§3.6.2, Figure 3.7). */
+  /** A leader directly commits only entries from its own term, and earlier entries with them (§3.6.2, Figure 3.7). */
   #checkCounted({ id, view, log }: ModelServer, from: LogIndex): void {
     if (view.role !== 'leader' || view.commitIndex === from) return
     const { term } = log[view.commitIndex - 1]!
@@ -210,7 +210,7 @@ export class Invariants {
     )
   }
 
-  /** What a server takes for committed is on a majority of disks, for good, and the same everywhere. */
+  /** Entries that a server considers committed are permanently on a majority of disks, and identical everywhere. */
   #checkCommitted(server: ModelServer, from: LogIndex, written: number): void {
     const { id, view, log } = server
     for (let index = from + 1; index <= view.commitIndex; index++) {
@@ -223,7 +223,7 @@ export class Invariants {
       const all = [...this.#servers.values()]
       const holds = (holder: NodeId): boolean =>
         this.#servers.get(holder)!.disk.entries[index - 1]?.checksum === entry.checksum
-      // What it appended in this very step came after the commit.
+      // Entries appended in this step came after the commit.
       const configuration = this.#configurationOf(log.slice(0, log.length - written))
       assert.ok(canDecide(configuration, holds), `${id} committed ${index}, which no majority holds`)
       for (const other of all) {
@@ -254,8 +254,8 @@ export class Invariants {
   }
 
   /**
-   * A read sees everything that anybody had seen when it began (linearizability). While a lease holds, nobody else has been
-   * elected (§6.4.1).
+   * A read sees everything that anyone had observed when it started (linearizability). While a lease is valid, no
+   * other leader has been elected (§6.4.1).
    */
   #checkReads(server: ModelServer, input: Input, output: Output): void {
     for (const id of output.refusedReads) this.#endRead(server, id)
@@ -280,7 +280,7 @@ export class Invariants {
     return needed!
   }
 
-  /** The configuration at the end of a log; before the first entry of one, that of the founders. */
+  /** The configuration at the end of a log, or the founders' if the log has no configuration entry. */
   #configurationOf(log: readonly LogEntry[]): Configuration {
     const last = log.findLast(({ kind }) => kind === EntryKind.Configuration)
     if (last !== undefined) return configurationCodec.decode(last.data)

@@ -16,7 +16,7 @@ export interface LoneOptions extends Found {
   readonly tail?: number
 }
 
-/** One server, n1 unless told, that talks to nobody but the test: for rules of a single server. */
+/** A single server, n1 by default, that talks only to the test. Used to test single-server rules. */
 export class Lone {
   readonly server: ModelServer
   #sent: Message[] = []
@@ -33,19 +33,19 @@ export class Lone {
     return this.server.view
   }
 
-  /** The terms of the entries of its log. */
+  /** The terms of its log entries. */
   get terms(): Term[] {
     return this.server.log.map(({ term }) => term)
   }
 
-  /** What it has sent since this was asked last. */
+  /** The messages sent since the last call. */
   sent(): Message[] {
     const sent = this.#sent
     this.#sent = []
     return sent
   }
 
-  /** Hands it messages. Returns what it sent since this was asked last. */
+  /** Delivers messages to it. Returns the messages sent since they were last collected. */
   receive(...messages: Message[]): Message[] {
     for (const message of messages) this.server.receive(message)
     return this.sent()
@@ -56,7 +56,7 @@ export class Lone {
     return this.sent()
   }
 
-  /** Ticks until it campaigns. Returns how many that took. */
+  /** Ticks until it campaigns. Returns the number of ticks. */
   ticksToCampaign(): number {
     for (let ticks = 1; ticks <= 2 * this.server.options.electionTicks; ticks++) {
       this.tick()
@@ -65,7 +65,7 @@ export class Lone {
     return assert.fail('it does not campaign')
   }
 
-  /** Ticks until it asks for pre-votes. Returns what it sent then. */
+  /** Ticks until it requests pre-votes. Returns the messages sent. */
   timeout(): Message[] {
     for (let i = 0; i < 2 * this.server.options.electionTicks; i++) {
       const sent = this.tick()
@@ -74,7 +74,7 @@ export class Lone {
     return assert.fail('it does not campaign')
   }
 
-  /** Times out and gets its pre-votes: a candidate of the next term. Returns what it sent then. */
+  /** Times out and wins the pre-vote, becoming a candidate in the next term. Returns the messages sent. */
   campaign(): Message[] {
     this.timeout()
     const term = this.view.term + 1
@@ -86,7 +86,7 @@ export class Lone {
     return sent
   }
 
-  /** Campaigns and gets the votes. Returns what it sent as the leader. */
+  /** Campaigns and wins. Returns the messages sent as leader. */
   lead(): Message[] {
     this.campaign()
     const { term } = this.view

@@ -12,7 +12,7 @@ import type {
   TimeoutNow,
 } from '../../../src/raft/messages.ts'
 
-/** Messages made by hand, from n2 to n1 unless told. `after` is the entry before the first one that is sent. */
+/** Handcrafted messages, from n2 to n1 by default. `after` is the entry before the first one sent. */
 export function append(fields: Partial<AppendEntries> & { after?: LogPosition } = {}): AppendEntries {
   const { after = LOG_START, ...rest } = fields
   const { index: prevLogIndex, term: prevLogTerm, checksum: prevChecksum } = after

@@ -5,7 +5,7 @@ import type { Message } from '../../../src/raft/messages.ts'
 import type { LogEntry } from '../../../src/raft/types.ts'
 import type { ModelServer, ServerObserver } from './server.ts'
 
-/** A message in a few words. `3/1` is the entry, or position, of index 3 and term 1. */
+/** A short description of a message. `3/1` is the entry or position with index 3 and term 1. */
 export function describeMessage(message: Message): string {
   const what = `${message.type} term ${message.term}`
   switch (message.type) {
@@ -37,7 +37,7 @@ export function describeMessage(message: Message): string {
   }
 }
 
-/** The rest of a context only tells the runs of a server apart. */
+/** The rest of a context only distinguishes a server's runs. */
 function requestNumber(context: number): number {
   return context % 2 ** 20
 }
@@ -56,7 +56,7 @@ function describeWrite({ hardState, entries }: Write): string {
   return parts.join(', ')
 }
 
-/** How a server stands, in a line. */
+/** A one-line summary of a server's state. */
 export function describeServer(server: ModelServer): string {
   if (!server.up) return `${server.id} is down`
   const { role, term, leader, commitIndex, lastApplied, persistedIndex, configurations, followers } =
@@ -77,14 +77,14 @@ export function describeServer(server: ModelServer): string {
   ].join('; ')
 }
 
-/** Says in lines, one after the other, what every server does. */
+/** Describes what every server does, line by line. */
 export class Narrator implements ServerObserver {
   #lines: string[] = []
   readonly #commits = new Map<string, number>()
   /** The index of the last configuration of each server. */
   readonly #configurations = new Map<string, number>()
 
-  /** What has been said since this was asked last. */
+  /** The lines recorded since the last call. */
   take(): string[] {
     const lines = this.#lines
     this.#lines = []
@@ -95,7 +95,7 @@ export class Narrator implements ServerObserver {
     this.#lines.push(line)
   }
 
-  /** A server starts again, from its disk. */
+  /** A server restarts from its disk. */
   started(server: ModelServer): void {
     this.#commits.set(server.id, server.view.commitIndex)
     this.say(describeServer(server))

@@ -8,15 +8,15 @@ export interface RecordedCase {
   readonly output: string
 }
 
-/** Cases that others have recorded (etcd's testdata). The README beside the data describes their format. */
+/** Third-party test cases (etcd's testdata). The README next to the data describes their format. */
 export interface RecordedCases {
-  /** The reason to skip them; false if they are here. */
+  /** The reason to skip them, or false if they are available. */
   readonly skip: string | false
-  /** The cases of each file, by its name. */
+  /** The cases in each file, by file name. */
   readonly files: ReadonlyMap<string, readonly RecordedCase[]>
 }
 
-/** Reads the files of a folder of recorded cases. */
+/** Reads a directory of recorded cases. */
 export function recordedCases(name: string): RecordedCases {
   const folder = join(SHARED, 'data', name)
   if (!existsSync(folder)) {

@@ -23,23 +23,23 @@ const MESSAGE_TYPES: Readonly<Record<Message['type'], true>> = {
   readIndexReply: true,
 }
 
-/** A line of a script that does something. */
+/** A command line in a script. */
 export interface ScriptCommand {
   readonly text: string
-  /** Which line it is, from 1. */
+  /** The 1-based line number. */
   readonly line: number
-  /** It sets the scene: nothing is said of what it brings about. */
+  /** True for a setup command, whose effects are not narrated. */
   readonly silent: boolean
-  /** The block of comments that stands last before it. */
+  /** The closest preceding comment block. */
   readonly comment: string
 }
 
-/** A script, or one of its commands, makes no sense. */
+/** A script or one of its commands is invalid. */
 export class ScriptError extends Error {
   override readonly name = 'ScriptError'
 }
 
-/** The commands of a script with the comments that explain them. Throws ScriptError for a line of no known form. */
+/** Parses a script's commands and their comments. Throws ScriptError for an unrecognized line. */
 export function readScript(text: string): ScriptCommand[] {
   const commands: ScriptCommand[] = []
   let comment: string[] = []
@@ -62,7 +62,7 @@ export function readScript(text: string): ScriptCommand[] {
   return commands
 }
 
-/** A whole number of at least `least`. Throws ScriptError for anything else. */
+/** Parses an integer of at least `min`. Throws ScriptError for anything else. */
 export function parseNumber(word: string | undefined, what: string, least = 0): number {
   const number = word === undefined || word === '' ? NaN : Number(word)
   if (!Number.isSafeInteger(number) || number < least) {
@@ -71,7 +71,7 @@ export function parseNumber(word: string | undefined, what: string, least = 0): 
   return number
 }
 
-/** What a client asks for. Throws ScriptError for what the model's state machine does not know. */
+/** Parses a client command. Throws ScriptError if the model's state machine does not support it. */
 export function parseCommand(words: readonly string[]): string {
   const [verb, , value] = words
   const known =
@@ -113,7 +113,7 @@ export function parseFound(words: readonly string[]): Found {
   return at === -1 ? { log } : { log, term: parseNumber(words[at + 1], 'the term') }
 }
 
-/** `FROM->TO` and a type of message, each of which may be missing. */
+/** Parses `FROM->TO` and a message type, both optional. */
 export function parseWhich(words: readonly string[]): Which {
   const which: { -readonly [K in keyof Which]: Which[K] } = {}
   for (const word of words) {

@@ -14,7 +14,7 @@ import type { Message } from '../../../src/raft/messages.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { ModelServer } from './server.ts'
 
-/** The commands of a script, for people who write one. */
+/** The command reference for script authors. */
 export const COMMANDS = `
 found ID [TERM …] [term T]   what ID finds on disk: a log, as terms; before \`cluster\`
 cluster N [OPTION=NUMBER …]  starts n1 to nN; options are those of the core
@@ -40,8 +40,8 @@ WHICH: FROM->TO (either may be left out), and a type of message
 `
 
 /**
- * A small cluster driven by lines of text. `execute` takes one line and says what every server did: a golden
- * test runs a file of them, an interactive explorer one at a time.
+ * A small cluster driven by lines of text. `execute` runs one line and reports what every server did. A golden test
+ * runs a whole file; the interactive explorer runs one line at a time.
  */
 export class Script {
   readonly #found: Record<NodeId, Found> = {}
@@ -57,7 +57,7 @@ export class Script {
     return this.#cluster
   }
 
-  /** Executes one command. Returns what happened, in lines. Throws ScriptError for one that makes no sense. */
+  /** Executes one command, and returns lines describing what happened. Throws ScriptError for an invalid command. */
   execute(line: string): string[] {
     const [verb = '', ...words] = line.trim().split(/\s+/)
     this.#execute(verb, words)
@@ -160,9 +160,8 @@ export class Script {
 }
 
 /**
- * Runs a script in which lines that begin with `>` are commands and indented lines what they brought about.
- * Returns it with what they bring about now; all other lines stay as they are. Of a command after `>>` nothing
- * is said: it sets the scene.
+ * Runs a script in which lines starting with `>` are commands and indented lines are their output. Returns the script
+ * with the output regenerated and all other lines unchanged. Commands after `>>` are setup and produce no output.
  */
 export function rerun(text: string): string {
   const script = new Script()

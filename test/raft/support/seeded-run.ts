@@ -5,8 +5,8 @@ import { Chaos, type ChaosCounts, type ChaosOptions } from './chaos.ts'
 const ACTIONS = 6000
 
 /**
- * One random run: trouble with every invariant checked after every step, then rest, in which one server must lead and all
- * members must hold what it holds. Throws where anything of that does not hold.
+ * One random run: faults with every invariant checked after every step, then recovery, after which there must be one
+ * leader and all members must match it. Throws on any violation.
  */
 export function runSeed(seed: number, options: ChaosOptions): ChaosCounts {
   const chaos = new Chaos(seed, options)

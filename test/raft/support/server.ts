@@ -13,39 +13,39 @@ import type { RaftOptions } from '../../../src/raft/state.ts'
 import type { Fetch, Input, Output, SnapshotRequest, Write } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 
-/** Who wants to know what a server does. */
+/** Observes what a server does. */
 export interface ServerObserver {
-  /** A message leaves the server. */
+  /** The server sent a message. */
   send(message: Message): void
-  /** The core was given an input. Its output may come only after further ones. */
+  /** The core received an input. Its output may come only after further inputs. */
   accepted?(server: ModelServer, input: Input): void
-  /** The server took a step, whose last input this is; `server` shows how it stands after it. */
+  /** The server took a step that ended with this input. `server` has the resulting state. */
   stepped?(server: ModelServer, input: Input, output: Output): void
   persisted?(server: ModelServer, writes: readonly Write[]): void
   /** The state machine was replaced by a snapshot's. */
   installed?(server: ModelServer): void
-  /** The state machine took this entry. */
+  /** The state machine applied this entry. */
   applied?(server: ModelServer, entry: LogEntry): void
 }
 
 /**
- * A server of the model: a RaftNode with a driver whose every delay is under the test's control. What is
- * `auto` happens by itself after each step; what is not waits to be called.
+ * A model server: a RaftNode with a driver whose delays are all controlled by the test. Actions enabled in `auto` run
+ * after each step; the others must be called explicitly.
  */
 export class ModelServer {
   readonly id: NodeId
   readonly options: RaftOptions
   readonly disk = new Disk()
   readonly auto = { persist: true, apply: true, fetch: true }
-  /** The log as the node believes it to be: what is on disk with all writes on their way. */
+  /** The log as the node sees it: the disk contents plus all pending writes. */
   log: LogEntry[] = []
   pendingWrites: Write[] = []
   pendingFetches: Fetch[] = []
   pendingApply: LogEntry[] = []
   pendingSnapshots: SnapshotRequest[] = []
-  /** A snapshot counts, and the state machine is still the one before it. */
+  /** A snapshot has taken effect, but the state machine has not been replaced yet. */
   pendingInstall = false
-  /** The state machine, and the last entry that it took. */
+  /** The state machine, and its last applied entry. */
   values = new Map<string, string>()
   machineIndex: LogIndex = 0
   /** Reads that were served and refused, by id. */
@@ -80,7 +80,7 @@ export class ModelServer {
     return this.#running().hasUnsentCommit
   }
 
-  /** Messages that wait until what they promise is on disk. */
+  /** Messages held until what they promise is on disk. */
   get held(): readonly Message[] {
     return this.#held.flatMap(({ messages }) => messages)
   }
@@ -96,7 +96,7 @@ export class ModelServer {
     return this
   }
 
-  /** Loses everything but the disk, which the first `reachedDisk` waiting writes still reach. */
+  /** Loses everything but the disk. The first `reachedDisk` pending writes still reach it. */
   crash(reachedDisk = 0): void {
     for (const write of this.pendingWrites.slice(0, reachedDisk)) this.disk.store(write)
     this.#node = undefined
@@ -119,7 +119,7 @@ export class ModelServer {
     if (this.#accept(input) || !this.#isGathering) this.#collect(input)
   }
 
-  /** Collects one output for all that `run` gives the core, as the driver does in a cycle. */
+  /** Collects one output for all inputs that `run` gives the core, as the driver does in a cycle. */
   gather(run: () => void): void {
     this.#isGathering = true
     run()
@@ -169,7 +169,7 @@ export class ModelServer {
     return this.step({ type: 'propose', proposals }).proposed
   }
 
-  /** Does what is automatic, until nothing is left of it. */
+  /** Runs the automatic actions until none are left. */
   settle(): void {
     if (this.#settling) return
     this.#settling = true
@@ -186,7 +186,7 @@ export class ModelServer {
     }
   }
 
-  /** The first `count` waiting writes reach the disk; what was held for them is sent, and the node is told. */
+  /** Persists the first `count` pending writes, sends the messages held for them, and notifies the node. */
   persist(count = this.pendingWrites.length): void {
     const writes = this.pendingWrites.splice(0, count)
     if (writes.length === 0) return
@@ -196,7 +196,7 @@ export class ModelServer {
     this.give({ type: 'persisted', writeId: writes.at(-1)!.id })
   }
 
-  /** The state machine takes the first `count` entries that wait for it. */
+  /** Applies the first `count` pending entries. */
   apply(count = this.pendingApply.length): void {
     const entries = this.pendingApply.splice(0, count)
     if (entries.length === 0) return
@@ -204,13 +204,13 @@ export class ModelServer {
     this.give({ type: 'applied', upTo: entries.at(-1)!.index })
   }
 
-  /** Reads from disk what the oldest waiting fetch asks for. */
+  /** Completes the oldest pending fetch from disk. */
   answerFetch(): void {
     const fetch = this.pendingFetches.shift()
     if (fetch === undefined) return
     const entries: LogEntry[] = []
     let bytes = 0
-    // Cut, or truncated, since it was asked.
+    // The entries were trimmed or truncated after the request.
     if (fetch.from <= this.disk.boundary.index || fetch.from > this.disk.entries.length) {
       this.step({ type: 'fetched', fetch, previous: LOG_START, entries })
       return
@@ -223,14 +223,14 @@ export class ModelServer {
     this.step({ type: 'fetched', fetch, previous: this.disk.positionAt(fetch.from - 1), entries })
   }
 
-  /** Puts the state machine on disk as it is. */
+  /** Writes the current state machine to disk. */
   checkpoint(): void {
-    // A snapshot that counts has taken the place of what this state machine would write.
+    // A snapshot has superseded what this state machine would write.
     if (this.disk.checkpoint.applied > this.machineIndex) return
     this.disk.checkpoint = { applied: this.machineIndex, values: new Map(this.values) }
   }
 
-  /** Cuts the log behind `index`, which the checkpoint on disk holds. */
+  /** Trims the log through `index`, which the checkpoint on disk covers. */
   compact(index = this.disk.checkpoint.applied): void {
     if (index <= this.disk.boundary.index || this.view.firstIndex > index || this.machineIndex < index) return
     const upTo = this.disk.positionAt(index)
@@ -238,7 +238,7 @@ export class ModelServer {
     this.disk.boundary = upTo
   }
 
-  /** Its checkpoint, to be sent for the oldest request that waits. */
+  /** Its checkpoint, to be sent for the oldest pending request. */
   takeSnapshot(): { request: SnapshotRequest; snapshot: ModelSnapshot } | undefined {
     const request = this.pendingSnapshots.shift()
     if (request === undefined) return undefined
@@ -251,7 +251,7 @@ export class ModelServer {
     }
   }
 
-  /** A snapshot has arrived: it is on disk, beside the state in force. */
+  /** Stores a received snapshot on disk, next to the active state. */
   receiveSnapshot(snapshot: ModelSnapshot): Output {
     const directory = `state-${++this.#directories}`
     this.disk.received.set(directory, snapshot)
@@ -263,7 +263,7 @@ export class ModelServer {
     })
   }
 
-  /** Puts the state that the disk has in the state machine's place. */
+  /** Replaces the state machine with the state on disk. */
   install(): void {
     const { applied, values } = this.disk.checkpoint
     this.pendingInstall = false
@@ -280,7 +280,7 @@ export class ModelServer {
     this.#observer.applied?.(this, entry)
   }
 
-  /** Sends what waited for writes that are now on disk. */
+  /** Sends the messages that were waiting for writes now on disk. */
   #release(): void {
     const oldestWaiting = this.pendingWrites[0]?.id ?? Infinity
     while (this.#held.length > 0 && this.#held[0]!.after < oldestWaiting) {
@@ -294,7 +294,7 @@ export class ModelServer {
   }
 }
 
-/** What a command does to the state machine's values. */
+/** Applies a command to the state machine's values. */
 export function applyTo(values: Map<string, string>, entry: LogEntry): void {
   const [verb, key, value] = entry.kind === EntryKind.Command ? textOf(entry).split(' ') : []
   if (verb === 'set') values.set(key!, value!)
