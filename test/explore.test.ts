@@ -13,14 +13,14 @@ import { Position, runPager } from '../explore/terminal.ts'
 import { fit, paint, plain, wrap } from '../explore/text.ts'
 
 const ROOT = join(import.meta.dirname, '..')
-const COLOURS = new RegExp(`${String.fromCharCode(27)}\\[\\d+m`, 'g')
+const COLORS = new RegExp(`${String.fromCharCode(27)}\\[\\d+m`, 'g')
 
 function framesOf(name: string): readonly Frame[] {
   return record(findScript(name, ROOT).text)
 }
 
 /** The first step of a script whose narration matches the pattern. */
-function stepSaying(name: string, said: RegExp): Frame {
+function stepMatching(name: string, said: RegExp): Frame {
   const frame = framesOf(name).find((step) => said.test(step.narration.join('\n')))
   assert.ok(frame, `${name} never says ${said}`)
   return frame
@@ -30,13 +30,13 @@ function rulesOf({ rules }: Frame): string {
   return rules.map(({ section, text }) => `${section} ${text}`).join('\n')
 }
 
-interface Ended {
+interface RunResult {
   readonly code: number
   readonly stdout: string
   readonly stderr: string
 }
 
-function explore(...flags: string[]): Promise<Ended> {
+function explore(...flags: string[]): Promise<RunResult> {
   const run = [...RUN_TYPESCRIPT, join(ROOT, 'explore/main.ts'), ...flags]
   return new Promise((resolve) => {
     const child = execFile(process.execPath, run, { cwd: ROOT }, (error, stdout, stderr) => {
@@ -63,7 +63,7 @@ describe("explore: every bundled script", () => {
         for (const [at, frame] of frames.entries()) {
           const screen = renderScreen({ name, frames }, at, { width, height: 24 }, paint)
           assert.equal(screen.length, 24)
-          const text = screen.map((line) => line.replaceAll(COLOURS, ''))
+          const text = screen.map((line) => line.replaceAll(COLORS, ''))
           assert.ok(text.every((line) => line.length <= width))
           // However little room there is, the event, its rule and the indexes stay visible.
           const seen = text.join(' ').replaceAll(/[\s│]+/g, ' ')
@@ -104,9 +104,9 @@ describe("explore: the display", () => {
 
   it("the progress of each entry on each server", () => {
     const states = (frame: Frame): unknown[] => frame.servers.map(({ entries }) => entries.at(-1)!.state)
-    const held = stepSaying('chapter-4', /n2 holds for its disk/)
+    const held = stepMatching('chapter-4', /n2 holds for its disk/)
     assert.deepEqual(states(held), ['in memory', 'in memory', 'applied'])
-    const committed = stepSaying('chapter-4', /n1 commitIndex 2/)
+    const committed = stepMatching('chapter-4', /n1 commitIndex 2/)
     assert.deepEqual(states(committed), ['committed', 'on disk', 'on disk'])
   })
 
@@ -159,7 +159,7 @@ describe("explore: the display", () => {
       ['chapter-3', /n1 writes #6/, /§3\.5 Its entry 3 .*replaced/],
     ]
     for (const [name, said, rule] of cases)
-      assert.match(rulesOf(stepSaying(name, said)), rule, `${name} ${said}`)
+      assert.match(rulesOf(stepMatching(name, said)), rule, `${name} ${said}`)
   })
 
   it("a table for each group of servers if they do not all fit the width", () => {

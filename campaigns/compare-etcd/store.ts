@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { byGrpc, lean, type Ask } from '../../test/etcd/support/etcd-client.ts'
+import { byGrpc, omitEmpty, type EtcdCall } from '../../test/etcd/support/etcd-client.ts'
 import { Watching } from '../../test/etcd/support/watching.ts'
 import { type Fields, type Request, STREAMS } from './requests.ts'
 import { comparable, withBytes } from './messages.ts'
@@ -10,7 +10,7 @@ const PROGRESS_RETRY_MS = 50
 
 /** One of the two stores, with its watch streams. */
 export class Store implements Disposable {
-  readonly #call: Ask & Disposable
+  readonly #call: EtcdCall & Disposable
   readonly #streams: readonly WatchStream[]
 
   constructor(address: string) {
@@ -89,7 +89,7 @@ class WatchStream implements Disposable {
   /** Sends a request, and resolves once the watch has been created or canceled. */
   async send(fields: Fields): Promise<Fields> {
     const created = this.#created
-    this.#stream.ask(withBytes(fields))
+    this.#stream.send(withBytes(fields))
     if ('create_request' in fields) await this.#until(() => this.#created > created)
     const { watch_id: id = 0 } = (fields.cancel_request ?? {}) as { readonly watch_id?: number }
     if ('cancel_request' in fields) await this.#until(() => !this.#open.has(String(id)))
@@ -99,7 +99,7 @@ class WatchStream implements Disposable {
   async waitForRevision(revision: number): Promise<void> {
     const isCaughtUp = (): boolean => this.#open.size === 0 || this.#progress >= revision
     while (!isCaughtUp()) {
-      this.#stream.ask({ progress_request: {} })
+      this.#stream.send({ progress_request: {} })
       await Promise.race([this.#until(isCaughtUp), setTimeout(PROGRESS_RETRY_MS)])
     }
   }
@@ -117,7 +117,7 @@ class WatchStream implements Disposable {
 
   async #listen(): Promise<void> {
     for (;;) {
-      this.#onResponse(lean(await this.#stream.next()) as WatchResponse)
+      this.#onResponse(omitEmpty(await this.#stream.next()) as WatchResponse)
       this.#wake()
     }
   }
@@ -133,7 +133,7 @@ class WatchStream implements Disposable {
     if (told.length > 0) this.received.set(id, told)
     if (created) this.#created++
     // When the server ends a watch, etcd neither reports progress nor frees the id until the client cancels it too.
-    if (canceled && !created) this.#stream.ask({ cancel_request: { watch_id: id } })
+    if (canceled && !created) this.#stream.send({ cancel_request: { watch_id: id } })
     if (canceled) this.#open.delete(id)
     else if (created) this.#open.add(id)
   }

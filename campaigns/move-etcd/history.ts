@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { type Ask, byGrpc, lean } from '../../test/etcd/support/etcd-client.ts'
+import { type EtcdCall, byGrpc, omitEmpty } from '../../test/etcd/support/etcd-client.ts'
 import { Watching } from '../../test/etcd/support/watching.ts'
 import type { Rng } from '../sim/engine/rng.ts'
 
@@ -20,7 +20,7 @@ interface ApiResponse {
 type Call = (method: string, request?: object) => Promise<ApiResponse>
 
 /** Throws on refusals, so that two refusals cannot be mistaken for equal contents. */
-function strict(ask: Ask): Call {
+function strict(ask: EtcdCall): Call {
   return async (method, request = {}) => {
     const answer = await ask(method, request)
     if ('code' in answer) assert.fail(`${method}: ${JSON.stringify(answer)}`)
@@ -141,7 +141,7 @@ async function eventsOf(address: string, from: number, to: number): Promise<obje
     const { events = [], canceled } = await watching.next()
     assert.ok(!canceled, `the watch from revision ${from} was canceled`)
     for (const event of events) {
-      all.push({ type: 'PUT', ...lean(event) })
+      all.push({ type: 'PUT', ...omitEmpty(event) })
       seen = Number(event.kv.mod_revision)
     }
   }

@@ -10,7 +10,7 @@ const shape = (entries: readonly LogEntry[]) => entries.map(({ index, term }) =>
 const bytesOf = (entries: readonly LogEntry[]) => Buffer.concat(entries.map((entry) => entry.encoded))
 
 /** Issues empty appends until the trimmed entries are off the disk, since the store finds them in the background. */
-async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
+async function trimFully(store: LogStore, upTo: LogPosition): Promise<void> {
   const deadline = performance.now() + 10_000
   while ((await store.read(upTo.index, upTo.index, 1)).entries.length > 0) {
     assert.ok(performance.now() < deadline, 'it is never cut')
@@ -20,7 +20,7 @@ async function cutAway(store: LogStore, upTo: LogPosition): Promise<void> {
 }
 
 /** How every log store must trim its start: after a checkpoint, and for a snapshot (§5). */
-export function logCuttingConformance(name: string, open: () => Promise<LogStoreHost>): void {
+export function logTrimmingConformance(name: string, open: () => Promise<LogStoreHost>): void {
   describe(`log store, trimming: ${name}`, () => {
     let host: LogStoreHost
     before(async () => (host = await open()))
@@ -41,13 +41,13 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
     }
 
     /** Thirty entries in ten records of three. Entries up to 20 may be trimmed. */
-    async function cutLog(store: LogStore, all: readonly LogEntry[]): Promise<LogPosition> {
+    async function trimmedLog(store: LogStore, all: readonly LogEntry[]): Promise<LogPosition> {
       for (let i = 0; i < 30; i += 3) await store.append([write(all.slice(i, i + 3))])
       const point = store.trimPoint(20, 0)
       assert.ok(point !== undefined && point.index <= 20 && point.index >= 18, `${point?.index}`)
       assert.deepEqual(point, positionAt(all, point.index))
       store.trim(point)
-      await cutAway(store, point)
+      await trimFully(store, point)
       return point
     }
 
@@ -56,7 +56,7 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
       let point = LOG_START
       const found = await withLog(
         async (store) => {
-          point = await cutLog(store, all)
+          point = await trimmedLog(store, all)
           assert.ok(store.bytes < bytesOf(all).length / 2)
           assert.deepEqual(await store.read(point.index, 30, 1 << 20), { previous: LOG_START, entries: [] })
           const { previous, entries } = await store.read(point.index + 1, 30, 1 << 20)
@@ -97,7 +97,7 @@ export function logCuttingConformance(name: string, open: () => Promise<LogStore
           store.trim(point)
           const replacement = commands(positionAt(all, 13), 2, 3)
           await store.append([write(replacement, { currentTerm: 2, votedFor: 'n3' })])
-          await cutAway(store, point)
+          await trimFully(store, point)
         },
         { ...EVERYTHING, cutStepBytes: 1 },
       )

@@ -7,7 +7,7 @@ import { MemoryLogStore } from '../../src/storage/memory-stores.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { logCuttingConformance } from './log-cutting.ts'
+import { logTrimmingConformance } from './log-cutting.ts'
 import { logStoreConformance, type LogStoreHost } from './log-store.ts'
 
 conformance('in memory', async () => ({
@@ -50,5 +50,5 @@ function levelHost(newDisk: () => Promise<Disk>): LogStoreHost {
 
 function conformance(name: string, open: () => Promise<LogStoreHost>): void {
   logStoreConformance(name, open)
-  logCuttingConformance(name, open)
+  logTrimmingConformance(name, open)
 }

@@ -14,7 +14,7 @@ class CountedSource implements SnapshotSource {
   readonly #count: number
   readonly #bytes: number
   /** The starting chunk of each read. */
-  readonly begins: number[] = []
+  readonly starts: number[] = []
   read = 0
 
   constructor(count: number, bytes = 1000) {
@@ -23,7 +23,7 @@ class CountedSource implements SnapshotSource {
   }
 
   async *chunksAfter(chunks: number) {
-    this.begins.push(chunks)
+    this.starts.push(chunks)
     for (let number = chunks + 1; number <= this.#count; number++) {
       this.read++
       await Promise.resolve()
@@ -33,7 +33,7 @@ class CountedSource implements SnapshotSource {
 }
 
 /** Accepts chunks, and keeps them across connections. */
-class Shelf implements SnapshotSink {
+class RecordingSink implements SnapshotSink {
   readonly chunksTaken: string[] = []
   readonly count: number
   finished = 0
@@ -97,72 +97,72 @@ export function snapshotTransportConformance(
       ['n2', 'n1'],
     ] as const) {
       it(`carries every chunk in order, from ${from} to ${to}`, async () => {
-        const shelf = new Shelf(20)
+        const recordingSink = new RecordingSink(20)
         const { offers, isOver, ended } = await bring(
           new CountedSource(20),
-          [{ type: 'take', sink: shelf }],
+          [{ type: 'take', sink: recordingSink }],
           from,
           to,
         )
         await lab.until('it is there', isOver)
         assert.equal(await ended, true)
-        assert.deepEqual(shelf.chunksTaken, expected(20))
-        assert.equal(shelf.finished, 1)
+        assert.deepEqual(recordingSink.chunksTaken, expected(20))
+        assert.equal(recordingSink.finished, 1)
         assert.deepEqual(offers, [[from, 42]])
       })
     }
 
     it("sends at most one window ahead, so the receiver sets the pace", async () => {
       const source = new CountedSource(100, 256 * 1024)
-      const shelf = new Shelf(100)
+      const recordingSink = new RecordingSink(100)
       let release = (): void => {}
       const gate = new Promise<void>((resolve) => (release = resolve))
-      shelf.before = (number) => (number === 3 ? gate : undefined)
-      const { isOver } = await bring(source, [{ type: 'take', sink: shelf }])
-      await lab.until('it waits', () => shelf.chunks === 2 && source.read >= 6)
-      assert.ok(source.read <= 8, `${source.read} chunks were read for ${shelf.chunks} taken`)
+      recordingSink.before = (number) => (number === 3 ? gate : undefined)
+      const { isOver } = await bring(source, [{ type: 'take', sink: recordingSink }])
+      await lab.until('it waits', () => recordingSink.chunks === 2 && source.read >= 6)
+      assert.ok(source.read <= 8, `${source.read} chunks were read for ${recordingSink.chunks} taken`)
       release()
       await lab.until('it is there', isOver)
-      assert.deepEqual(shelf.chunksTaken, expected(100))
+      assert.deepEqual(recordingSink.chunksTaken, expected(100))
     })
 
     it("resumes from the receiver's position after a broken connection", async () => {
       const source = new CountedSource(40, 64 * 1024)
-      const shelf = new Shelf(40)
+      const recordingSink = new RecordingSink(40)
       let cuts = 0
-      shelf.before = (number) => {
+      recordingSink.before = (number) => {
         if (number !== 10 * (cuts + 1) || cuts === 2) return
         cuts++
         lab.cut('n2')
         setImmediate(() => lab.heal('n2'))
       }
-      const { isOver, ended, offers } = await bring(source, [{ type: 'take', sink: shelf }])
+      const { isOver, ended, offers } = await bring(source, [{ type: 'take', sink: recordingSink }])
       await lab.until('it is there', isOver)
       assert.equal(await ended, true)
-      assert.deepEqual(shelf.chunksTaken, expected(40))
+      assert.deepEqual(recordingSink.chunksTaken, expected(40))
       assert.equal(offers.length, 3)
-      assert.deepEqual(source.begins[0], 0)
-      assert.ok(source.begins[1]! >= 9 && source.begins[2]! >= 19, `${source.begins.join()}`)
+      assert.deepEqual(source.starts[0], 0)
+      assert.ok(source.starts[1]! >= 9 && source.starts[2]! >= 19, `${source.starts.join()}`)
     })
 
     it("resumes after a corrupt chunk", async () => {
-      const shelf = new Shelf(8)
+      const recordingSink = new RecordingSink(8)
       let damaged = 0
-      shelf.before = (number) => {
+      recordingSink.before = (number) => {
         if (number === 4 && damaged++ === 0) throw new TransferError('damaged', { resumable: true })
       }
-      const { isOver, ended } = await bring(new CountedSource(8), [{ type: 'take', sink: shelf }])
+      const { isOver, ended } = await bring(new CountedSource(8), [{ type: 'take', sink: recordingSink }])
       // The in-memory transport has no timers, so it retries only when something heals.
       await lab.until('it is there', () => {
         lab.heal('n2')
         return isOver()
       })
       assert.equal(await ended, true)
-      assert.deepEqual(shelf.chunksTaken, expected(8))
+      assert.deepEqual(recordingSink.chunksTaken, expected(8))
     })
 
     it("ends if the receiver already has the snapshot, refuses it, or finds it unusable", async () => {
-      const spoilt = new Shelf(8)
+      const spoilt = new RecordingSink(8)
       spoilt.before = () => {
         throw new TransferError('not what it says', { resumable: false })
       }
@@ -181,11 +181,11 @@ export function snapshotTransportConformance(
 
     it("ends immediately if it is canceled or the transport is closed", async () => {
       for (const end of ['cancel', 'close'] as const) {
-        const shelf = new Shelf(100)
+        const recordingSink = new RecordingSink(100)
         const { sender, receiver, transfer, isOver, ended } = await bring(new CountedSource(100, 64 * 1024), [
-          { type: 'take', sink: shelf },
+          { type: 'take', sink: recordingSink },
         ])
-        await lab.until('it is under way', () => shelf.chunks > 3)
+        await lab.until('it is under way', () => recordingSink.chunks > 3)
         if (end === 'cancel') transfer.cancel()
         else await sender.transport.close()
         await lab.until('it is over', isOver)
@@ -201,7 +201,7 @@ export function snapshotTransportConformance(
         throw new Error('the disk has failed')
       }
       const sender = await lab.start('n1')
-      await lab.start('n2', { offered: async () => ({ type: 'take', sink: new Shelf(8) }) })
+      await lab.start('n2', { offered: async () => ({ type: 'take', sink: new RecordingSink(8) }) })
       const { done } = sender.transport.sendSnapshot('n2', source)
       let failure: unknown
       done.catch((error: unknown) => (failure = error))
@@ -228,9 +228,9 @@ export function snapshotTransportConformance(
     })
 
     it("does not block messages, which travel separately", async () => {
-      const shelf = new Shelf(3)
-      shelf.before = () => new Promise<void>(() => {})
-      const { sender, receiver } = await bring(new CountedSource(3), [{ type: 'take', sink: shelf }])
+      const recordingSink = new RecordingSink(3)
+      recordingSink.before = () => new Promise<void>(() => {})
+      const { sender, receiver } = await bring(new CountedSource(3), [{ type: 'take', sink: recordingSink }])
       await lab.until(
         'they are connected',
         () => receiver.heard.isConnected('n1') && sender.heard.isConnected('n2'),

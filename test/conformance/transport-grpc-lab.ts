@@ -19,7 +19,7 @@ import {
 /**
  * A TCP proxy that gives a node a stable address across restarts, and lets a test cut or freeze connections to it.
  */
-export class Front {
+export class TcpProxy {
   readonly #server: NetServer = createServer((socket) => this.#relay(socket))
   readonly #sockets = new Set<Socket>()
   #frozen = false
@@ -94,7 +94,7 @@ export class Front {
 }
 
 export interface GrpcLab extends TransportLab {
-  front(id: NodeId): Front
+  front(id: NodeId): TcpProxy
 }
 
 /** A link is considered dead after 1.5 times this. Shorter values break links on a machine that stalls. */
@@ -104,10 +104,10 @@ const SILENT = { info: () => {}, warn: () => {} }
 
 /** Nodes with their own gRPC servers, each behind a proxy. */
 export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Promise<GrpcLab> {
-  const fronts = new Map(ids.map((id) => [id, new Front()]))
+  const fronts = new Map(ids.map((id) => [id, new TcpProxy()]))
   for (const front of fronts.values()) await front.listen()
   const running = new Set<LabNode>()
-  const front = (id: NodeId): Front => fronts.get(id)!
+  const front = (id: NodeId): TcpProxy => fronts.get(id)!
   return {
     front,
     async start(id: NodeId, options: NodeOptions = {}): Promise<LabNode> {

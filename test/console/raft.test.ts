@@ -93,7 +93,7 @@ class Cores {
     this.step('n1', { type: 'tellCommit' })
   }
 
-  look(): Promise<RaftOverview> {
+  gather(): Promise<RaftOverview> {
     this.now += CACHE_MS
     return this.gatherer.overview()
   }
@@ -105,7 +105,7 @@ describe("the Raft view", () => {
     cores.down.add('n1')
     for (const id of ['n2', 'n3']) cores.step(id, { type: 'linkLost', peer: 'n1' })
     cores.tick('n2', 20)
-    const { elections } = await cores.look()
+    const { elections } = await cores.gather()
     assert.deepEqual(
       elections.map(({ term, winner }) => `${term} ${winner}`),
       ['2 n2', '1 n1'],
@@ -128,7 +128,7 @@ describe("the Raft view", () => {
     cores.down.add('n1').delete('n3')
     cores.step('n2', { type: 'linkLost', peer: 'n1' })
     cores.tick('n3', 20)
-    const events = (await cores.look()).elections.flatMap((election) => election.events)
+    const events = (await cores.gather()).elections.flatMap((election) => election.events)
     assert.deepEqual(
       events.filter(({ granted }) => granted === false).map(({ node, term }) => [node, term]),
       [['n2', 2]],
@@ -138,16 +138,16 @@ describe("the Raft view", () => {
   it("discards a pre-vote if the leader was alive all along", async () => {
     const cores = new Cores()
     cores.tick('n3', 20)
-    assert.equal((await cores.look()).elections[0]!.term, 2)
+    assert.equal((await cores.gather()).elections[0]!.term, 2)
     cores.tick('n1', 1)
-    assert.equal((await cores.look()).elections[0]!.term, 1)
+    assert.equal((await cores.gather()).elections[0]!.term, 1)
   })
 
   it("times the newest entries, without exposing their content", async () => {
     const cores = new Cores()
-    await cores.look()
+    await cores.gather()
     for (let i = 0; i < 20; i++) cores.put()
-    const { nodes } = await cores.look()
+    const { nodes } = await cores.gather()
     assert.equal(nodes[0]!.state!.entries.length, SHOWN_ENTRIES)
     const { times: leader, ...entry } = nodes[0]!.state!.entries.at(-1)!
     assert.deepEqual(entry, { index: 21, term: 1, kind: 'put' })
@@ -168,7 +168,7 @@ describe("the Raft view", () => {
 
   it("does not even read the clock for a put while nobody is watching", async () => {
     const cores = new Cores()
-    await cores.look()
+    await cores.gather()
     cores.now += TIMING_WINDOW_MS
     cores.put()
     cores.clockReadings = 0
@@ -193,9 +193,9 @@ describe("the Raft view", () => {
   it("infers an older node's vote from the others, and keeps the last state of a dead node", async () => {
     const cores = new Cores()
     cores.old.add('n3')
-    await cores.look()
+    await cores.gather()
     cores.down.add('n1')
-    const { nodes, elections } = await cores.look()
+    const { nodes, elections } = await cores.gather()
     assert.deepEqual(
       nodes.map(({ contact, state }) => `${contact} ${state?.role}`),
       ['down leader', 'up follower', 'silent undefined'],

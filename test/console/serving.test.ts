@@ -11,7 +11,7 @@ import { callConsole } from '../support/console.ts'
 import { http2Request, type Http2Response } from '../support/http2-requests.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
-type Ask = (
+type Send = (
   method: string,
   path: string,
   headers?: Record<string, string>,
@@ -22,13 +22,13 @@ const SESSION = '/console/api/session'
 
 let node: LiveNode
 
-const byHttp1: Ask = async (method, path, headers, body) => {
+const byHttp1: Send = async (method, path, headers, body) => {
   const outgoing = request(`http://${node.clientAddress}`, { method, path, headers, agent: false }).end(body)
   const [answer] = (await once(outgoing, 'response')) as [IncomingMessage]
   return { status: answer.statusCode!, headers: answer.headers, body: await buffer(answer) }
 }
 
-const byHttp2: Ask = async (method, path, { host = node.clientAddress, ...headers } = {}, body) => {
+const byHttp2: Send = async (method, path, { host = node.clientAddress, ...headers } = {}, body) => {
   const session = connect(`http://${node.clientAddress}`)
   try {
     return await http2Request(

@@ -7,7 +7,7 @@ import { statusResponse, type StatusResponse } from '../../src/wire/cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 /** Surveys the follower n1 and its leader n2. Each takes a sample on every full second. */
-function surveying(answerOfLeader?: () => Promise<StatusResponse>) {
+function surveying(leaderResponse?: () => Promise<StatusResponse>) {
   const clock = new ManualClock()
   const began = clock.now()
   const peer = { id: 'n2', clientAddress: 'b:1', connected: true, refusal: '' }
@@ -18,7 +18,7 @@ function surveying(answerOfLeader?: () => Promise<StatusResponse>) {
     learners: () => [],
     fetchStatus(id) {
       asked.push(id)
-      if (id === 'n2' && answerOfLeader) return answerOfLeader()
+      if (id === 'n2' && leaderResponse) return leaderResponse()
       return Promise.resolve({
         ...statusResponse.decode(new Uint8Array()),
         ...{ id, term: 2, leader: 'n2', role: id === 'n2' ? 'leader' : 'follower', health: 'serving' },

@@ -15,9 +15,9 @@ import {
   type Manifest,
 } from './support/manifests.ts'
 
-const FOLDER = 'deploy/kubernetes'
-const kustomization = readYaml(`${FOLDER}/kustomization.yaml`) as Kustomization
-const manifests = kustomization.resources.flatMap((file) => readManifests(`${FOLDER}/${file}`))
+const DIR = 'deploy/kubernetes'
+const kustomization = readYaml(`${DIR}/kustomization.yaml`) as Kustomization
+const manifests = kustomization.resources.flatMap((file) => readManifests(`${DIR}/${file}`))
 
 function find<T>(kind: string, name: string): T {
   const found = manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name)
@@ -57,7 +57,7 @@ function imageEnvironment(): Record<string, string> {
 
 describe('deploy/kubernetes', () => {
   it("lists every file", () => {
-    const there = readdirSync(fileURLToPath(new URL(`../../${FOLDER}`, import.meta.url)))
+    const there = readdirSync(fileURLToPath(new URL(`../../${DIR}`, import.meta.url)))
     assert.deepEqual(
       [...kustomization.resources, 'kustomization.yaml'].sort(),
       there.filter((file) => file.endsWith('.yaml')).sort(),

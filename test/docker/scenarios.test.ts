@@ -13,7 +13,7 @@ import {
 } from '../../src/tools/chaos/index.ts'
 import { ComposeCluster } from './support/compose.ts'
 
-const FOLDER = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url))
+const DIR = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url))
 
 /**
  * The duration in minutes and the seed of the mixed-fault run. Use half an hour for manual runs, and less when others
@@ -22,10 +22,10 @@ const FOLDER = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url)
 const MIXED_MINUTES = Number(process.env.BALSA_CHAOS_MINUTES ?? '3')
 const MIXED_SEED = Number(process.env.BALSA_CHAOS_SEED ?? '6')
 
-const scenarios = readdirSync(FOLDER)
+const scenarios = readdirSync(DIR)
   .filter((file) => file.endsWith('.json'))
   .sort()
-  .map((file) => ({ file, scenario: parseScenario(readFileSync(`${FOLDER}${file}`, 'utf8')) }))
+  .map((file) => ({ file, scenario: parseScenario(readFileSync(`${DIR}${file}`, 'utf8')) }))
 
 /** Runs a scenario, and fails with all its violations. */
 async function run(options: Omit<ChaosOptions, 'onEvent'>): Promise<ChaosResult> {

@@ -71,11 +71,11 @@ describe('docs/configuration.md', () => {
 
   it("lists the limits in the code", () => {
     /** The default of a setting, and how to change it. */
-    const setting = (key: SettingKey, most: string): [string, string] => {
+    const setting = (key: SettingKey, max: string): [string, string] => {
       const { defaultValue, parse } = SETTINGS[key]
-      assert.ok(parse(most.replace(' ', '')))
-      assert.throws(() => parse(`${Number.parseInt(most) * 2 ** 20 + 1}`))
-      return [size(defaultValue as number), `\`--${flagOf(key)}\`, up to ${most}`]
+      assert.ok(parse(max.replace(' ', '')))
+      assert.throws(() => parse(`${Number.parseInt(max) * 2 ** 20 + 1}`))
+      return [size(defaultValue as number), `\`--${flagOf(key)}\`, up to ${max}`]
     }
     const limits: [what: RegExp, limit: string, change?: string][] = [
       [/^key$/, ...setting('maxKeyBytes', '1 MiB')],

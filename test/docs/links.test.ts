@@ -8,7 +8,7 @@ import { anchorsOf, deadLinks, linksOf } from './links.ts'
 const ROOT = dirname(dirname(import.meta.dirname))
 
 /** True for a page with only headings and links: its content has moved, but others still link to it. */
-function isSignpost(text: string): boolean {
+function isRedirect(text: string): boolean {
   return text.split('\n').every((line) => /^(#.*|\[[^\]]*\]\([^)]*\))?$/.test(line))
 }
 
@@ -44,7 +44,7 @@ describe('the documentation', () => {
 
   it("lists every docs page in the README", () => {
     const index = linksOf(textOf('README.md')).map(({ path }) => path)
-    const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page) && !isSignpost(textOf(page)))
+    const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page) && !isRedirect(textOf(page)))
     assert.deepEqual(
       inDocs.filter((page) => !index.includes(page)),
       [],
@@ -57,6 +57,6 @@ describe('the documentation', () => {
       { path: '', anchor: 'g' },
     ])
     assert.deepEqual(anchorsOf('# A thing\n## What’s next?'), ['a-thing', 'whats-next'])
-    assert.ok(isSignpost('# A\n\n[B](b.md)\n') && !isSignpost('# A\n\nSee [B](b.md)\n'))
+    assert.ok(isRedirect('# A\n\n[B](b.md)\n') && !isRedirect('# A\n\nSee [B](b.md)\n'))
   })
 })

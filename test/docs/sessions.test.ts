@@ -37,7 +37,7 @@ function wordsOf(command: string): string[] {
   )
 }
 
-function fits(text: string, pattern: string): boolean {
+function matches(text: string, pattern: string): boolean {
   const parts = pattern.split('…').map((part) => part.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&'))
   return new RegExp(`^${parts.join('[^]*')}$`).test(text)
 }
@@ -64,7 +64,7 @@ describe("the terminal sessions in the documentation", () => {
           assert.equal(program, 'balsa')
           const outcome = await balsaIn(realWorld({ env }), ...args)
           const text = `${outcome.text}${outcome.errors}`.trimEnd()
-          assert.ok(fits(text, printed), `$ ${command}\nprints\n${text}\nand not\n${printed}`)
+          assert.ok(matches(text, printed), `$ ${command}\nprints\n${text}\nand not\n${printed}`)
         }
       } finally {
         process.chdir(home)
@@ -78,6 +78,6 @@ describe("the terminal sessions in the documentation", () => {
       { command: 'balsa d', printed: '' },
     ])
     assert.deepEqual(wordsOf(`put 'a b' --x="c d" e`), ['put', 'a b', '--x=c d', 'e'])
-    assert.ok(fits('token 12 (new)', 'token … (new)') && !fits('token 12', 'token 1'))
+    assert.ok(matches('token 12 (new)', 'token … (new)') && !matches('token 12', 'token 1'))
   })
 })

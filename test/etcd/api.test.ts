@@ -7,7 +7,7 @@ import type { Writable } from 'node:stream'
 import { describe, it } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { type Ask, byGrpc, byJson, byJsonOverHttp2, ETCD_PROTOS } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc, byJson, byJsonOverHttp2, ETCD_PROTOS } from './support/etcd-client.ts'
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -24,10 +24,10 @@ const put = (key: string, value: string): object => ({ request_put: { key: b(key
 const range = (key: string, more: object = {}): object => ({ request_range: { key: b(key), ...more } })
 
 /** The expected response fields. A number in place of the header is its revision. */
-type Wanted = { readonly header?: number } & Fields
+type Expected = { readonly header?: number } & Fields
 
 /** Requests to a new store, in order, with the responses of etcd 3.7. */
-const CASES: readonly (readonly [method: string, request: object, wanted: Wanted])[] = [
+const CASES: readonly (readonly [method: string, request: object, wanted: Expected])[] = [
   ['KV.Range', { key: b('a') }, { header: 1 }],
   ['KV.Put', { key: b('a'), value: b('1') }, { header: 2 }],
   ['KV.Put', { key: b('a'), value: b('2'), prev_kv: true }, { header: 3, prev_kv: kv('a', 2, 2, 1, '1') }],
@@ -248,7 +248,7 @@ const CASES: readonly (readonly [method: string, request: object, wanted: Wanted
 ]
 
 /** These have their own test, or no deterministic output. */
-const ELSEWHERE = ['Maintenance.Status', 'Cluster.MemberList']
+const EXCLUDED = ['Maintenance.Status', 'Cluster.MemberList']
 
 describe("etcd's API", () => {
   it("covers every etcd method in this table", () => {
@@ -260,7 +260,7 @@ describe("etcd's API", () => {
         .filter(([, { responseStream }]) => !responseStream)
         .map(([name]) => `${service.split('.')[1]}.${name}`),
     )
-    const covered = new Set([...CASES.map(([method]) => method), ...ELSEWHERE])
+    const covered = new Set([...CASES.map(([method]) => method), ...EXCLUDED])
     assert.deepEqual(
       unary.filter((method) => !covered.has(method)),
       [],
@@ -379,7 +379,7 @@ describe("etcd's API", () => {
   })
 })
 
-async function check(ask: Ask): Promise<void> {
+async function check(ask: EtcdCall): Promise<void> {
   for (const [method, request, wanted] of CASES) {
     const { header, ...answer } = (await ask(method, request)) as { header?: { revision?: string } }
     const { header: revision, ...fields } = wanted

@@ -7,17 +7,17 @@ import { AccessControl } from '../../src/kv/access-control.ts'
 import type { Callers } from '../../src/services/callers.ts'
 import { verifyToken } from '../../src/wire/token.ts'
 
-function rightsWith(password: string): AccessControl {
+function accessControlWith(password: string): AccessControl {
   const ann = { name: 'ann', password: Buffer.from(password), roles: [] }
   return new AccessControl({ enabled: true, users: [ann], roles: [], changes: 1 })
 }
 
 describe("users of etcd's API", () => {
   it("get a token tied to the password they presented, even if it changes concurrently", async () => {
-    const machine = { rights: rightsWith('old') }
+    const machine = { rights: accessControlWith('old') }
     const callers = {
       userWith() {
-        machine.rights = rightsWith('new')
+        machine.rights = accessControlWith('new')
         return Promise.resolve('ann')
       },
     }
@@ -35,7 +35,7 @@ describe("users of etcd's API", () => {
   it('may see their own roles', async () => {
     const callers = { userOf: () => 'ann' }
     const read = (): Promise<never> => Promise.reject(errors.permissionDenied)
-    const node = { replica: { machine: { rights: rightsWith('p') } }, store: { read }, header: () => ({}) }
+    const node = { replica: { machine: { rights: accessControlWith('p') } }, store: { read }, header: () => ({}) }
     const { UserGet } = authMethods(node as unknown as EtcdNode, callers as unknown as Callers)
     assert.deepEqual(await UserGet!({ name: 'ann' } as never, {}, 0), { header: {}, roles: [] })
     await assert.rejects(UserGet!({ name: 'bob' } as never, {}, 0), errors.permissionDenied)

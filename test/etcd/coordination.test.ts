@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
-import { type Ask, byGrpc } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 
 /** Resolves when a queue has `count` entries. */
-async function queued(ask: Ask, name: string, count: number): Promise<void> {
+async function queued(ask: EtcdCall, name: string, count: number): Promise<void> {
   const range = { key: b(`${name}/`), range_end: b(`${name}0`), count_only: true }
   await until(`${count} places in ${name}`, async () => {
     const answer = (await ask('KV.Range', range)) as { count?: string }
@@ -17,7 +17,7 @@ async function queued(ask: Ask, name: string, count: number): Promise<void> {
 
 describe("locks and elections of etcd's API", () => {
   let one: LiveNode
-  let ask: Ask & Disposable
+  let ask: EtcdCall & Disposable
 
   before(async () => {
     one = await startLiveNode()

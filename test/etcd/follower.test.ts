@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { type Ask, byGrpc, byJson } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc, byJson } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 const prefix = { key: b('k'), range_end: b('l') }
@@ -15,9 +15,9 @@ const plain = (response: object): object => {
 
 describe("etcd's API on a follower", () => {
   let cluster: LiveCluster
-  const asks: (Ask & Disposable)[] = []
+  const asks: (EtcdCall & Disposable)[] = []
   /** gRPC clients accept at most 4 MiB. */
-  let askJson: Ask
+  let askJson: EtcdCall
 
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 3, 'followed')

@@ -8,7 +8,7 @@ import { byGrpc, withToken } from './support/etcd-client.ts'
 
 const MINUTE = 60_000
 const GET = { key: Buffer.from('k').toString('base64') }
-const WRONG = 'etcdserver: invalid auth token'
+const INVALID_TOKEN = 'etcdserver: invalid auth token'
 
 /** Moves the wall clock, by which tokens expire. Leases use another clock, which is unaffected. */
 function movableTime(t: TestContext): (minutes: number) => void {
@@ -34,7 +34,7 @@ async function logIn(address: string): Promise<string> {
 }
 
 /** Turns on access control, with a user root. */
-async function enableRights(address: string): Promise<void> {
+async function enableAccessControl(address: string): Promise<void> {
   using ask = byGrpc(address)
   await ask('Auth.UserAdd', { name: 'root', password: 'pw' })
   await ask('Auth.AuthEnable', {})
@@ -45,7 +45,7 @@ describe("etcd client tokens", () => {
     await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'logins')
     await allFeatures(cluster.nodes)
     const [first, second] = cluster.addresses as [string, string]
-    await enableRights(first)
+    await enableAccessControl(first)
     const forward = movableTime(t)
     const used = await logIn(first)
     forward(1)
@@ -58,7 +58,7 @@ describe("etcd client tokens", () => {
     forward(10)
     for (const address of cluster.addresses) {
       assert.equal(await refusalOf(address, used), undefined)
-      assert.equal(await refusalOf(address, unused), WRONG)
+      assert.equal(await refusalOf(address, unused), INVALID_TOKEN)
     }
     using ask = withToken(first, used)
     assert.deepEqual(Object.keys(await ask('Lease.LeaseLeases', {})), ['header'], 'its lease is not listed')
@@ -77,7 +77,7 @@ describe("etcd client tokens", () => {
     assert.deepEqual(Object.keys(changed), ['header'])
     for (const { clientAddress } of others) {
       await until('the new password', async () => (await refusalOf(clientAddress, used)) !== undefined)
-      assert.equal(await refusalOf(clientAddress, used), WRONG)
+      assert.equal(await refusalOf(clientAddress, used), INVALID_TOKEN)
     }
   })
 
@@ -88,7 +88,7 @@ describe("etcd client tokens", () => {
     {
       await using node = await startLiveNode({ data })
       await allFeatures([node])
-      await enableRights(node.clientAddress)
+      await enableAccessControl(node.clientAddress)
       token = await logIn(node.clientAddress)
       forward(30)
       assert.equal(await refusalOf(node.clientAddress, token), undefined)
@@ -103,7 +103,7 @@ describe("etcd client tokens", () => {
     await using node = await startLiveNode()
     await allFeatures([node])
     const { clientAddress: address } = node
-    await enableRights(address)
+    await enableAccessControl(address)
     const forward = movableTime(t)
     const uses = { 'maintenance/status': {}, watch: { create_request: GET } }
     for (const [before, [path, request]] of Object.entries(uses).entries()) {
@@ -124,12 +124,12 @@ describe("etcd client tokens", () => {
       using ask = byGrpc(older.clientAddress)
       return !('message' in (await ask('Auth.UserAdd', { name: 'root', password: 'pw' })))
     })
-    await enableRights(older.clientAddress)
+    await enableAccessControl(older.clientAddress)
     const forward = movableTime(t)
     const token = await logIn(older.clientAddress)
     forward(59)
     assert.equal(await refusalOf(older.clientAddress, token), undefined)
     forward(10)
-    assert.equal(await refusalOf(older.clientAddress, token), WRONG)
+    assert.equal(await refusalOf(older.clientAddress, token), INVALID_TOKEN)
   })
 })

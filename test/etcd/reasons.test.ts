@@ -18,11 +18,11 @@ import type { RightsChange } from '../../src/wire/access-control.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { readAt, Replica } from '../kv/support.ts'
 
-type Wanted = readonly [code: number, message: string]
+type Expected = readonly [code: number, message: string]
 
 /** The etcd 3.7 error for each Balsa reason. */
-const WANTED: Readonly<
-  Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY'>, Wanted>
+const EXPECTED: Readonly<
+  Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY'>, Expected>
 > = {
   REQUEST_TOO_LARGE: [3, 'etcdserver: request is too large'],
   FUTURE_REVISION: [11, 'etcdserver: mvcc: required revision is a future revision'],
@@ -41,10 +41,10 @@ const WANTED: Readonly<
   CLUSTER_AT_RISK: [14, 'etcdserver: unhealthy cluster'],
 }
 
-const reasons = Object.keys(WANTED) as (keyof typeof WANTED)[]
+const reasons = Object.keys(EXPECTED) as (keyof typeof EXPECTED)[]
 
 /** The error that an etcd client gets from a node that received this detail from another node. */
-function answerTo(detail: ErrorDetail): Wanted {
+function etcdErrorFor(detail: ErrorDetail): Expected {
   const { code, message } = errorOf(decodeErrorDetail(encodeErrorDetail(detail)), true)
   return [code, message]
 }
@@ -152,12 +152,12 @@ describe("the errors of etcd's API", () => {
   for (const reason of reasons)
     it(`for ${reason} do not depend on Balsa's wording`, () => {
       for (const message of ['', 'quite other words', 'lease 7 is not known', 'there is no user "ann"'])
-        assert.deepEqual(answerTo(refusalFor(reason, message)), WANTED[reason])
+        assert.deepEqual(etcdErrorFor(refusalFor(reason, message)), EXPECTED[reason])
     })
 
   it("use Balsa's own message if etcd has no equivalent", () => {
     for (const message of ['no key is given', 'lease 7 is not known'])
-      assert.deepEqual(answerTo(refusalFor('INVALID_REQUEST', message)), [3, message])
+      assert.deepEqual(etcdErrorFor(refusalFor('INVALID_REQUEST', message)), [3, message])
   })
 
   it("get their reason at the source, with a message that a 6a6adbf node maps to the same error", async () => {

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { balsa } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { byGrpc, type Ask } from './support/etcd-client.ts'
+import { byGrpc, type EtcdCall } from './support/etcd-client.ts'
 import { Watching } from './support/watching.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
@@ -17,7 +17,7 @@ interface Answer {
 
 /** Restores a cluster to revision 4 after it had reached 6, with one leader and one follower. */
 async function withRestored(
-  use: (nodes: { address: string; ask: Ask }[], revision: number) => Promise<void>,
+  use: (nodes: { address: string; ask: EtcdCall }[], revision: number) => Promise<void>,
 ): Promise<void> {
   const dir = temporaryFolder()
   const file = join(dir, 'backup')
@@ -44,7 +44,7 @@ async function withRestored(
 }
 
 /** What a client gets when it reads `a` at a revision: the value or the error. */
-async function valueAt(ask: Ask, revision: number): Promise<string> {
+async function valueAt(ask: EtcdCall, revision: number): Promise<string> {
   const { kvs, message } = (await ask('KV.Range', { key: b('a'), revision: `${revision}` })) as Answer
   return message ?? Buffer.from(kvs![0]!.value, 'base64').toString()
 }

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { type Ask, byGrpc, withToken } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc, withToken } from './support/etcd-client.ts'
 
 type Fields = Readonly<Record<string, unknown>>
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 const DENIED = 'etcdserver: permission denied'
-const WHO = 'etcdserver: user name is empty'
-const WRONG = 'etcdserver: invalid auth token'
+const NO_USER = 'etcdserver: user name is empty'
+const INVALID_TOKEN = 'etcdserver: invalid auth token'
 
 /** The user, the request, and etcd 3.7's error message, or undefined if it succeeds. */
 const CASES: readonly (readonly [user: string, method: string, request: Fields, refusal?: string])[] = [
@@ -23,7 +23,7 @@ const CASES: readonly (readonly [user: string, method: string, request: Fields, 
   ['ann', 'Auth.UserAdd', { name: '' }, DENIED],
   ['ann', 'Auth.RoleAdd', { name: '' }, DENIED],
   ['', 'Auth.AuthStatus', {}],
-  ['wrong', 'Auth.AuthStatus', {}, WRONG],
+  ['wrong', 'Auth.AuthStatus', {}, INVALID_TOKEN],
 
   ['ann', 'KV.Put', { key: b('w1'), ignore_value: true }],
   ['ann', 'KV.Put', { key: b('w1'), value: b('2'), ignore_lease: true }],
@@ -45,8 +45,8 @@ const CASES: readonly (readonly [user: string, method: string, request: Fields, 
 
   ['', 'Maintenance.Status', {}],
   ['wrong', 'Maintenance.Status', {}],
-  ['', 'Maintenance.Alarm', {}, WHO],
-  ['wrong', 'Maintenance.Alarm', {}, WRONG],
+  ['', 'Maintenance.Alarm', {}, NO_USER],
+  ['wrong', 'Maintenance.Alarm', {}, INVALID_TOKEN],
   ['ann', 'Maintenance.Status', {}],
   ['ann', 'Maintenance.Alarm', {}],
   ['ann', 'Maintenance.Alarm', { action: 'DEACTIVATE' }, DENIED],
@@ -58,7 +58,7 @@ const CASES: readonly (readonly [user: string, method: string, request: Fields, 
 
 describe("permissions in etcd's API", () => {
   let cluster: LiveCluster
-  const asks = new Map<string, Ask & Disposable>()
+  const asks = new Map<string, EtcdCall & Disposable>()
 
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 3, 'rights')

@@ -16,7 +16,7 @@ import { ETCD_PROTOS } from './support/etcd-client.ts'
 const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!
 
 /** A stream whose client reads nothing. */
-class Unread {
+class StalledStream {
   listener!: IncomingListener
   unsentBytes = 0
   isOver = false
@@ -72,7 +72,7 @@ describe("streams of etcd's API", () => {
   })
 
   it("wait for a client that does not read, accept one request, and clean up when it disconnects", async () => {
-    const stream = new Unread()
+    const stream = new StalledStream()
     const begun: { send: Send; caller: Caller }[] = []
     const handle = serverStreamHandler(OBSERVE, async (_request, caller, send) => {
       begun.push({ send, caller })
@@ -101,7 +101,7 @@ describe("streams of etcd's API", () => {
   })
 
   it("accept no more renewals from a client that reads no responses", () => {
-    const stream = new Unread()
+    const stream = new StalledStream()
     const never = { store: { read: () => new Promise(() => {}) }, header: () => ({}) }
     const renew = methodsOf(loadEtcdProtos(), 'etcdserverpb.Lease').LeaseKeepAlive!
     keepAliveHandler(never as unknown as EtcdNode, renew)(stream as unknown as EtcdStream)
@@ -116,7 +116,7 @@ describe("streams of etcd's API", () => {
   })
 
   it("end a watch when its client's token expires, before delivering later events", async () => {
-    const stream = new Unread()
+    const stream = new StalledStream()
     let sink!: WatchSink<EtcdEventBatch>
     const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
       sink = watcher
@@ -152,7 +152,7 @@ describe("streams of etcd's API", () => {
   })
 
   it("respond to every progress request with the state at the time it arrived", async () => {
-    const stream = new Unread()
+    const stream = new StalledStream()
     const told: number[] = []
     const after: (() => void)[] = []
     let sink!: WatchSink<EtcdEventBatch>

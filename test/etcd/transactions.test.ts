@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { type Ask, byGrpc } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 const put = (key: string, more: object = {}): object => ({ request_put: { key: b(key), ...more } })
@@ -15,12 +15,12 @@ interface Answer {
   readonly responses?: readonly Record<string, { readonly kvs?: readonly Record<string, string>[] }>[]
 }
 
-const txn = (ask: Ask, request: object): Promise<Answer> => ask('KV.Txn', request)
-const entry = async (ask: Ask, key: string): Promise<Record<string, string> | undefined> =>
+const txn = (ask: EtcdCall, request: object): Promise<Answer> => ask('KV.Txn', request)
+const entry = async (ask: EtcdCall, key: string): Promise<Record<string, string> | undefined> =>
   ((await ask('KV.Range', { key: b(key) })) as { kvs?: Record<string, string>[] }).kvs?.[0]
 
 /** Checks the behavior that also works before all nodes support etcd's rules. */
-async function checkReferences(ask: Ask, lease: string): Promise<void> {
+async function checkReferences(ask: EtcdCall, lease: string): Promise<void> {
   const key = `kept-${lease}`
   await ask('Lease.LeaseGrant', { ID: lease, TTL: '600' })
   const { header } = (await ask('KV.Put', { key: b(key), value: b('1'), lease })) as {
@@ -40,7 +40,7 @@ async function checkReferences(ask: Ask, lease: string): Promise<void> {
 
 describe("etcd's transactions", () => {
   let cluster: LiveCluster
-  const asks: (Ask & Disposable)[] = []
+  const asks: (EtcdCall & Disposable)[] = []
 
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 3, 'txn')

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
-import { type Ask, byGrpc } from './support/etcd-client.ts'
+import { type EtcdCall, byGrpc } from './support/etcd-client.ts'
 import { type Response, Watching } from './support/watching.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 
 describe("etcd's watches", () => {
   let one: LiveNode
-  let ask: Ask & Disposable
+  let ask: EtcdCall & Disposable
 
   before(async () => {
     one = await startLiveNode()
@@ -46,7 +46,7 @@ describe("etcd's watches", () => {
     await watching.create({ key: b('q'), start_revision: '2' })
     await ask('KV.Put', { key: b('p') })
     const { header } = (await ask('KV.Put', { key: b('p') })) as Response
-    watching.ask({ progress_request: {} })
+    watching.send({ progress_request: {} })
     const progress = await watching.next()
     assert.deepEqual([progress.watch_id, progress.events], ['-1', undefined])
     assert.ok(Number(progress.header.revision) >= Number(header.revision))
@@ -57,12 +57,12 @@ describe("etcd's watches", () => {
     const { header } = (await ask('KV.Range', { key: b('q') })) as Response
     const next = Number(header.revision) + 1
     await watching.create({ key: b('q'), start_revision: `${next}` })
-    watching.ask({ progress_request: {} })
+    watching.send({ progress_request: {} })
     const progress = await watching.next()
     assert.deepEqual([progress.watch_id, progress.header.revision], ['-1', header.revision])
     await watching.create({ key: b('q'), start_revision: '1000000' })
     // A client would resume at the response's revision, and receive changes from before its watch.
-    watching.ask({ progress_request: {} })
+    watching.send({ progress_request: {} })
     const { created, header: later } = await watching.create({ key: b('q') })
     // Otherwise every response from the node would report the same future revision forever.
     assert.deepEqual([created, later.revision], [true, header.revision])
@@ -83,7 +83,7 @@ describe("etcd's watches", () => {
     await watching.create({ key: b('c'), watch_id: '3' })
     const refused = await watching.create({ key: b('c'), watch_id: '3' })
     assert.deepEqual([refused.watch_id, refused.created, refused.canceled], ['-1', true, true])
-    watching.ask({ cancel_request: { watch_id: '3' } })
+    watching.send({ cancel_request: { watch_id: '3' } })
     const cancelled = await watching.next()
     assert.deepEqual([cancelled.watch_id, cancelled.canceled], ['3', true])
     assert.equal((await watching.create({ key: b('c'), watch_id: '3' })).canceled, undefined)

@@ -19,11 +19,11 @@ class CountedSession extends Session {
 }
 
 /** The least recently active eligible session. Ties go to the oldest. */
-function least(sessions: Iterable<Session>): Session | undefined {
+function leastRecent(sessions: Iterable<Session>): Session | undefined {
   return [...sessions].sort((a, b) => a.lastActiveMs - b.lastActiveMs || a.id - b.id)[0]
 }
 
-const ANSWER = { sequence: 1, revision: 1, succeeded: true, current: undefined }
+const RESPONSE = { sequence: 1, revision: 1, succeeded: true, current: undefined }
 
 describe('idle sessions', () => {
   it("match a full scan, whatever happened in between", () => {
@@ -40,7 +40,7 @@ describe('idle sessions', () => {
         if (chance < 3) one.lastActiveMs = SINCE_LAST_TIMESTAMP
         else if (chance < 4) one.acknowledge(2)
         else if (chance < 5) sessions.delete(one.id)
-        if (chance < 2 && one.responseCount === 0) one.keep(ANSWER)
+        if (chance < 2 && one.responseCount === 0) one.keep(RESPONSE)
         if (random.below(8) === 0) {
           now += 10
           for (const each of sessions.values()) {
@@ -50,9 +50,9 @@ describe('idle sessions', () => {
         }
         const since = now - 10 * random.below(3)
         const holding = [...sessions.values()].filter((s) => s.responseCount > 0 && s.lastActiveMs <= since)
-        assert.equal(idle.firstWithResponses(since), least(holding), `seed ${seed}, step ${id}`)
+        assert.equal(idle.firstWithResponses(since), leastRecent(holding), `seed ${seed}, step ${id}`)
         if (sessions.size < 12) continue
-        const first = least(sessions.values())!
+        const first = leastRecent(sessions.values())!
         assert.equal(idle.first(), first, `seed ${seed}, step ${id}`)
         sessions.delete(first.id)
       }

@@ -5,7 +5,7 @@ import { bytes, put, Replica, succeeded } from './support.ts'
 const MIB = 1024 * 1024
 
 /** Writes enough that new rows reuse the memory of the first ones. */
-function useMemoryAgain(replica: Replica): void {
+function reuseMemory(replica: Replica): void {
   for (let round = 0; round < 4; round++) {
     for (let i = 0; i < 40; i++) replica.put(`${i}`, 'y'.repeat(10_000))
     replica.checkpoint()
@@ -23,7 +23,7 @@ describe('what outlives an operation', () => {
     const answer = succeeded(replica.run(cas, session, 1, 1))
     replica.put('a', 'later')
     replica.checkpoint()
-    useMemoryAgain(replica)
+    reuseMemory(replica)
     return { replica, session, answer }
   }
 
@@ -45,7 +45,7 @@ describe('what outlives an operation', () => {
     const read = replica.machine.get(bytes('a'))!
     replica.put('a', 'later')
     replica.checkpoint()
-    useMemoryAgain(replica)
+    reuseMemory(replica)
     assert.equal(Buffer.from(answer.current!.value).toString(), 'was there')
     assert.equal(Buffer.from(read.value).toString(), 'was there')
   })

@@ -23,7 +23,7 @@ import {
   succeeded,
 } from './support.ts'
 
-const LARGEST = 2n ** 63n - 1n
+const MAX_LEASE_ID = 2n ** 63n - 1n
 
 function grant(lease: bigint, ttlMs = 1000): Operation {
   return { type: 'grantLease', lease, ttlMs }
@@ -58,29 +58,29 @@ describe('leases', () => {
 
   it("delete their keys under one revision, and leave other keys alone", async () => {
     const replica = await Replica.create()
-    assert.equal(succeeded(replica.run(grant(LARGEST))).lease, LARGEST)
-    for (const key of ['a', 'b', 'c']) replica.run(putWith(LARGEST, key))
+    assert.equal(succeeded(replica.run(grant(MAX_LEASE_ID))).lease, MAX_LEASE_ID)
+    for (const key of ['a', 'b', 'c']) replica.run(putWith(MAX_LEASE_ID, key))
     replica.run(putWith(undefined, 'b'))
     replica.put('d', 'x')
     assert.deepEqual(
       ['a', 'b', 'c', 'd'].map((key) => leaseOf(replica.machine, key)),
-      [LARGEST, 0n, LARGEST, 0n],
+      [MAX_LEASE_ID, 0n, MAX_LEASE_ID, 0n],
     )
     const { revision } = replica.machine
-    const revoked = succeeded(replica.run({ type: 'revokeLease', lease: LARGEST }))
+    const revoked = succeeded(replica.run({ type: 'revokeLease', lease: MAX_LEASE_ID }))
     assert.deepEqual([revoked.succeeded, revoked.revision], [true, revision + 1])
     assert.deepEqual(
       ['a', 'b', 'c', 'd'].map((key) => replica.value(key)),
       [undefined, 'x', undefined, 'x'],
     )
-    const again = succeeded(replica.run({ type: 'revokeLease', lease: LARGEST }))
+    const again = succeeded(replica.run({ type: 'revokeLease', lease: MAX_LEASE_ID }))
     assert.deepEqual([again.succeeded, again.revision], [false, revision + 1])
   })
 
   it("can be checked by a transaction condition", async () => {
     const replica = await Replica.create()
-    replica.run(grant(LARGEST))
-    replica.run(putWith(LARGEST, 'a'))
+    replica.run(grant(MAX_LEASE_ID))
+    replica.run(putWith(MAX_LEASE_ID, 'a'))
     replica.run(putWith(undefined, 'b'))
     const holds = (key: string, lease: bigint): boolean => {
       const range = { from: bytes(key), to: keyAfter(bytes(key)) }
@@ -89,8 +89,8 @@ describe('leases', () => {
       return succeeded(replica.run({ type: 'transaction', ...body })).succeeded
     }
     const held = ['a', 'b', 'missing'].map((key) => [
-      holds(key, LARGEST),
-      holds(key, LARGEST - 1n),
+      holds(key, MAX_LEASE_ID),
+      holds(key, MAX_LEASE_ID - 1n),
       holds(key, 0n),
     ])
     assert.deepEqual(held, [
@@ -238,7 +238,7 @@ describe('leases', () => {
 // ---- against a plain model ----
 
 const KEYS = ['a', 'b', 'c', 'd']
-const IDS = [7n, 8n, LARGEST]
+const IDS = [7n, 8n, MAX_LEASE_ID]
 
 type Step =
   | { type: 'operation'; operation: Operation }

@@ -8,12 +8,12 @@ import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
  * A store that repeatedly makes changes and inherits its own state. Each generation has a number of changes and a gap
  * after them.
  */
-const lives = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
+const generations = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
 
 describe('a lineage', () => {
   it("knows which revisions exist, and numbers those with changes consecutively", () => {
     fc.assert(
-      fc.property(lives, (each) => {
+      fc.property(generations, (each) => {
         let revision = 1
         const changes = [1]
         const there = new Set([1])

@@ -64,19 +64,19 @@ function changesIn(versions: ReadonlyMap<number, Known>, name: string, from: num
 /** What a plain sorted list would return. */
 function expected(
   store: Known,
-  { from, to, ...asked }: RangeQuery,
+  { from, to, ...rangeQuery }: RangeQuery,
 ): Pick<ReadResult, 'entries'> & { readonly rest: ReadExtras } {
   const name = (each: Uint8Array): string => Buffer.from(each).toString('latin1')
   const inRange = [...store]
     .filter(([each]) => each >= name(from) && (to === undefined || each < name(to)))
     .sort(([a], [b]) => (a < b ? -1 : 1))
-  if (asked.reverse) inRange.reverse()
-  const count = asked.countOnly || asked.total ? inRange.length : 0
-  if (asked.countOnly) return { entries: [], rest: { more: false, count } }
+  if (rangeQuery.reverse) inRange.reverse()
+  const count = rangeQuery.countOnly || rangeQuery.total ? inRange.length : 0
+  if (rangeQuery.countOnly) return { entries: [], rest: { more: false, count } }
   const entries: (KeyRecord & { key: Buffer })[] = []
   const folders = new Set<string>()
   for (const [each, record] of inRange) {
-    const at = asked.delimiter.length > 0 ? each.indexOf('/', asked.foldAfter) : -1
+    const at = rangeQuery.delimiter.length > 0 ? each.indexOf('/', rangeQuery.foldAfter) : -1
     if (at >= 0) {
       const folder = each.slice(0, at + 1)
       if (folders.has(folder)) continue
@@ -84,21 +84,21 @@ function expected(
       const none = { createRevision: 0, modRevision: 0, version: 0, lease: 0n }
       entries.push({ key: Buffer.from(folder, 'latin1'), value: Buffer.alloc(0), ...none })
     } else if (
-      record.modRevision >= asked.minModRevision &&
-      (asked.maxModRevision === 0 || record.modRevision <= asked.maxModRevision)
+      record.modRevision >= rangeQuery.minModRevision &&
+      (rangeQuery.maxModRevision === 0 || record.modRevision <= rangeQuery.maxModRevision)
     ) {
-      const value = asked.keysOnly ? Buffer.alloc(0) : Buffer.from(record.value)
+      const value = rangeQuery.keysOnly ? Buffer.alloc(0) : Buffer.from(record.value)
       entries.push({ key: Buffer.from(each, 'latin1'), ...record, value })
     }
   }
-  const limit = asked.limit === 0 ? Infinity : asked.limit
+  const limit = rangeQuery.limit === 0 ? Infinity : rangeQuery.limit
   return { entries: entries.slice(0, limit), rest: { more: entries.length > limit, count } }
 }
 
-function read(machine: KvStateMachine, asked: RangeQuery, revision: number, pieceBytes: number) {
-  const reading = machine.readRange(asked, revision, 1e6)
+function read(machine: KvStateMachine, rangeQuery: RangeQuery, revision: number, batchBytes: number) {
+  const reading = machine.readRange(rangeQuery, revision, 1e6)
   for (let pieces = 0; pieces < 1000; pieces++) {
-    const found = reading.advance(pieceBytes)
+    const found = reading.advance(batchBytes)
     if (found !== undefined) return found
   }
   throw new Error('it does not end')
@@ -142,15 +142,15 @@ describe('ranges against a sorted list', () => {
               versions.set(machine.revision, now)
             }
           }
-          for (const { back, pieceBytes, folded, ...asked } of queries) {
+          for (const { back, pieceBytes: batchBytes, folded, ...rangeQuery } of queries) {
             const revision = Math.max(1, machine.revision - back)
-            if (asked.from.length > 0 && revision >= machine.compactedRevision) {
-              const { from, limit } = asked
+            if (rangeQuery.from.length > 0 && revision >= machine.compactedRevision) {
+              const { from, limit } = rangeQuery
               const changes = read(
                 machine,
                 { ...WHOLE_RANGE, from, to: undefined, limit, changes: true },
                 revision,
-                pieceBytes,
+                batchBytes,
               )
               assert.ok(!('code' in changes))
               const all = changesIn(versions, from.toString('latin1'), machine.compactedRevision, revision)
@@ -166,9 +166,9 @@ describe('ranges against a sorted list', () => {
               assert.equal(changes.rest.more, wanted.length < all.length)
               listed += wanted.length
             }
-            const folding = folded ? { delimiter: bytes('/'), foldAfter: asked.from.length } : {}
-            const whole = { ...WHOLE_RANGE, ...asked, ...folding }
-            const found = read(machine, whole, revision, pieceBytes)
+            const folding = folded ? { delimiter: bytes('/'), foldAfter: rangeQuery.from.length } : {}
+            const whole = { ...WHOLE_RANGE, ...rangeQuery, ...folding }
+            const found = read(machine, whole, revision, batchBytes)
             if (revision < machine.compactedRevision) {
               assert.equal('code' in found && found.code, 'COMPACTED')
               continue

@@ -199,7 +199,7 @@ export function restore(
 }
 
 /** Rolls back an unfinished checkpoint, as a real store does when it is opened. */
-export function takeBack(store: MemoryReader): void {
+export function rollBack(store: MemoryReader): void {
   const meta = store.get(META_KEY)
   const lastRow = meta === undefined ? 0 : decodeMeta(meta).lastRow
   store.write(

@@ -5,9 +5,9 @@ import type { ApplyResult, CommandResult, KeyRecord, Operation } from '../../src
 import { type KeyRange, WHOLE_RANGE } from '../../src/wire/range.ts'
 import { stepResultsOf, type StepResult } from '../../src/wire/transaction.ts'
 import type { Comparison, Condition, Step, Transaction } from '../../src/wire/types.ts'
-import { bytes, changesOf, presentOf, Replica, restore, takeBack } from './support.ts'
+import { bytes, changesOf, presentOf, Replica, restore, rollBack } from './support.ts'
 
-const ANSWER_BYTES = 100_000
+const RESPONSE_BYTES = 100_000
 const KEYS = ['a', 'a/1', 'a/2', 'a/3', 'b', 'b/1', 'c', 'd']
 
 const key = fc.constantFrom(...KEYS).map(bytes)
@@ -77,7 +77,7 @@ const action = fc.oneof(
 const actions = fc.array(action, { minLength: 20, maxLength: 60 })
 
 /** A simple model of the store. */
-class Plain {
+class Model {
   revision = 1
   keys = new Map<string, KeyRecord>()
 
@@ -86,7 +86,7 @@ class Plain {
 
   /** The results, or undefined if the transaction might change a key twice. */
   apply(body: Transaction, isEtcd: boolean): { succeeded: boolean; results: StepResult[] } | undefined {
-    for (const writes of this.#ways(body)) {
+    for (const writes of this.#paths(body)) {
       const puts = writes.flatMap((step) => (step.type === 'put' ? [String(step.key)] : []))
       if (new Set(puts).size < puts.length) return undefined
       const isDeleted = (name: string): boolean =>
@@ -117,11 +117,11 @@ class Plain {
   }
 
   /** The writes on every possible path through a transaction. */
-  #ways({ then, otherwise }: Transaction): Step[][] {
+  #paths({ then, otherwise }: Transaction): Step[][] {
     const ofSteps = (steps: readonly Step[]): Step[][] =>
       steps.reduce<Step[][]>(
         (ways, step) => {
-          const more = step.type === 'transaction' ? this.#ways(step) : [[step]]
+          const more = step.type === 'transaction' ? this.#paths(step) : [[step]]
           return ways.flatMap((way) => more.map((each) => [...way, ...each]))
         },
         [[]],
@@ -204,7 +204,7 @@ describe('transactions against a plain model', () => {
         if (rules !== 'old') replica.raise()
         const etcdRules = rules === 'etcd'
         let { machine } = replica
-        const model = new Plain()
+        const model = new Model()
         const checkpoint = (): void => {
           const frozen = machine.freeze()
           if (frozen === undefined) return
@@ -215,7 +215,7 @@ describe('transactions against a plain model', () => {
           if (each === 'checkpoint') checkpoint()
           else if (each === 'tidy') while (machine.tidy());
           else if (each === 'restart') {
-            takeBack(store)
+            rollBack(store)
             machine = await restore(store, {}, tuning)
             for (const entry of log.entries.slice(machine.applied.index)) machine.apply(entry)
           } else {
@@ -223,7 +223,7 @@ describe('transactions against a plain model', () => {
             const operation: Operation = {
               type: 'transaction',
               ...each,
-              maxAnswerBytes: ANSWER_BYTES,
+              maxAnswerBytes: RESPONSE_BYTES,
               etcdRules,
             }
             const entry = log.command(operation)

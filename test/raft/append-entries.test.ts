@@ -6,7 +6,7 @@ import { Lone } from './support/lone.ts'
 import { append, appendReply, heartbeat } from './support/messages.ts'
 
 /** The reply from the server under test to n2. */
-function answer(fields: Parameters<typeof appendReply>[0]): object {
+function expectedReply(fields: Parameters<typeof appendReply>[0]): object {
   return appendReply({ from: 'n1', to: 'n2', ...fields })
 }
 
@@ -14,7 +14,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
   it('1: replies false if term < currentTerm, with its own term, and changes nothing', () => {
     const lone = new Lone({ log: [1, 2], term: 3 })
     const entries = entriesOfTerms([2, 2])
-    assert.deepEqual(lone.receive(append({ term: 2, entries })), [answer({ term: 3, success: false })])
+    assert.deepEqual(lone.receive(append({ term: 2, entries })), [expectedReply({ term: 3, success: false })])
     assert.deepEqual(lone.terms, [1, 2])
     assert.equal(lone.view.leader, undefined)
   })
@@ -22,14 +22,14 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
   it('2: replies false if its log has no entry at prevLogIndex', () => {
     const lone = new Lone({ log: [1, 2] })
     const after = entriesOfTerms([1, 2, 2]).at(-1)!
-    const expected = answer({ term: 2, success: false, matchIndex: 3, conflictIndex: 2, conflictTerm: 2 })
+    const expected = expectedReply({ term: 2, success: false, matchIndex: 3, conflictIndex: 2, conflictTerm: 2 })
     assert.deepEqual(lone.receive(append({ term: 2, after })), [expected])
   })
 
   it('2: replies false if the term of its entry at prevLogIndex is not prevLogTerm', () => {
     const lone = new Lone({ log: [1, 2, 2], term: 3 })
     const after = entriesOfTerms([1, 1, 1]).at(-1)!
-    const expected = answer({ term: 3, success: false, matchIndex: 3, conflictIndex: 1, conflictTerm: 1 })
+    const expected = expectedReply({ term: 3, success: false, matchIndex: 3, conflictIndex: 1, conflictTerm: 1 })
     assert.deepEqual(lone.receive(append({ term: 3, after })), [expected])
     assert.deepEqual(lone.terms, [1, 2, 2], 'the conflict alone deletes nothing')
   })
@@ -38,7 +38,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     const log = entriesOfTerms([1, 2])
     for (const after of [undefined, log[0]!, log[1]!]) {
       const lone = new Lone({ log: [1, 2] })
-      const expected = answer({ term: 2, matchIndex: after?.index ?? 0 })
+      const expected = expectedReply({ term: 2, matchIndex: after?.index ?? 0 })
       assert.deepEqual(lone.receive(append({ term: 2, ...(after && { after }) })), [expected])
     }
   })
@@ -53,13 +53,13 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
 
   it("3: non-conflicting entries are kept, even past the end of an old, shorter message", () => {
     const lone = new Lone({ log: [1, 1, 1, 1] })
-    assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [answer({ matchIndex: 2 })])
+    assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [expectedReply({ matchIndex: 2 })])
     assert.deepEqual(lone.terms, [1, 1, 1, 1])
   })
 
   it('3: an AppendEntries with prevLogIndex 0 does not wipe the log', () => {
     const lone = new Lone({ log: [1, 1, 1] })
-    assert.deepEqual(lone.receive(append()), [answer({ matchIndex: 0 })])
+    assert.deepEqual(lone.receive(append()), [expectedReply({ matchIndex: 0 })])
     assert.deepEqual(lone.terms, [1, 1, 1])
     assert.equal(lone.server.disk.entries.length, 3)
   })
@@ -77,7 +77,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
       const previous = entriesOfTerms([1, 2])[after - 1]
       const sent = entriesOfTerms(entries, previous)
       const message = append({ term: 4, entries: sent, ...(previous && { after: previous }) })
-      assert.deepEqual(lone.receive(message), [answer({ term: 4, matchIndex: after + entries.length })])
+      assert.deepEqual(lone.receive(message), [expectedReply({ term: 4, matchIndex: after + entries.length })])
       assert.deepEqual(lone.terms, log)
       assert.deepEqual(lone.server.disk.entries, lone.server.log)
     }
@@ -143,7 +143,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     const after = entriesOfTerms([1, 1, 1]).at(-1)!
     assert.equal(lone.receive(append({ after }))[0]?.type, 'appendReply')
     lone.server.persist()
-    assert.deepEqual(lone.sent(), [answer({ matchIndex: 2 })])
+    assert.deepEqual(lone.sent(), [expectedReply({ matchIndex: 2 })])
   })
 
   it('§3.8: a repeated message is acknowledged only once the first one’s entries are on disk', () => {

@@ -5,13 +5,13 @@ import { describe, it } from 'node:test'
 import { rerun, Script } from './support/script.ts'
 
 // UPDATE_GOLDEN=1 npm test -- test/raft/golden records the current behavior. Review the diff.
-const FOLDER = join(import.meta.dirname, 'golden')
+const DIR = join(import.meta.dirname, 'golden')
 const update = process.env['UPDATE_GOLDEN'] === '1'
 
 describe('golden scripts', () => {
-  for (const file of readdirSync(FOLDER).sort()) {
+  for (const file of readdirSync(DIR).sort()) {
     it(file, () => {
-      const path = join(FOLDER, file)
+      const path = join(DIR, file)
       const recorded = readFileSync(path, 'utf8')
       assert.match(recorded, /^# \S/, 'a script begins with its purpose')
       const actual = rerun(recorded)

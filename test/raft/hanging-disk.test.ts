@@ -11,7 +11,7 @@ const ELECTION = 10
 class SlowCluster extends Cluster {
   /** How many ticks a write takes. Default: none. */
   readonly delays = new Map<string, number>()
-  readonly #underWay = new Map<string, { writes: number; left: number }>()
+  readonly #inFlight = new Map<string, { writes: number; left: number }>()
 
   constructor(options: ClusterOptions, delays: Readonly<Record<string, number>> = {}) {
     super(options)
@@ -31,25 +31,25 @@ class SlowCluster extends Cluster {
   }
 
   /** Advances time until there is a leader. Returns it and the number of ticks. */
-  untilLed(most: number): { leader: ModelServer; ticks: number } {
-    for (let ticks = 1; ticks <= most; ticks++) {
+  untilLeader(maxTicks: number): { leader: ModelServer; ticks: number } {
+    for (let ticks = 1; ticks <= maxTicks; ticks++) {
       this.pass(1)
       const [leader] = this.leaders
       if (leader !== undefined) return { leader, ticks }
     }
-    return assert.fail(`nobody leads after ${most} ticks`)
+    return assert.fail(`nobody leads after ${maxTicks} ticks`)
   }
 
   #work(server: ModelServer): void {
     if (!server.up || server.auto.persist) return
-    const now = this.#underWay.get(server.id)
+    const now = this.#inFlight.get(server.id)
     if (now !== undefined && --now.left <= 0) {
-      this.#underWay.delete(server.id)
+      this.#inFlight.delete(server.id)
       server.persist(now.writes)
     }
     const writes = server.pendingWrites.length
-    if (writes > 0 && !this.#underWay.has(server.id)) {
-      this.#underWay.set(server.id, { writes, left: this.delays.get(server.id) ?? 0 })
+    if (writes > 0 && !this.#inFlight.has(server.id)) {
+      this.#inFlight.set(server.id, { writes, left: this.delays.get(server.id) ?? 0 })
     }
   }
 }
@@ -127,7 +127,7 @@ describe('a leader whose disk is slow', () => {
         cluster.slow('n1', ticks)
         load(cluster, old, 6 * ELECTION)
         assert.equal(old.view.role, 'follower', `${ticks} ticks a write`)
-        const { leader } = cluster.untilLed(4 * ELECTION)
+        const { leader } = cluster.untilLeader(4 * ELECTION)
         assert.notEqual(leader.id, 'n1', `${ticks} ticks a write, seed ${seed}`)
         load(cluster, leader, 10 * ELECTION)
         assert.deepEqual(cluster.leaders, [leader])
@@ -169,7 +169,7 @@ describe('an election on slow disks', () => {
       const slowest = Math.max(...Object.values(delays))
       for (let seed = 1; seed <= 40; seed++) {
         const cluster = new SlowCluster({ raft: { seed } }, delays)
-        const { leader } = cluster.untilLed(12 * slowest)
+        const { leader } = cluster.untilLeader(12 * slowest)
         leader.propose(command('set a 1'))
         cluster.pass(4 * slowest)
         assert.equal(leader.values.get('a'), '1', `seed ${seed}`)

@@ -8,7 +8,7 @@ import { vote, voteReply } from './support/messages.ts'
 /** Records the core's calls. */
 class Recorder implements HeldWrites {
   readonly own = [Buffer.from('own')]
-  readonly asked: [string[][], number][] = []
+  readonly calls: [string[][], number][] = []
 
   held(): readonly Uint8Array[] {
     return this.own
@@ -19,7 +19,7 @@ class Recorder implements HeldWrites {
   }
 
   firstEntry(held: readonly (readonly Uint8Array[])[], voters: number) {
-    this.asked.push([held.map((each) => each.map((bytes) => Buffer.from(bytes).toString())), voters])
+    this.calls.push([held.map((each) => each.map((bytes) => Buffer.from(bytes).toString())), voters])
     return { kind: EntryKind.NoOp, data: new Uint8Array(0) }
   }
 }
@@ -43,7 +43,7 @@ describe("writes held outside the log", () => {
     lone.receive({ ...voteReply({ from: 'n4', term }), held: [Buffer.from('repeated')] })
     lone.receive(voteReply({ from: 'n2', term }))
     assert.equal(lone.view.role, 'leader')
-    assert.deepEqual(heldWrites.asked, [[[['own'], [], ['of n4']], 5]])
+    assert.deepEqual(heldWrites.calls, [[[['own'], [], ['of n4']], 5]])
     assert.deepEqual(lone.terms, [term], 'what the voters hold comes before anything else')
   })
 })

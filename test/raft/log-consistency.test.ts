@@ -95,7 +95,7 @@ describe('safety: entries of earlier terms (§3.6.2, Figure 3.7)', () => {
       [2, 4],
     )
     // Only the entry from term 2 arrives.
-    cluster.hand({ ...repair!, entries: repair!.entries.slice(0, 1) })
+    cluster.deliverOne({ ...repair!, entries: repair!.entries.slice(0, 1) })
     assert.deepEqual(
       server.log.map(({ term }) => term),
       [1, 2],

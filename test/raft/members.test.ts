@@ -32,7 +32,7 @@ function change(lone: Lone, ...changes: MemberChange[]): void {
   for (const from of ['n2', 'n3']) lone.receive(appendReply({ from, matchIndex: lone.view.lastIndex }))
 }
 
-function inForce(lone: Lone): IndexedConfiguration {
+function activeConfiguration(lone: Lone): IndexedConfiguration {
   return lone.view.configurations.at(-1)!
 }
 
@@ -77,7 +77,7 @@ describe('a member whose disk was replaced', () => {
     const moved = { ...contact(3), peerAddress: 'elsewhere:1' }
     lone.server.step({ type: 'reconfigure', changes: [{ type: 'update', id: 'n3', contact: moved }] })
     assert.equal(lone.view.followers.find(({ id }) => id === 'n3')!.matchIndex, 2)
-    assert.deepEqual(inForce(lone).configuration.contacts.get('n3'), moved)
+    assert.deepEqual(activeConfiguration(lone).configuration.contacts.get('n3'), moved)
   })
 })
 
@@ -90,7 +90,7 @@ describe('the configuration outlives its entry', () => {
     lone.server.checkpoint()
     lone.server.compact()
     assert.equal(lone.view.firstIndex, 4)
-    assert.deepEqual(inForce(lone), { index: 2, configuration: configurationOf(['n1', 'n2']) })
+    assert.deepEqual(activeConfiguration(lone), { index: 2, configuration: configurationOf(['n1', 'n2']) })
   })
 })
 
@@ -107,7 +107,7 @@ describe('a snapshot', () => {
   it("provides its configuration if the log is discarded", () => {
     const lone = new Lone({ term: 1 })
     lone.server.receiveSnapshot(snapshot)
-    assert.deepEqual(inForce(lone), { index: 1, configuration: older })
+    assert.deepEqual(activeConfiguration(lone), { index: 1, configuration: older })
   })
 
   it("does not revive an old configuration if the log continues after it", () => {
@@ -115,7 +115,7 @@ describe('a snapshot', () => {
     lone.receive(append({ entries: [...entries, third] }))
     lone.server.receiveSnapshot(snapshot)
     assert.equal(lone.view.firstIndex, 3)
-    assert.deepEqual(inForce(lone), { index: 3, configuration: newer })
+    assert.deepEqual(activeConfiguration(lone), { index: 3, configuration: newer })
   })
 
   it("does not revive one if the snapshot is not needed", () => {
@@ -123,7 +123,7 @@ describe('a snapshot', () => {
     lone.receive(append({ entries: [...entries, third], leaderCommit: 3 }))
     lone.server.receiveSnapshot(snapshot)
     assert.equal(lone.view.firstIndex, 1)
-    assert.deepEqual(inForce(lone), { index: 3, configuration: newer })
+    assert.deepEqual(activeConfiguration(lone), { index: 3, configuration: newer })
   })
 })
 

@@ -4,7 +4,7 @@ import { Cluster } from './support/cluster.ts'
 import { command } from './support/entries.ts'
 
 /** Each server's commitIndex, lastApplied and value of `x`. */
-function standing(cluster: Cluster): unknown[] {
+function serverStates(cluster: Cluster): unknown[] {
   return [...cluster.servers.values()].map(({ view, values }) => [
     view.commitIndex,
     view.lastApplied,
@@ -17,7 +17,7 @@ function elected(): Cluster {
   const cluster = new Cluster()
   cluster.elect('n1')
   cluster.pass(1)
-  assert.deepEqual(standing(cluster), Array(3).fill([1, 1, undefined]))
+  assert.deepEqual(serverStates(cluster), Array(3).fill([1, 1, undefined]))
   return cluster
 }
 
@@ -28,7 +28,7 @@ describe("the model network: three in-memory servers", () => {
 
     leader.propose(command('set x 1'))
     assert.deepEqual(
-      standing(cluster),
+      serverStates(cluster),
       Array(3).fill([1, 1, undefined]),
       'appended on the leader, and no more',
     )
@@ -37,14 +37,14 @@ describe("the model network: three in-memory servers", () => {
     cluster.deliver({ type: 'append', to: 'n2' })
     assert.equal(cluster.server('n2').view.lastIndex, 2)
     assert.deepEqual(
-      standing(cluster),
+      serverStates(cluster),
       Array(3).fill([1, 1, undefined]),
       'on two disks, which the leader does not know',
     )
 
     cluster.deliver({ type: 'appendReply', from: 'n2' })
     assert.deepEqual(
-      standing(cluster),
+      serverStates(cluster),
       [
         [2, 2, '1'],
         [1, 1, undefined],
@@ -57,7 +57,7 @@ describe("the model network: three in-memory servers", () => {
     assert.equal(cluster.server('n3').view.lastIndex, 2)
     leader.tick()
     cluster.run()
-    assert.deepEqual(standing(cluster), Array(3).fill([2, 2, '1']), 'the heartbeat brings the commit')
+    assert.deepEqual(serverStates(cluster), Array(3).fill([2, 2, '1']), 'the heartbeat brings the commit')
   })
 
   it("the same holds for a delete", () => {
@@ -66,10 +66,10 @@ describe("the model network: three in-memory servers", () => {
     const leader = cluster.server('n1')
 
     leader.propose(command('delete x'))
-    assert.deepEqual(standing(cluster), Array(3).fill([2, 2, '1']))
+    assert.deepEqual(serverStates(cluster), Array(3).fill([2, 2, '1']))
     cluster.deliver({ type: 'append', to: 'n3' })
     cluster.deliver({ type: 'appendReply', from: 'n3' })
-    assert.deepEqual(standing(cluster), [
+    assert.deepEqual(serverStates(cluster), [
       [3, 3, undefined],
       [2, 2, '1'],
       [2, 2, '1'],
@@ -77,21 +77,21 @@ describe("the model network: three in-memory servers", () => {
     cluster.run()
     leader.tick()
     cluster.run()
-    assert.deepEqual(standing(cluster), Array(3).fill([3, 3, undefined]))
+    assert.deepEqual(serverStates(cluster), Array(3).fill([3, 3, undefined]))
   })
 
   it("the last entry before going idle is committed and applied on the followers, without another write", () => {
     const cluster = elected()
     cluster.server('n1').propose(command('set x last'))
     cluster.pass(2)
-    assert.deepEqual(standing(cluster), Array(3).fill([2, 2, 'last']))
+    assert.deepEqual(serverStates(cluster), Array(3).fill([2, 2, 'last']))
   })
 
   it('a set on a follower is refused, and changes nothing', () => {
     const cluster = elected()
     assert.equal(cluster.server('n2').propose(command('set x 1')), undefined)
     cluster.pass(2)
-    assert.deepEqual(standing(cluster), Array(3).fill([1, 1, undefined]))
+    assert.deepEqual(serverStates(cluster), Array(3).fill([1, 1, undefined]))
   })
 
   it("nothing becomes visible without a majority, and everything does once it is back", () => {
@@ -99,10 +99,10 @@ describe("the model network: three in-memory servers", () => {
     cluster.isolate('n1')
     cluster.server('n1').propose(command('set x 1'))
     cluster.run()
-    assert.deepEqual(standing(cluster)[0], [1, 1, undefined])
+    assert.deepEqual(serverStates(cluster)[0], [1, 1, undefined])
     cluster.heal()
     cluster.pass(2)
-    assert.deepEqual(standing(cluster), Array(3).fill([2, 2, '1']))
+    assert.deepEqual(serverStates(cluster), Array(3).fill([2, 2, '1']))
   })
 
   it('a stopped follower catches up when it is back', () => {
@@ -112,6 +112,6 @@ describe("the model network: three in-memory servers", () => {
     assert.equal(cluster.server('n1').view.lastApplied, 6)
     cluster.restart('n3')
     cluster.pass(3)
-    assert.deepEqual(standing(cluster)[2], [6, 6, '5'])
+    assert.deepEqual(serverStates(cluster)[2], [6, 6, '5'])
   })
 })

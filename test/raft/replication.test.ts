@@ -198,13 +198,13 @@ describe("entries evicted from memory", () => {
     lone.lead()
     lone.receive(appendReply({ term: 2, success: false, matchIndex: 4, conflictIndex: 1, conflictTerm: 1 }))
     lone.receive(appendReply({ term: 2, matchIndex: 3 }))
-    lone.server.answerFetch()
+    lone.server.completeFetch()
     assert.deepEqual(
       appends(lone.sent()).map(({ prevLogIndex }) => prevLogIndex),
       [],
     )
     assert.equal(lone.server.pendingFetches[0]?.from, 4)
-    lone.server.answerFetch()
+    lone.server.completeFetch()
     assert.deepEqual(
       appends(lone.sent()).map(({ to, prevLogIndex, entries }) => [to, prevLogIndex, entries.length]),
       [['n2', 3, 2]],
@@ -222,7 +222,7 @@ describe("entries evicted from memory", () => {
       const { purpose, to, from, upTo } = server.pendingFetches[0]!
       assert.deepEqual([purpose, to], ['apply', 'n1'])
       fetched.push([from, upTo])
-      server.answerFetch()
+      server.completeFetch()
     }
     assert.ok(fetched.length > 1, 'in pieces')
     assert.deepEqual(fetched[0], [1, 6])

@@ -255,7 +255,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     const [fetch] = one.server.pendingFetches
     assert.equal(fetch?.from, 2)
     one.server.receiveSnapshot(snapshotOf([1, 1, 1, 1, 1]))
-    one.server.answerFetch()
+    one.server.completeFetch()
     assert.equal(one.view.lastApplied, 5)
   })
 

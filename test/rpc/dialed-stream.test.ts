@@ -8,7 +8,7 @@ import { systemClock } from '../../src/clock.ts'
 import { Hosts } from '../../src/rpc/hosts.ts'
 import { Keepalive } from '../../src/rpc/keepalive.ts'
 import type { StreamStatus } from '../../src/rpc/message-stream.ts'
-import { Front } from '../conformance/transport-grpc-lab.ts'
+import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 import { Acceptor, closeAll, closeLater, dial } from './support.ts'
@@ -228,7 +228,7 @@ describe("a dialed stream", () => {
     it("aborts if the peer does not respond, after processing received data", async () => {
       const acceptor = await Acceptor.start()
       const target = Number(acceptor.address.split(':')[1])
-      const front = new Front()
+      const front = new TcpProxy()
       await front.listen()
       front.target = target
       const clock = new ManualClock({ realTurns: true })

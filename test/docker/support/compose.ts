@@ -12,7 +12,7 @@ const execute = promisify(execFile)
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 
 /** How long to wait for something that is certain to happen, such as an election, in milliseconds. */
-const PATIENCE_MS = 60_000
+const TIMEOUT_MS = 60_000
 
 /** Selects the cluster. Default: the plain three-node cluster. */
 export interface ComposeClusterOptions {
@@ -131,7 +131,7 @@ export class ComposeCluster {
   until(holds: (status: ClusterStatus) => boolean, what: string): Promise<ClusterStatus> {
     let status: ClusterStatus
     const ask = async () => holds((status = await this.status())) && status
-    return until(what, ask, { timeoutMs: PATIENCE_MS, evidence: () => `; ${JSON.stringify(status)}` })
+    return until(what, ask, { timeoutMs: TIMEOUT_MS, evidence: () => `; ${JSON.stringify(status)}` })
   }
 
   /** Resolves when all nodes have the same state at the same last entry. */
@@ -154,7 +154,7 @@ export class ComposeCluster {
     let said = ''
     const ask = async () => pattern.test((said = await this.docker('logs', container))) && said
     return until(`${container} to log ${pattern}`, ask, {
-      timeoutMs: PATIENCE_MS,
+      timeoutMs: TIMEOUT_MS,
       evidence: () => `: ${said}`,
     })
   }

@@ -11,24 +11,24 @@ export const ETCD_PROTOS = loadSync(['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/
 })
 
 /** Calls a node. Resolves to the response, or to `{ code, message }`. */
-export type Ask = (method: string, request: object) => Promise<object>
+export type EtcdCall = (method: string, request: object) => Promise<object>
 
 /**
  * Calls over gRPC, with method names like `KV.Range`. A streaming method gets one request, and its last response is
  * returned.
  */
-export function byGrpc(address: string): Ask & Disposable {
-  return asking(address, {})
+export function byGrpc(address: string): EtcdCall & Disposable {
+  return grpcCaller(address, {})
 }
 
 /** Like `byGrpc`, but authenticated with a token. */
-export function withToken(address: string, token: string): Ask & Disposable {
-  return asking(address, { token })
+export function withToken(address: string, token: string): EtcdCall & Disposable {
+  return grpcCaller(address, { token })
 }
 
-function asking(address: string, headers: Readonly<Record<string, string>>): Ask & Disposable {
+function grpcCaller(address: string, headers: Readonly<Record<string, string>>): EtcdCall & Disposable {
   const clients = new Map<string, PlainClient>()
-  const ask: Ask = async (method, request) => {
+  const ask: EtcdCall = async (method, request) => {
     const [service, name] = method.split('.') as [string, string]
     const scope = { Lock: 'v3lockpb', Election: 'v3electionpb' }[service] ?? 'etcdserverpb'
     let client = clients.get(service)
@@ -38,7 +38,7 @@ function asking(address: string, headers: Readonly<Record<string, string>>): Ask
     }
     try {
       const { requestStream } = (ETCD_PROTOS[`${scope}.${service}`] as ServiceDefinition)[name]!
-      return lean(
+      return omitEmpty(
         requestStream ? (await client.stream(name, [request])).at(-1)! : await client.call(name, request),
       )
     } catch (error) {
@@ -54,7 +54,7 @@ function asking(address: string, headers: Readonly<Record<string, string>>): Ask
 }
 
 /** Calls over HTTP with JSON. The path comes from the method's options. */
-export function byJson(address: string): Ask {
+export function byJson(address: string): EtcdCall {
   return async (method, request) => {
     const response = await fetch(`http://${address}${pathOf(method)}`, {
       method: 'POST',
@@ -65,9 +65,9 @@ export function byJson(address: string): Ask {
 }
 
 /** Like `byJson`, but over HTTP/2. */
-export function byJsonOverHttp2(address: string): Ask & Disposable {
+export function byJsonOverHttp2(address: string): EtcdCall & Disposable {
   const session = connect(`http://${address}`)
-  const ask: Ask = async (method, request) => {
+  const ask: EtcdCall = async (method, request) => {
     const asked = { ':method': 'POST', ':path': pathOf(method) }
     const { body } = await http2Request(session, asked, JSON.stringify(request))
     return JSON.parse(body.toString()) as object
@@ -86,13 +86,13 @@ function pathOf(method: string): string {
 }
 
 /** Drops empty fields, as JSON does, because some encoders write them. */
-export function lean(value: object): object {
+export function omitEmpty(value: object): object {
   const entries = Object.entries(value).flatMap(([name, field]: [string, unknown]) => {
     if (Array.isArray(field)) {
-      const items = field.map((item: unknown) => (typeof item === 'object' ? lean(item as object) : item))
+      const items = field.map((item: unknown) => (typeof item === 'object' ? omitEmpty(item as object) : item))
       return items.length === 0 ? [] : [[name, items]]
     }
-    if (typeof field === 'object' && field !== null) return [[name, lean(field)]]
+    if (typeof field === 'object' && field !== null) return [[name, omitEmpty(field)]]
     return ['0', 0, '', false].includes(field as string) ? [] : [[name, field]]
   })
   return Object.fromEntries(entries) as object

@@ -48,12 +48,12 @@ export class Watching implements Disposable {
     })
   }
 
-  ask(request: object): void {
+  send(request: object): void {
     this.#stream.write(request)
   }
 
   async create(request: object): Promise<Response> {
-    this.ask({ create_request: request })
+    this.send({ create_request: request })
     return this.next()
   }
 

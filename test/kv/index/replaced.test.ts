@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { UndoLog } from '../../../src/kv/index/undo-log.ts'
 
 /** The number of lines per chunk. */
-const PIECE = 2 ** 14
+const CHUNK = 2 ** 14
 
 interface Line {
   readonly cell: number
@@ -85,7 +85,7 @@ const step = fc.oneof(
 
 describe("the queue of replaced changes", () => {
   // Start at the beginning, across a chunk boundary, and across the 32-bit boundary.
-  for (const start of [undefined, PIECE - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
+  for (const start of [undefined, CHUNK - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
     it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
       fc.assert(
         fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
@@ -104,14 +104,14 @@ describe("the queue of replaced changes", () => {
 
   it("frees chunks once it has passed them, and may become empty at a chunk boundary", () => {
     const twin = new Twin()
-    for (let i = 1; i < 3 * PIECE; i++) {
+    for (let i = 1; i < 3 * CHUNK; i++) {
       twin.push(1 + (i % 500), i, i % 3 > 0)
       if (twin.lines.length > 700) twin.shift()
     }
     twin.check()
     while (twin.lines.length > 0) twin.shift()
-    assert.equal(twin.replaced.head, 3 * PIECE)
-    assert.equal(twin.replaced.end, 3 * PIECE)
+    assert.equal(twin.replaced.head, 3 * CHUNK)
+    assert.equal(twin.replaced.end, 3 * CHUNK)
     for (let i = 0; i < 100; i++) twin.push(1 + (i % 7), i, true)
     twin.check()
   })
@@ -119,9 +119,9 @@ describe("the queue of replaced changes", () => {
   it("tracks revisions of any size", () => {
     const twin = new Twin()
     twin.revision = 2 ** 45
-    for (let i = 0; i < 2 * PIECE; i++) twin.push(1 + (i % 5000), i, true)
+    for (let i = 0; i < 2 * CHUNK; i++) twin.push(1 + (i % 5000), i, true)
     const { number } = twin.lines.at(-1)!
-    assert.equal(twin.replaced.record(number).revision, 2 ** 45 + 2 * PIECE)
+    assert.equal(twin.replaced.record(number).revision, 2 ** 45 + 2 * CHUNK)
     assert.equal(
       twin.replaced.revision(twin.newest.get(1)!),
       twin.lines.findLast((line) => line.cell === 1)!.revision,

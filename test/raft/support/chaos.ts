@@ -46,7 +46,7 @@ export class Chaos {
   readonly counts: ChaosCounts
   readonly #random: Random
   /** Leadership transfers use a separate RNG, so that they do not shift a seed's other random choices. */
-  readonly #transferDice: Random
+  readonly #transferRng: Random
   /** Pending commands, and the server at which each was proposed. */
   readonly #waiting = new Map<string, NodeId>()
   #nextId = 1
@@ -57,16 +57,16 @@ export class Chaos {
   /** How often the oldest message is delivered first, in percent. */
   readonly #inOrder: number
   /** How often time advances relative to other actions, in thousandths above the minimum. */
-  readonly #haste: number
+  readonly #tickRate: number
 
   /** How often the members change, in thousandths. */
-  readonly #restlessness: number
+  readonly #memberChangeRate: number
   /** The clock by which all leaders measure their leases. */
   #now = 1
-  readonly #leaseDice: Random | undefined
+  readonly #leaseRng: Random | undefined
 
   constructor(seed: number, { size, spares = 0, leases = false }: ChaosOptions) {
-    this.#leaseDice = leases ? new Random(seed) : undefined
+    this.#leaseRng = leases ? new Random(seed) : undefined
     this.counts = {
       steps: 0,
       committed: 0,
@@ -84,10 +84,10 @@ export class Chaos {
       cycles: 0,
     }
     this.#random = new Random(seed)
-    this.#transferDice = new Random(seed)
-    this.#restlessness = spares > 0 ? 1 + this.#random.below(20) : 0
+    this.#transferRng = new Random(seed)
+    this.#memberChangeRate = spares > 0 ? 1 + this.#random.below(20) : 0
     this.#inOrder = 30 + this.#random.below(70)
-    this.#haste = this.#random.below(60)
+    this.#tickRate = this.#random.below(60)
     const small = { electionTicks: 4, maxAppendBytes: 120, maxInFlightBytes: 300, maxInFlightEntries: 6 }
     // The first tick of a server's promise may come immediately, so it does not count.
     const longer = { electionTicks: 10, leaseMs: 9, firstElectionTicks: 1 }
@@ -133,7 +133,7 @@ export class Chaos {
       server.settle()
     }
     for (const transfer of this.#transfers.splice(0)) {
-      this.cluster.bring(this.cluster.server(transfer.snapshot.from), transfer)
+      this.cluster.deliverSnapshot(this.cluster.server(transfer.snapshot.from), transfer)
     }
     this.cluster.run()
     this.cluster.pass(200)
@@ -152,9 +152,9 @@ export class Chaos {
     const dice = this.#random.below(1000)
     const server = this.#anyServer()
     this.#sleepOrWake()
-    if (this.#restlessness > 0 && this.#random.below(1000) < this.#restlessness) this.#changeMembers()
-    if (this.#transferDice.below(400) === 0) this.#transferLeadership()
-    if (this.#leaseDice?.below(10) === 0) this.#readUnderLease()
+    if (this.#memberChangeRate > 0 && this.#random.below(1000) < this.#memberChangeRate) this.#changeMembers()
+    if (this.#transferRng.below(400) === 0) this.#transferLeadership()
+    if (this.#leaseRng?.below(10) === 0) this.#readUnderLease()
     if (server.up && server.id !== this.#asleep && this.#chance(4)) this.#cycle(server)
     else if (dice < 450) this.#deliver()
     else if (dice < 470) this.#lose()
@@ -165,14 +165,14 @@ export class Chaos {
     else if (!server.up) {
       if (this.#chance(10)) cluster.restart(server.id, this.#chance(50) ? this.#random.below(8) : undefined)
     } else if (server.id === this.#asleep) return
-    else if (dice < 580 + this.#haste) this.#tick(server)
+    else if (dice < 580 + this.#tickRate) this.#tick(server)
     else if (dice < 760) this.#disk(server)
     else if (dice < 840) this.#machine(server)
-    else if (dice < 880) server.answerFetch()
+    else if (dice < 880) server.completeFetch()
     else if (dice < 942) this.#write()
     else if (dice < 977) this.#read()
     else if (dice < 986) this.#checkpoint(server)
-    else if (dice < 996) this.#bringSnapshot(server)
+    else if (dice < 996) this.#deliverSnapshot(server)
     else this.#crash(server)
   }
 
@@ -181,11 +181,11 @@ export class Chaos {
    * lasts at least as many time units as it has ticks, minus one.
    */
   #tick(server: ModelServer): void {
-    if (this.#leaseDice === undefined) return server.tick()
-    if (this.#leaseDice.below(this.cluster.servers.size) > 0) return
+    if (this.#leaseRng === undefined) return server.tick()
+    if (this.#leaseRng.below(this.cluster.servers.size) > 0) return
     this.#now++
     for (const each of this.cluster.servers.values()) {
-      if (each.up && each.id !== this.#asleep && this.#leaseDice.below(20) > 0)
+      if (each.up && each.id !== this.#asleep && this.#leaseRng.below(20) > 0)
         each.step({ type: 'tick', now: this.#now })
     }
   }
@@ -200,7 +200,7 @@ export class Chaos {
         else if (dice < 70) this.#disk(server)
         else if (dice < 80) server.apply()
         else if (dice < 90) server.give({ type: 'readIndex', id: this.#nextId++ })
-        else this.#tellApplied(server)
+        else this.#reportApplied(server)
       }
       if (server.view.role === 'leader' && this.#chance(30)) this.#writeAt(server)
     })
@@ -215,7 +215,7 @@ export class Chaos {
   }
 
   /** A random server reports its applied index, as in the response to a forwarded write. */
-  #tellApplied(server: ModelServer): void {
+  #reportApplied(server: ModelServer): void {
     const other = this.#anyServer()
     if (other.up) server.give({ type: 'committed', term: other.view.term, index: other.machineIndex })
   }
@@ -231,7 +231,7 @@ export class Chaos {
   }
 
   /** Takes a snapshot from a leader, or handles one taken earlier: delivers it late, duplicates it or loses it. */
-  #bringSnapshot(server: ModelServer): void {
+  #deliverSnapshot(server: ModelServer): void {
     const taken = server.takeSnapshot()
     if (taken !== undefined) this.#transfers.push(taken)
     if (this.#transfers.length === 0) return
@@ -240,7 +240,7 @@ export class Chaos {
     const sender = this.cluster.server(transfer.snapshot.from)
     if (transfer.request.to === this.#asleep || sender.id === this.#asleep) return
     if (this.#chance(80)) this.#transfers.splice(at, 1)
-    if (this.#chance(80)) this.cluster.bring(sender, transfer)
+    if (this.#chance(80)) this.cluster.deliverSnapshot(sender, transfer)
     else if (sender.up) sender.step({ type: 'snapshotSent', request: transfer.request, position: undefined })
   }
 
@@ -250,7 +250,7 @@ export class Chaos {
     const message = pool[at]
     if (message === undefined) return
     if (!keep) this.#removeAt(at)
-    this.cluster.hand(message)
+    this.cluster.deliverOne(message)
   }
 
   /** Loses a message partway, after some of its chunks have arrived. */
@@ -340,7 +340,7 @@ export class Chaos {
     const leader = this.cluster.leaders.find(({ id }) => id !== this.#asleep)
     if (leader === undefined) return
     const others = this.cluster.ids.filter((id) => id !== leader.id)
-    const first = this.#transferDice.below(2 * others.length)
+    const first = this.#transferRng.below(2 * others.length)
     const { status } = leader.step({
       type: 'transferLeadership',
       to: first < others.length ? [others[first]!] : others,

@@ -34,7 +34,7 @@ export function raftOptions(
 }
 
 /** What a server has on disk before it starts: a log, written as the terms of its entries, and hard state. */
-export interface Found {
+export interface InitialDisk {
   readonly log?: readonly Term[]
   readonly term?: Term
   readonly votedFor?: NodeId
@@ -44,7 +44,7 @@ export interface ClusterOptions {
   /** How many servers, n1 to nN. */
   readonly size?: number
   readonly raft?: Partial<RaftOptions>
-  readonly found?: Readonly<Record<NodeId, Found>>
+  readonly found?: Readonly<Record<NodeId, InitialDisk>>
   /** Notified of everything, before the invariants are checked. */
   readonly observer?: Partial<ServerObserver>
 }
@@ -53,7 +53,7 @@ export interface ClusterOptions {
 export type Transfer = NonNullable<ReturnType<ModelServer['takeSnapshot']>>
 
 /** Selects messages by type, sender and recipient. Omitted fields match anything. */
-export interface Which {
+export interface MessageFilter {
   readonly type?: Message['type']
   readonly from?: NodeId
   readonly to?: NodeId
@@ -95,7 +95,7 @@ export class Cluster {
       applied: (server, entry) => observer.applied?.(server, entry),
     }
     for (const id of ids) {
-      const { log, term, votedFor }: Found = found[id] ?? {}
+      const { log, term, votedFor }: InitialDisk = found[id] ?? {}
       const server = new ModelServer(raftOptions(id, ids, raft), this.#observed)
       server.disk.hardState = { currentTerm: term ?? log?.at(-1) ?? 0, votedFor }
       server.disk.entries = entriesOfTerms(log ?? [])
@@ -134,15 +134,15 @@ export class Cluster {
   // ---- messages ----
 
   /** Delivers the currently queued messages that match `filter`, in order. Messages sent in response stay queued. */
-  deliver(which: Which = {}): Message[] {
-    const messages = this.take(which)
-    for (const message of messages) this.hand(message)
+  deliver(filter: MessageFilter = {}): Message[] {
+    const messages = this.take(filter)
+    for (const message of messages) this.deliverOne(message)
     return messages
   }
 
   /** Delivers until no message is queued. */
-  run(which: Which = {}): void {
-    for (let rounds = 0; this.deliver(which).length > 0; rounds++) {
+  run(filter: MessageFilter = {}): void {
+    for (let rounds = 0; this.deliver(filter).length > 0; rounds++) {
       if (rounds > 1000) throw new Error('the messages never end')
     }
   }
@@ -151,27 +151,27 @@ export class Cluster {
    * Delivers partial chunks of the queued messages. Each receiver learns that the sender is alive, and reports the
    * same about itself.
    */
-  arrive(which: Which = {}): void {
-    for (const { from, to } of this.pool.filter((message) => matches(message, which))) {
+  arrive(filter: MessageFilter = {}): void {
+    for (const { from, to } of this.pool.filter((message) => matches(message, filter))) {
       if (this.server(to).up) this.server(to).step({ type: 'alive', peer: from })
       if (this.server(from).up) this.server(from).step({ type: 'alive', peer: to })
     }
   }
 
   /** Delivers every snapshot that a leader has requested for a follower. Returns false if there is none. */
-  bringSnapshots(): boolean {
+  deliverSnapshots(): boolean {
     let brought = false
     for (const server of this.servers.values()) {
       for (let taken = server.takeSnapshot(); taken !== undefined; taken = server.takeSnapshot()) {
         brought = true
-        this.bring(server, taken)
+        this.deliverSnapshot(server, taken)
       }
     }
     return brought
   }
 
   /** Delivers one snapshot to a follower, and notifies the leader. */
-  bring(sender: ModelServer, { request, snapshot }: Transfer): void {
+  deliverSnapshot(sender: ModelServer, { request, snapshot }: Transfer): void {
     const receiver = this.server(request.to)
     const arrives = receiver.up && !this.isCut(sender.id, receiver.id)
     if (arrives) receiver.receiveSnapshot(snapshot)
@@ -180,14 +180,14 @@ export class Cluster {
   }
 
   /** Removes messages from the network. They are dropped unless the test delivers them later. */
-  take(which: Which = {}): Message[] {
-    const taken = this.pool.filter((message) => matches(message, which))
+  take(filter: MessageFilter = {}): Message[] {
+    const taken = this.pool.filter((message) => matches(message, filter))
     this.pool = this.pool.filter((message) => !taken.includes(message))
     return taken
   }
 
   /** Delivers one message, which need not be queued: a duplicate, a late one or a handcrafted one. */
-  hand(message: Message): Output | undefined {
+  deliverOne(message: Message): Output | undefined {
     const server = this.server(message.to)
     return server.up && !this.isCut(message.from, message.to) ? server.receive(message) : undefined
   }
@@ -251,7 +251,7 @@ export class Cluster {
     for (let i = 0; i < ticks; i++) {
       for (const server of this.servers.values()) if (server.up) server.tick()
       this.run()
-      while (this.bringSnapshots()) this.run()
+      while (this.deliverSnapshots()) this.run()
     }
   }
 
@@ -269,7 +269,7 @@ export class Cluster {
   }
 }
 
-function matches(message: Message, { type, from, to }: Which): boolean {
+function matches(message: Message, { type, from, to }: MessageFilter): boolean {
   return (
     (type === undefined || message.type === type) &&
     (from === undefined || message.from === from) &&

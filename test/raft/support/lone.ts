@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { raftOptions, type Found } from './cluster.ts'
+import { raftOptions, type InitialDisk } from './cluster.ts'
 import { entriesOfTerms } from './entries.ts'
 import { preVoteReply, voteReply } from './messages.ts'
 import { ModelServer } from './server.ts'
@@ -8,7 +8,7 @@ import type { RaftOptions } from '../../../src/raft/state.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { NodeId, Term } from '../../../src/raft/types.ts'
 
-export interface LoneOptions extends Found {
+export interface LoneOptions extends InitialDisk {
   /** All servers of the cluster; the first is the one under test. */
   readonly voters?: readonly NodeId[]
   readonly raft?: Partial<RaftOptions>

@@ -2,7 +2,7 @@ import type { MemberChange } from '../../../src/raft/configuration.ts'
 import type { RaftOptions } from '../../../src/raft/state.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { Term } from '../../../src/raft/types.ts'
-import type { Found, Which } from './cluster.ts'
+import type { InitialDisk, MessageFilter } from './cluster.ts'
 
 const OPTIONS: readonly string[] = [
   ...['electionTicks', 'heartbeatTicks', 'maxAppendBytes', 'maxInFlightBytes', 'maxInFlightEntries'],
@@ -63,10 +63,10 @@ export function readScript(text: string): ScriptCommand[] {
 }
 
 /** Parses an integer of at least `min`. Throws ScriptError for anything else. */
-export function parseNumber(word: string | undefined, what: string, least = 0): number {
+export function parseNumber(word: string | undefined, what: string, min = 0): number {
   const number = word === undefined || word === '' ? NaN : Number(word)
-  if (!Number.isSafeInteger(number) || number < least) {
-    throw new ScriptError(`${what} must be a whole number from ${least} on, and is ${word ?? 'missing'}`)
+  if (!Number.isSafeInteger(number) || number < min) {
+    throw new ScriptError(`${what} must be a whole number from ${min} on, and is ${word ?? 'missing'}`)
   }
   return number
 }
@@ -107,15 +107,15 @@ export function parseOptions(words: readonly string[]): Partial<RaftOptions> {
 }
 
 /** `[TERM …] [term T]`. */
-export function parseFound(words: readonly string[]): Found {
+export function parseInitialDisk(words: readonly string[]): InitialDisk {
   const at = words.indexOf('term')
   const log: Term[] = (at === -1 ? words : words.slice(0, at)).map((word) => parseNumber(word, 'a term', 1))
   return at === -1 ? { log } : { log, term: parseNumber(words[at + 1], 'the term') }
 }
 
 /** Parses `FROM->TO` and a message type, both optional. */
-export function parseWhich(words: readonly string[]): Which {
-  const which: { -readonly [K in keyof Which]: Which[K] } = {}
+export function parseFilter(words: readonly string[]): MessageFilter {
+  const which: { -readonly [K in keyof MessageFilter]: MessageFilter[K] } = {}
   for (const word of words) {
     if (!word.includes('->')) {
       which.type = typeNamed(word)

@@ -1,13 +1,13 @@
-import { Cluster, type Found } from './cluster.ts'
+import { Cluster, type InitialDisk } from './cluster.ts'
 import { command } from './entries.ts'
 import { describeMessage, describeServer, Narrator } from './narrate.ts'
 import {
   parseChanges,
   parseCommand,
-  parseFound,
+  parseInitialDisk,
   parseNumber,
   parseOptions,
-  parseWhich,
+  parseFilter,
   ScriptError,
 } from './script-words.ts'
 import type { Message } from '../../../src/raft/messages.ts'
@@ -44,7 +44,7 @@ WHICH: FROM->TO (either may be left out), and a type of message
  * runs a whole file; the interactive explorer runs one line at a time.
  */
 export class Script {
-  readonly #found: Record<NodeId, Found> = {}
+  readonly #found: Record<NodeId, InitialDisk> = {}
   readonly #narrator: Narrator
   #cluster: Cluster | undefined
 
@@ -68,7 +68,7 @@ export class Script {
     const [id = '', count] = words
     switch (verb) {
       case 'found':
-        this.#found[id] = parseFound(words.slice(1))
+        this.#found[id] = parseInitialDisk(words.slice(1))
         return
       case 'cluster':
         this.#cluster = new Cluster({
@@ -85,13 +85,13 @@ export class Script {
       case 'pass':
         return this.#running().pass(parseNumber(words[0] ?? '1', 'the number of ticks'))
       case 'deliver':
-        return void this.#running().deliver(parseWhich(words))
+        return void this.#running().deliver(parseFilter(words))
       case 'arrive':
-        return this.#running().arrive(parseWhich(words))
+        return this.#running().arrive(parseFilter(words))
       case 'run':
-        return this.#running().run(parseWhich(words))
+        return this.#running().run(parseFilter(words))
       case 'drop':
-        return this.#list('lost: ', this.#running().take(parseWhich(words)))
+        return this.#list('lost: ', this.#running().take(parseFilter(words)))
       case 'pool':
         return this.#list('', this.#running().pool)
       case 'cut':

@@ -178,7 +178,7 @@ export class ModelServer {
         if (this.auto.persist && this.pendingWrites.length > 0) this.persist()
         else if (this.auto.apply && this.pendingInstall) this.install()
         else if (this.auto.apply && this.pendingApply.length > 0) this.apply()
-        else if (this.auto.fetch && this.pendingFetches.length > 0) this.answerFetch()
+        else if (this.auto.fetch && this.pendingFetches.length > 0) this.completeFetch()
         else return
       }
     } finally {
@@ -205,7 +205,7 @@ export class ModelServer {
   }
 
   /** Completes the oldest pending fetch from disk. */
-  answerFetch(): void {
+  completeFetch(): void {
     const fetch = this.pendingFetches.shift()
     if (fetch === undefined) return
     const entries: LogEntry[] = []
