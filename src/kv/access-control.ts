@@ -281,7 +281,7 @@ export interface RequiredPermissions {
 /** Allowed for any authenticated user. */
 export const ANY_USER: RequiredPermissions = Object.freeze({ read: [], write: [] })
 /** Required for changes to the cluster itself. */
-export const ADMIN_ONLY: RequiredPermissions = Object.freeze({ ...ANY_USER, isAdministration: true })
+export const ADMIN_ONLY: RequiredPermissions = Object.freeze({ ...ANY_USER, adminOnly: true })
 
 /** The range that contains only this key. */
 export function rangeOf(key: Uint8Array): KeyRange {

@@ -50,7 +50,7 @@ export interface Responder<Result> {
    * Set if the call uses the method's unary form. It is then forwarded verbatim, since both ends may know fields that
    * this node does not.
    */
-  readonly call?: { readonly request: Uint8Array; answer(response: Uint8Array): void }
+  readonly call?: { readonly request: Uint8Array; respond(response: Uint8Array): void }
   /**
    * Set if large reads must wait in the router for the node's response budget. The etcd API does its own admission.
    */

@@ -40,7 +40,7 @@ export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
       },
     }
   },
-  farewell: (error: ErrorDetail) => watchResponse.encode({ revision: 0, events: [], error }),
+  errorMessage: (error: ErrorDetail) => watchResponse.encode({ revision: 0, events: [], error }),
 })
 
 /**

@@ -48,8 +48,8 @@ describe('the followers', () => {
       const wasTold = (): boolean =>
         driven.takeSent().some((each) => each.type === 'heartbeat' && each.isNews)
       let matchIndex = 1
-      const commit = async (needsCommitNews = false): Promise<boolean> => {
-        driven.driver.write(Object.assign(new RecordedWrite('k'), { needsCommitNews }))
+      const commit = async (needsCommitNotice = false): Promise<boolean> => {
+        driven.driver.write(Object.assign(new RecordedWrite('k'), { needsCommitNotice }))
         await driven.clock.settle()
         await driven.receive({ ...reply, matchIndex: ++matchIndex, conflictIndex: 0, conflictTerm: 0 })
         return wasTold()

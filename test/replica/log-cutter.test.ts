@@ -23,7 +23,7 @@ class Fixture {
         get bytes() {
           return setting.bytes
         },
-        cutPoint(upTo: number, keepBytes: number) {
+        trimPoint(upTo: number, keepBytes: number) {
           const index = Math.min(upTo, setting.lastIndex - keepBytes)
           return index > 0 ? { index, term: 1, checksum: 0 } : undefined
         },

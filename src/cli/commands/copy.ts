@@ -308,7 +308,7 @@ class Relocator {
    */
   async #mapKeys({ entries }: Batch): Promise<MappedEntry[]> {
     const mapper = this.#mapper
-    const mapped = entries.map((entry) => ({ entry, name: mapper.destinationOf(entry.key), existsSince: 0 }))
+    const mapped = entries.map((entry) => ({ entry, name: mapper.destinationOf(entry.key), existingRevision: 0 }))
     const [first, last] = [mapped[0]?.name, mapped.at(-1)?.name]
     if (this.#options.overwrite || first === undefined || last === undefined) return mapped
     const byName = new Map(mapped.map((each) => [toMapKey(each.name), each]))
@@ -318,7 +318,7 @@ class Relocator {
         const match = byName.get(toMapKey(key))
         if (match === undefined) continue
         if (Buffer.compare(value, match.entry.value) !== 0) throw this.#alreadyExistsError(match)
-        match.existsSince = modRevision
+        match.existingRevision = modRevision
       }
     }
     return mapped

@@ -316,8 +316,8 @@ async function fromArchive(
   // different states never converge.
   if (flags.node !== undefined && flags.members?.length !== 1 && flags.restorePoint === undefined) {
     throw new UsageError(
-      `all members must be restored to exactly the same moment. For ${description}, ` +
-        `give this on each machine, without --at or --revision: --restore-point ${formatRestorePointId(moment)}`,
+      `all members must use exactly the same restore point. For ${description}, ` +
+        `pass this on each machine, without --at or --revision: --restore-point ${formatRestorePointId(moment)}`,
     )
   }
   return {
@@ -349,12 +349,12 @@ function parseRestorePointId(id: string, { catalog, archive, end }: Timeline): R
     /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
   if (base === undefined)
-    throw new UsageError(`${archive.location} has no moment ${id}. Leave out --restore-point to be told one`)
+    throw new UsageError(`${archive.location} has no restore point ${id}. Run without --restore-point to get a valid id`)
   const reached = later || revision
   // Ordinary writes cannot advance the revision this far.
   if (end.revision - reached > 2 ** 39) {
     throw new UsageError(
-      `the moment ${id} does not account for a promotion, so revisions could go back. ` +
+      `restore point ${id} does not account for a promotion, so revisions could go backward. ` +
         'Leave out --restore-point to be told another, and restore all members with that',
     )
   }

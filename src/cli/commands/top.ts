@@ -154,7 +154,7 @@ function rowsOf(shown: readonly Column[], paint: Colors): string[] {
   const painted = shown.map((column) => {
     const cells: Cell[] = [{ text: column.title, color: 'strong' }, ...column.cells]
     return cells.map((cell) => {
-      const { text, color } = typeof cell === 'string' ? ({ text: cell, colour: 'plain' } as const) : cell
+      const { text, color } = typeof cell === 'string' ? ({ text: cell, color: 'plain' } as const) : cell
       return paint[color](text[isNumeric(column.title) ? 'padStart' : 'padEnd'](widthOf(column)))
     })
   })

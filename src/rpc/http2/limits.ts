@@ -37,14 +37,14 @@ export const CONNECTION_LIMITS: ConnectionLimits = Object.freeze({
   streams: 10_000,
   headerBytes: 16 * 1024,
   sentHeaderBytes: 256 * 1024,
-  uselessFrames: 10_000,
+  overheadFrames: 10_000,
   unreadBytes: 1024 * 1024,
   heldBytes: 64 * 1024 * 1024,
   lastStream: 2 ** 30,
 })
 
 /** Limits for a connection from another node, which may cancel all of its clients' calls at the same time. */
-export const PEER_LIMITS: ConnectionLimits = Object.freeze({ ...CONNECTION_LIMITS, uselessFrames: 1_000_000 })
+export const PEER_LIMITS: ConnectionLimits = Object.freeze({ ...CONNECTION_LIMITS, overheadFrames: 1_000_000 })
 
 /** Overhead frames are counted over this period, in milliseconds. */
 const PERIOD_MS = 10_000
