@@ -60,7 +60,10 @@ export async function measureBackup(
     record('file', `${Math.round((await stat(file)).size / 1e6)} MB`)
     record('verify', formatStats(await balsa(['backup', 'verify', file]), options.keys))
     const flags = ['--dir', restored, '--nodes', `${RESTORED_NODES}`]
-    record(`restore, ${RESTORED_NODES} nodes`, formatStats(await balsa(['restore', file, ...flags]), options.keys))
+    record(
+      `restore, ${RESTORED_NODES} nodes`,
+      formatStats(await balsa(['restore', file, ...flags]), options.keys),
+    )
     const startedAt = performance.now()
     await using cluster = await startLocalCluster(RESTORED_NODES, { dir: restored })
     record('start of the restored cluster', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)

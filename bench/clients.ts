@@ -75,7 +75,8 @@ function runTask(
       if (report.type === 'counted') resolve(report)
       else reject(new Error(report.text))
     }
-    const onExit = (code: number | null): void => reject(new Error(`a client process exited with code ${code}`))
+    const onExit = (code: number | null): void =>
+      reject(new Error(`a client process exited with code ${code}`))
     child.on('message', onMessage)
     child.once('exit', onExit)
     child.send(task)

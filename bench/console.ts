@@ -32,7 +32,8 @@ export async function measureConsole({
     while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, route)).page)
     costs[`leader with ${TABS} tabs of ${name}, % of a core`] = await percentOfCore(leader)
   }
-  if ((await client.status()).term !== term) throw new Error('the leader changed during the measurement: run it again')
+  if ((await client.status()).term !== term)
+    throw new Error('the leader changed during the measurement: run it again')
   // With ten tabs rendering concurrently, the result would depend on this machine's CPU count.
   const page = pages.pop()!
   await Promise.all(pages.map((other) => other.close()))

@@ -51,10 +51,23 @@ export async function startDistantCluster(
     // Clients also connect to the addresses that the nodes advertise.
     const clientAddress = clients.address('client', id)
     const ownAddress = `127.0.0.1:${peerPort}`
-    const others = members.map((peer) => `${peer.id}=${peer.id === id ? ownAddress : peers.address(id, peer.id)}`)
+    const others = members.map(
+      (peer) => `${peer.id}=${peer.id === id ? ownAddress : peers.address(id, peer.id)}`,
+    )
     const dataDir = join(dir, id)
     const args = [
-      ...[CLI, 'serve', '--id', id, '--data', dataDir, '--peers', others.join(','), '--peer-listen', ownAddress],
+      ...[
+        CLI,
+        'serve',
+        '--id',
+        id,
+        '--data',
+        dataDir,
+        '--peers',
+        others.join(','),
+        '--peer-listen',
+        ownAddress,
+      ],
       ...['--listen', `127.0.0.1:${clientPort}`, '--advertise', clientAddress, ...flags],
     ]
     const program = process.env.BALSA_NODE ?? process.execPath

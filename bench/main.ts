@@ -46,12 +46,7 @@ const program = new Command('npm run bench --')
   )
   .addHelpText('after', '\nTo list the other benchmarks: npm run bench -- help')
   .option('--nodes <n>', 'number of nodes', wholeNumber, 3)
-  .option(
-    '--keys <n>',
-    'number of keys, reduced if their values would exceed 256 MB',
-    wholeNumber,
-    100_000,
-  )
+  .option('--keys <n>', 'number of keys, reduced if their values would exceed 256 MB', wholeNumber, 100_000)
   .option(
     '--keys-distribution <name>',
     'how keys are chosen: uniform or zipfian',
@@ -59,7 +54,12 @@ const program = new Command('npm run bench --')
     'uniform',
   )
   .option('--value-bytes <list>', 'value size in bytes', listOf(wholeNumber), [256])
-  .option('--in-flight <list>', 'number of concurrent operations', listOf(wholeNumber), [1, 16, 64, 256, 1024])
+  .option(
+    '--in-flight <list>',
+    'number of concurrent operations',
+    listOf(wholeNumber),
+    [1, 16, 64, 256, 1024],
+  )
   .option('--clients <n>', 'number of client processes, which share --in-flight', wholeNumber, 1)
   .option('--ops <list>', `operations to measure: ${OPS.join(', ')}`, listOf(oneOf(OPS)), ['put', 'get'])
   .option(
@@ -71,7 +71,12 @@ const program = new Command('npm run bench --')
   .option('--scans <n>', 'number of extra clients that continuously scan all keys', wholeNumber, 0)
   .option('--warm-up <s>', 'warm-up before each measurement, in seconds', wholeNumber, 3)
   .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 10)
-  .option('--rounds <n>', 'number of times to repeat all measurements; the table shows medians', wholeNumber, 1)
+  .option(
+    '--rounds <n>',
+    'number of times to repeat all measurements; the table shows medians',
+    wholeNumber,
+    1,
+  )
   .option(
     '--others-at-most <percent>',
     'repeat a measurement if other processes use more than this percentage of all CPUs',
@@ -86,12 +91,7 @@ const program = new Command('npm run bench --')
   )
   .option('--tls', 'compare a cluster without TLS to one with TLS')
   .option('--endpoints <list>', 'use a running cluster instead of starting one', listOf(String))
-  .option(
-    '--base-port <port>',
-    'first port to try for the cluster',
-    wholeNumber,
-    21_001,
-  )
+  .option('--base-port <port>', 'first port to try for the cluster', wholeNumber, 21_001)
   .option('--json', 'print one JSON object per line')
   .option('--report <file>', 'also write an HTML report with plots to this file')
   .option('--plot <file>', 'also write a plot of the median latencies to this file (SVG)')
@@ -108,10 +108,7 @@ const program = new Command('npm run bench --')
   .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
   .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
   .option('--backup', 'instead, measure backing up, verifying, and restoring --keys keys')
-  .option(
-    '--console',
-    'instead, measure the cost of ten console tabs, and how quickly they show a dead node',
-  )
+  .option('--console', 'instead, measure the cost of ten console tabs, and how quickly they show a dead node')
   .option('--key-memory', 'measure the memory per key by adding --keys keys, instead of load')
   .action(bench)
 

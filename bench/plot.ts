@@ -71,8 +71,7 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
     ...lines.flatMap(({ name, points }, i) => {
       const color = COLORS[i % COLORS.length]!
       // Once the colors run out, reuse them with dashed lines.
-      const dashes =
-        i < COLORS.length ? '' : ` stroke-dasharray="${2 + 4 * Math.floor(i / COLORS.length)} 4"`
+      const dashes = i < COLORS.length ? '' : ` stroke-dasharray="${2 + 4 * Math.floor(i / COLORS.length)} 4"`
       return [
         `<path d="${path(points) ?? ''}" fill="none" stroke="${color}" stroke-width="2"${dashes}/>`,
         ...points.map(

@@ -16,9 +16,7 @@ interface Flags {
 }
 
 const program = new Command('npm run explore --')
-  .description(
-    'Step through a Raft script, showing what each server does and which rule it follows.',
-  )
+  .description('Step through a Raft script, showing what each server does and which rule it follows.')
   .argument('[script]', 'name or name prefix of a golden script, or the path of your own script')
   .option('--all', 'print all steps without waiting for keys (the default without a terminal)')
   .option('--width <columns>', 'output width (default: the terminal width)')

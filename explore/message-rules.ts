@@ -46,10 +46,7 @@ function messageTypeRules(step: Step, message: Message): Rule[] {
       return [readIndexRule(step)]
     case 'readIndexReply':
       return [
-        rule(
-          '§6.4',
-          `Reads waiting for this reply are served once entry ${message.index} is applied here.`,
-        ),
+        rule('§6.4', `Reads waiting for this reply are served once entry ${message.index} is applied here.`),
         ...followerCommitRules(step.before, step.after),
       ]
     case 'timeoutNow':
@@ -82,7 +79,12 @@ function voteRequestRules({ output, before }: Step, type: 'preVote' | 'vote'): R
             "It has no active leader and the candidate's log is at least as up to date, so it would vote for it. This is not binding.",
           ),
         ]
-      : [rule('§9.6', 'It would not vote for the candidate: its own log is more up to date, or its term is at least as high (§3.6.1).')]
+      : [
+          rule(
+            '§9.6',
+            'It would not vote for the candidate: its own log is more up to date, or its term is at least as high (§3.6.1).',
+          ),
+        ]
   }
   if (granted) {
     return [
@@ -105,7 +107,11 @@ function voteRequestRules({ output, before }: Step, type: 'preVote' | 'vote'): R
       ]
 }
 
-function voteReplyRules({ before, after }: Step, type: 'preVoteReply' | 'voteReply', granted: boolean): Rule[] {
+function voteReplyRules(
+  { before, after }: Step,
+  type: 'preVoteReply' | 'voteReply',
+  granted: boolean,
+): Rule[] {
   if (before?.role === 'preCandidate' && after.role === 'candidate') {
     return [
       rule('§9.6', 'A majority would vote for it.'),
@@ -117,7 +123,10 @@ function voteReplyRules({ before, after }: Step, type: 'preVoteReply' | 'voteRep
   }
   if (before?.role === 'candidate' && after.role === 'leader') {
     return [
-      rule('§3.4', 'It has a majority of votes and becomes leader. Any two majorities overlap, so a term has at most one leader.'),
+      rule(
+        '§3.4',
+        'It has a majority of votes and becomes leader. Any two majorities overlap, so a term has at most one leader.',
+      ),
       rule(
         '§3.6.2',
         'It starts with a no-op, because only an entry from its own term can establish what is committed.',
@@ -125,15 +134,14 @@ function voteReplyRules({ before, after }: Step, type: 'preVoteReply' | 'voteRep
     ]
   }
   const expectedRole = type === 'preVoteReply' ? 'preCandidate' : 'candidate'
-  if (before?.role !== expectedRole) return [rule('§3.3', 'The reply is for an election that is over: nothing to do.')]
-  if (after.role === 'follower') return [rule('§3.4', 'A majority rejected it, so it becomes a follower again.')]
+  if (before?.role !== expectedRole)
+    return [rule('§3.3', 'The reply is for an election that is over: nothing to do.')]
+  if (after.role === 'follower')
+    return [rule('§3.4', 'A majority rejected it, so it becomes a follower again.')]
   return [rule('§3.4', `${granted ? 'A vote' : 'A rejection'} is counted; no majority yet.`)]
 }
 
-function appendRules(
-  { before, output, after }: Step,
-  message: Extract<Message, { type: 'append' }>,
-): Rule[] {
+function appendRules({ before, output, after }: Step, message: Extract<Message, { type: 'append' }>): Rule[] {
   const rules: Rule[] = []
   if (before?.role === 'candidate' || before?.role === 'preCandidate') {
     rules.push(rule('§3.4', 'This term already has a leader, so the candidate becomes a follower.'))

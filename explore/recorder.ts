@@ -49,7 +49,8 @@ class Recorder extends Narrator {
   /** Returns the events that a script command caused, after refreshing the state of the network and all servers. */
   endCommand(cluster: Cluster | undefined, verb: string): FrameEvent[] {
     this.#cluster = cluster
-    for (const server of cluster?.servers.values() ?? []) this.#serverStates.set(server.id, captureState(server))
+    for (const server of cluster?.servers.values() ?? [])
+      this.#serverStates.set(server.id, captureState(server))
     this.#network = new Set(cluster?.pool)
     this.take()
     if (this.#events.length === 0) this.#action.rules.push(...commandRules(verb))
@@ -93,7 +94,8 @@ class Recorder extends Narrator {
   }
 
   override applied(server: ModelServer, entry: LogEntry): void {
-    if (this.#action.kind !== 'applied' || this.#action.server !== server.id) this.#startAction('applied', server.id)
+    if (this.#action.kind !== 'applied' || this.#action.server !== server.id)
+      this.#startAction('applied', server.id)
     super.applied(server, entry)
   }
 
@@ -143,11 +145,12 @@ export function record(text: string): Frame[] {
     } else if (script.cluster !== undefined && !INSPECT_COMMANDS.includes(verb)) {
       const parts = events.length
       const { text: commandText, comment } = command
-      frames.push(...events.map((event, n) => ({ ...event, command: commandText, part: n + 1, parts, comment })))
+      frames.push(
+        ...events.map((event, n) => ({ ...event, command: commandText, part: n + 1, parts, comment })),
+      )
     }
   }
-  if (frames.length === 0)
-    throw new ScriptError('the script has no commands: no line starts with "> "')
+  if (frames.length === 0) throw new ScriptError('the script has no commands: no line starts with "> "')
   return frames
 }
 

@@ -63,7 +63,8 @@ function renderTable(
     const cells = columnOf(server, frame, logRows)
     const before = previous?.servers[from + at]
     // Rows may have moved, so compare each with its previous text by row id, not by position.
-    const previousText = before && new Map(columnOf(before, previous, Infinity).map(({ row, text }) => [row, text]))
+    const previousText =
+      before && new Map(columnOf(before, previous, Infinity).map(({ row, text }) => [row, text]))
     return cells.map((cell) => ({
       ...cell,
       changed: previousText !== undefined && cell.text !== (previousText.get(cell.row) ?? ''),
@@ -75,9 +76,7 @@ function renderTable(
     const cells = columns.map((column) => {
       const { text, changed, color } = column[at]!
       const fitted = fit(text, width - 1)
-      return changed
-        ? `*${paint('bold', fitted)}`
-        : ` ${color === undefined ? fitted : paint(color, fitted)}`
+      return changed ? `*${paint('bold', fitted)}` : ` ${color === undefined ? fitted : paint(color, fitted)}`
     })
     lines.push(`${fit(label, LABEL_WIDTH)}${cells.join('')}`.trimEnd())
   }
@@ -95,7 +94,7 @@ interface Cell {
 function columnOf(server: ServerState, frame: Frame, logRows: number): Cell[] {
   const { role, term, votedFor, leader, commitIndex, lastApplied, entries, values } = server
   const number = (value: number | undefined): string => (value === undefined ? '-' : String(value))
-  const roleColor = role === 'leader' ? { colour: 'green' as const } : {}
+  const roleColor = role === 'leader' ? { color: 'green' as const } : {}
   return [
     { ...labeledRow('role'), text: role, ...roleColor },
     { ...labeledRow('term'), text: `${term}${votedFor === undefined ? '' : `, vote ${votedFor}`}` },
@@ -167,7 +166,8 @@ function logCells(
 export function renderEvent(frame: Frame, { width, paint }: RenderOptions, maxCount = Infinity): string[] {
   const { command, part, parts, rules } = frame
   const omitted = frame.narration.length - maxCount
-  const shown = omitted <= 0 ? frame.narration : [...frame.narration.slice(0, maxCount), `… and ${omitted} more`]
+  const shown =
+    omitted <= 0 ? frame.narration : [...frame.narration.slice(0, maxCount), `… and ${omitted} more`]
   const eventLines = [
     ...(command === '' ? [] : [`> ${command}${parts > 1 ? `  (${part} of ${parts})` : ''}`]),
     ...shown.map((line) => `  ${line}`),

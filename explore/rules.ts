@@ -29,7 +29,9 @@ export function rulesOf(step: Step): Rule[] {
   if (output.fetches.length > 0)
     rules.push(rule('§5', 'Old entries are no longer in memory, so they are read from disk.'))
   if (output.snapshots.length > 0)
-    rules.push(rule('§5', 'The entries that the follower needs are no longer in the log, so it is sent a snapshot.'))
+    rules.push(
+      rule('§5', 'The entries that the follower needs are no longer in the log, so it is sent a snapshot.'),
+    )
   return rules
 }
 
@@ -52,9 +54,7 @@ function inputRules(step: Step): Rule[] {
         rule('§3.4', 'Part of a long message has arrived, so its sender is alive and no election starts.'),
       ]
     case 'reconfigure':
-      return [
-        rule('§4.1', 'A membership change is a log entry. It takes effect as soon as it is appended.'),
-      ]
+      return [rule('§4.1', 'A membership change is a log entry. It takes effect as soon as it is appended.')]
     case 'propose':
       return step.output.proposed === undefined
         ? [
@@ -100,9 +100,7 @@ function inputRules(step: Step): Rule[] {
     case 'snapshotReceived':
     case 'compact':
     case 'snapshotSent':
-      return [
-        rule('§5', 'A snapshot replaces all entries up to its index, and the log starts after it.'),
-      ]
+      return [rule('§5', 'A snapshot replaces all entries up to its index, and the log starts after it.')]
     case 'fetched':
       return []
   }
@@ -165,10 +163,7 @@ function readRules({ after, output }: Step): Rule[] {
   }
   if (output.reads.length > 0) return []
   return [
-    rule(
-      '§6.4',
-      "The read waits for the term's no-op to commit, or for the current round of heartbeats.",
-    ),
+    rule('§6.4', "The read waits for the term's no-op to commit, or for the current round of heartbeats."),
   ]
 }
 
@@ -184,13 +179,17 @@ function persistedRules(step: Step): Rule[] {
   }
   if (before?.role === 'candidate')
     return [rule('§3.8', 'Its term and its own vote are on disk, so it can now request votes.')]
-  if (after.role !== 'leader') return [rule('§3.8', 'The write is on disk, so the replies that were waiting for it are sent.')]
+  if (after.role !== 'leader')
+    return [rule('§3.8', 'The write is on disk, so the replies that were waiting for it are sent.')]
   return [rule('§10.2.1', "The leader's own disk counts like any other."), ...leaderCommitRules(step)]
 }
 
 const COMMAND_RULES: Readonly<Record<string, Rule>> = {
   crash: rule('§3.8', 'currentTerm, votedFor, and the log survive a crash; everything else is lost.'),
-  restart: rule('§3.8', 'It starts as a follower with the state on its disk, and must learn commitIndex again.'),
+  restart: rule(
+    '§3.8',
+    'It starts as a follower with the state on its disk, and must learn commitIndex again.',
+  ),
   hold: rule('§3.8', 'Its disk is stalled, so any message that depends on a write has to wait.'),
   drop: rule(
     '§3.1',

@@ -47,7 +47,11 @@ export function renderScreen({ name, frames }: Recording, index: number, size: S
 
   const minTableHeight = renderServers(frame, previous, { ...all, logRows: MIN_LOG_ROWS }).length
   let eventLines = ['', ...renderEvent(frame, all)]
-  for (let maxLines = frame.narration.length - 1; maxLines > 0 && minTableHeight + eventLines.length > height - 2; maxLines--) {
+  for (
+    let maxLines = frame.narration.length - 1;
+    maxLines > 0 && minTableHeight + eventLines.length > height - 2;
+    maxLines--
+  ) {
     eventLines = ['', ...renderEvent(frame, all, maxLines)]
   }
   const availableRows = height - 2 - eventLines.length

@@ -48,7 +48,10 @@ export function findScript(nameOrPath: string, directory: string): ScriptFile {
     return { name, text: readFileSync(join(GOLDEN_DIR, name + EXTENSION), 'utf8') }
   }
   try {
-    return { name: basename(nameOrPath, EXTENSION), text: readFileSync(resolve(directory, nameOrPath), 'utf8') }
+    return {
+      name: basename(nameOrPath, EXTENSION),
+      text: readFileSync(resolve(directory, nameOrPath), 'utf8'),
+    }
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? String(error.code) : ''
     const ambiguity = matches.length > 1 ? `, and the prefix is ambiguous: ${matches.join(', ')}` : ''

@@ -15,7 +15,9 @@ export function parseJson(text: string, line = 1): unknown {
   for (const { 1: surrogate, index } of text.matchAll(ESCAPE)) {
     if (surrogate === undefined) continue
     const at = line + text.slice(0, index).split('\n').length - 1
-    throw new TextError(`line ${at} contains \\${surrogate}, an unpaired surrogate, which is not a valid character`)
+    throw new TextError(
+      `line ${at} contains \\${surrogate}, an unpaired surrogate, which is not a valid character`,
+    )
   }
   return value
 }

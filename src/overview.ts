@@ -92,8 +92,7 @@ export const REMEDIES: Readonly<Partial<Record<Condition, string>>> = Object.fre
     'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
   'disk low':
     'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
-  'memory low':
-    'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
+  'memory low': 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
 })
 
 /** The replication state that a node reports as part of its status. */

@@ -48,8 +48,10 @@ export class TextReader {
 
   #decode(bytes: Uint8Array, isLast: boolean): string {
     this.#encoding ??= encodingOf(bytes)
-    if (this.#encoding === 'utf-32') throw new TextError('line 1 is UTF-32, which is not supported: convert the input to UTF-8')
-    const text = this.#encoding === 'utf-8' ? this.#decodeUtf8(bytes, isLast) : this.#decodeUtf16(bytes, isLast)
+    if (this.#encoding === 'utf-32')
+      throw new TextError('line 1 is UTF-32, which is not supported: convert the input to UTF-8')
+    const text =
+      this.#encoding === 'utf-8' ? this.#decodeUtf8(bytes, isLast) : this.#decodeUtf16(bytes, isLast)
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#line++
     const isFirst = !this.#hasStarted
     this.#hasStarted ||= text !== ''

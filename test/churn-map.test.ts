@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import fc from 'fast-check'
 import { ChurnMap } from '../src/churn-map.ts'
 
-it("a ChurnMap keeps the same entries and order as a Map across rebuilds", () => {
+it('a ChurnMap keeps the same entries and order as a Map across rebuilds', () => {
   const changes = fc.array(fc.tuple(fc.boolean(), fc.nat(40)), { minLength: 600, maxLength: 1000 })
   const agrees = fc.property(changes, (all) => {
     const [churned, plain] = [new ChurnMap<number, number>(), new Map<number, number>()]

@@ -46,7 +46,7 @@ function explore(...flags: string[]): Promise<RunResult> {
   })
 }
 
-describe("explore: every bundled script", () => {
+describe('explore: every bundled script', () => {
   for (const name of bundledScripts()) {
     it(`${name} fits a terminal of 80 and of 120 columns`, () => {
       const frames = framesOf(name)
@@ -75,7 +75,9 @@ describe("explore: every bundled script", () => {
     })
 
     it(`${name} has a rule for whatever a server does with a message`, () => {
-      const bare = framesOf(name).filter(({ narration, rules }) => narration[0]?.includes('←') && rules.length === 0)
+      const bare = framesOf(name).filter(
+        ({ narration, rules }) => narration[0]?.includes('←') && rules.length === 0,
+      )
       assert.deepEqual(
         bare.map(({ narration }) => narration),
         [],
@@ -84,7 +86,7 @@ describe("explore: every bundled script", () => {
   }
 })
 
-describe("explore: the display", () => {
+describe('explore: the display', () => {
   it('a set on the leader is invisible until it is replicated', () => {
     const frames = framesOf('chapter-3')
     const proposed = frames.findIndex(({ command }) => command === 'propose n1 set x 1')
@@ -102,7 +104,7 @@ describe("explore: the display", () => {
     assert.equal(frames[committed + 1]!.servers[0]!.lastApplied, 2)
   })
 
-  it("the progress of each entry on each server", () => {
+  it('the progress of each entry on each server', () => {
     const states = (frame: Frame): unknown[] => frame.servers.map(({ entries }) => entries.at(-1)!.state)
     const held = stepMatching('chapter-4', /n2 holds for its disk/)
     assert.deepEqual(states(held), ['in memory', 'in memory', 'applied'])
@@ -110,13 +112,13 @@ describe("explore: the display", () => {
     assert.deepEqual(states(committed), ['committed', 'on disk', 'on disk'])
   })
 
-  it("the disk contents of a server that is down", () => {
+  it('the disk contents of a server that is down', () => {
     const down = framesOf('chapter-1').find(({ command }) => command === 'crash n1')!.servers[0]!
     assert.deepEqual([down.role, down.term, down.votedFor, down.commitIndex], ['down', 1, 'n1', undefined])
     assert.equal(down.entries.length, 4)
   })
 
-  it("the messages in flight, except those on cut links", () => {
+  it('the messages in flight, except those on cut links', () => {
     const steps = framesOf('chapter-3')
     const sent = steps.find(({ command }) => command === 'propose n1 set x 1')!
     assert.deepEqual(
@@ -127,7 +129,7 @@ describe("explore: the display", () => {
     assert.deepEqual(alone.network, [])
   })
 
-  it("a mark on what has changed, and nothing else", () => {
+  it('a mark on what has changed, and nothing else', () => {
     const frames = framesOf('chapter-3')
     const at = frames.findIndex(({ narration }) => narration.includes('n1 commitIndex 2'))
     const screen = renderScreen({ name: 'x', frames }, at, { width: 80, height: 40 }, plain)
@@ -137,7 +139,7 @@ describe("explore: the display", () => {
     assert.deepEqual(marked, ['commitIndex*2 1', 'match<next *2<3', '2 *c1'])
   })
 
-  it("the rule next to the step, with its section", () => {
+  it('the rule next to the step, with its section', () => {
     const cases: [string, RegExp, RegExp][] = [
       ['01', /n1 → n2 preVote/, /§3\.4 .*\n§9\.6 /],
       ['01', /n1 is candidate/, /§9\.6 A majority would/],
@@ -162,7 +164,7 @@ describe("explore: the display", () => {
       assert.match(rulesOf(stepMatching(name, said)), rule, `${name} ${said}`)
   })
 
-  it("a table for each group of servers if they do not all fit the width", () => {
+  it('a table for each group of servers if they do not all fit the width', () => {
     const frames = framesOf('05')
     const lines = renderAll({ name: 'x', frames }, 50, plain)
     assert.ok(lines.every((line) => line.length <= 50))
@@ -172,7 +174,7 @@ describe("explore: the display", () => {
 })
 
 describe('explore: keys', () => {
-  it("move forward, back and to either end, and stop there", () => {
+  it('move forward, back and to either end, and stop there', () => {
     const position = new Position(3)
     const after = (...names: string[]): number => {
       for (const name of names) assert.equal(position.press({ name }), true)
@@ -192,7 +194,7 @@ describe('explore: keys', () => {
     }
   })
 
-  it("draw the selected step, and restore the terminal afterward", async () => {
+  it('draw the selected step, and restore the terminal afterward', async () => {
     const modes: boolean[] = []
     const input = Object.assign(new PassThrough(), { setRawMode: (on: boolean) => modes.push(on) })
     const output = Object.assign(new PassThrough(), { columns: 80, rows: 24 })
@@ -210,8 +212,8 @@ describe('explore: keys', () => {
   })
 })
 
-describe("explore: invalid scripts", () => {
-  it("are rejected with the line and a fix", () => {
+describe('explore: invalid scripts', () => {
+  it('are rejected with the line and a fix', () => {
     const cases: [string, RegExp][] = [
       ['', /the script has no commands.*"> "/],
       ['# only a comment', /the script has no commands/],
@@ -230,18 +232,21 @@ describe("explore: invalid scripts", () => {
     for (const [text, message] of cases) assert.throws(() => record(text), { name: 'ScriptError', message })
   })
 
-  it("are found by name, prefix or path, or reported as missing", () => {
+  it('are found by name, prefix or path, or reported as missing', () => {
     assert.equal(findScript('chapter-2', ROOT).name, 'chapter-2-election')
     assert.equal(findScript('03-replication.golden', ROOT).name, '03-replication')
     assert.equal(findScript('test/raft/golden/03-replication.golden', ROOT).name, '03-replication')
-    assert.throws(() => findScript('chapter', ROOT), /the prefix is ambiguous: chapter-1-key-value, chapter-2/)
+    assert.throws(
+      () => findScript('chapter', ROOT),
+      /the prefix is ambiguous: chapter-1-key-value, chapter-2/,
+    )
     assert.throws(() => findScript('nowhere', ROOT), /no such script or file.*lists the scripts/)
     assert.throws(() => findScript('test', ROOT), /cannot be read \(EISDIR\)/)
   })
 })
 
 describe('explore: text', () => {
-  it("is wrapped between words, and within a word longer than a line", () => {
+  it('is wrapped between words, and within a word longer than a line', () => {
     assert.deepEqual(wrap('one two three', 8), ['one two', 'three'])
     assert.deepEqual(wrap('one two three', 8, '  '), ['one two', '  three'])
     assert.deepEqual(wrap('abcdefghij k', 4), ['abcd', 'efgh', 'ij k'])
@@ -249,7 +254,7 @@ describe('explore: text', () => {
     assert.deepEqual(wrap('', 8), [''])
   })
 
-  it("is truncated with a marker", () => {
+  it('is truncated with a marker', () => {
     assert.deepEqual([fit('abc', 5), fit('abcdef', 4)], ['abc  ', 'abc…'])
   })
 })
@@ -263,14 +268,14 @@ describe('npm run explore', { concurrency: true }, () => {
     assert.match(listed[0]!, /^chapter-1/)
   })
 
-  it("prints all steps without color when there is no terminal", async () => {
+  it('prints all steps without color when there is no terminal', async () => {
     const { code, stdout } = await explore('09', '--all')
     assert.equal(code, 0)
     const frames = framesOf('09')
     assert.equal(stdout, renderAll({ name: '09-single-node', frames }, 80, plain).join('\n') + '\n')
   })
 
-  it("exits with 2 and explains what to do", async () => {
+  it('exits with 2 and explains what to do', async () => {
     const folder = temporaryFolder()
     const path = join(folder, 'mine.golden')
     writeFileSync(path, '> cluster 3\n> dance n1\n')

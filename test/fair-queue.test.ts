@@ -16,7 +16,7 @@ function run(queue: FairQueue<Job>): Job {
 }
 
 describe('a fair queue', () => {
-  it("gives busy sources equal time, whatever their items cost", () => {
+  it('gives busy sources equal time, whatever their items cost', () => {
     const queue = new FairQueue<Job>()
     add(queue, 'large', 5, 1000)
     add(queue, 'small', 0.125, 10_000)
@@ -48,7 +48,7 @@ describe('a fair queue', () => {
     for (let i = 0; i < 45; i++) assert.equal(run(queue).source, 'cheap')
   })
 
-  it("returns every item once, in order within each source", () => {
+  it('returns every item once, in order within each source', () => {
     const steps = fc.array(fc.tuple(fc.nat(4), fc.option(fc.nat(4))), { maxLength: 200 })
     const property = fc.property(steps, (sequence) => {
       const queue = new FairQueue<[source: number, number: number]>()

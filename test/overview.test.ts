@@ -66,7 +66,7 @@ describe('the list of problems', () => {
     })
   }
 
-  it("has an alert for each kind that a node can detect", () => {
+  it('has an alert for each kind that a node can detect', () => {
     const conditions: Record<Exclude<Problem['kind'], 'connected' | 'stray endpoint'>, string[]> = {
       unreachable: ['up{'],
       'no leader': ['balsa_ready == 0'],

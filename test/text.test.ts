@@ -18,7 +18,7 @@ function decodeInChunks(bytes: Uint8Array, size: number): string {
   return text + reader.end()
 }
 
-describe("text", () => {
+describe('text', () => {
   const saved: Record<string, Buffer> = {
     'in UTF-8': Buffer.from(TEXT),
     'with a byte order mark': Buffer.from(`\ufeff${TEXT}`),
@@ -38,11 +38,11 @@ describe("text", () => {
     for (const text of ['', 'a', '©']) assert.equal(decodeText(Buffer.from(text)), text)
   })
 
-  it("does not hold back a short line", () => {
+  it('does not hold back a short line', () => {
     assert.equal(new TextReader().read(Buffer.from('ls\n')), 'ls\n')
   })
 
-  it("in any other encoding is rejected with the line number", () => {
+  it('in any other encoding is rejected with the line number', () => {
     const latin = Buffer.from('one\ntwo\ncaf\u00e9\nfour', 'latin1')
     const cutOff = Buffer.from('one\ncafé').subarray(0, -1)
     const half = Buffer.concat([utf16('\ufeffa\n', 'le'), Buffer.from([0x3d, 0xd8, 0x20, 0])])
@@ -62,7 +62,7 @@ describe("text", () => {
 })
 
 describe('JSON', () => {
-  it("with a lone surrogate is rejected with the line number", () => {
+  it('with a lone surrogate is rejected with the line number', () => {
     for (const text of ['"\\ud83d"', '"a\\uDE00b"', '"\\ud83d\\ud83d\\ude00"', '"\\\\\\ud83d"']) {
       assert.throws(() => parseJson(`{\n"a":\n${text}}`, 7), {
         name: 'TextError',
@@ -73,7 +73,7 @@ describe('JSON', () => {
     assert.ok(new TextError('') instanceof Error)
   })
 
-  it("may have complete surrogate pairs, and escaped backslashes that only look like a lone surrogate", () => {
+  it('may have complete surrogate pairs, and escaped backslashes that only look like a lone surrogate', () => {
     const values = ['\u{1f600}', '\\ud83d', '\\\\ud83d', '\u00e9', '\ufffd']
     const escaped = JSON.stringify(values).replace('\u{1f600}', '\\ud83d\\ude00')
     assert.deepEqual(parseJson(escaped), values)
@@ -117,7 +117,7 @@ describe('JSON objects', () => {
     })
   }
 
-  it("are found after one that lacks its end or a quote, which is reported by line number", () => {
+  it('are found after one that lacks its end or a quote, which is reported by line number', () => {
     for (const broken of ['{"a":{"b":1}', '{"a":"b}', '{"a":"b', '{"a"']) {
       const text = `{"x":1}\n${broken}\n{"x":2}\n`
       for (const size of [text.length, 1, 5]) {
@@ -131,7 +131,7 @@ describe('JSON objects', () => {
     }
   })
 
-  it("are not parsed from other input", () => {
+  it('are not parsed from other input', () => {
     assert.deepEqual(found('x\n{}\n"a"\n5'), [
       ['no JSON', 1],
       [{}, 2],
@@ -156,7 +156,7 @@ describe('JSON objects', () => {
   })
 
   // If the line were rescanned from its start for each chunk, this would take minutes.
-  it("are found in one long line that arrives in many chunks", () => {
+  it('are found in one long line that arrives in many chunks', () => {
     const many = Array.from({ length: 10_000 }, (_, index) => ({ key: `${index}`, value: 'x'.repeat(1000) }))
     assert.equal(found(JSON.stringify(many), 1000).length, many.length)
   })

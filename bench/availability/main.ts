@@ -18,16 +18,17 @@ interface Options {
 }
 
 await new Command('npm run bench -- availability')
-  .description(
-    'Measure downtime after a fault: the longest time without an acknowledged put.',
-  )
+  .description('Measure downtime after a fault: the longest time without an acknowledged put.')
   .option('--compose <file...>', 'Compose files of a running project (default: a local cluster)')
   .option('--dir <dir>', 'directory used by `balsa cluster start --relay`', '.balsa')
   .option('--times <n>', 'number of times to inject each fault', '20')
   .option('--only <text>', 'run only the faults whose name contains this text')
   .option('--plot <file>', 'write a plot to this file (SVG)')
   .option('--title <text>', 'title of the plot', 'Downtime')
-  .option('--json', 'print one JSON object per line: the fault, each downtime in milliseconds, and failed puts')
+  .option(
+    '--json',
+    'print one JSON object per line: the fault, each downtime in milliseconds, and failed puts',
+  )
   .action(availability)
   .parseAsync()
 

@@ -25,54 +25,54 @@ export const ROUNDS: readonly Round[] = Object.freeze([
   {
     name: 'transfer leadership',
     of: 'leader',
-    harm: (_target, _id, client) => client.transferLeader(),
+    inject: (_target, _id, client) => client.transferLeader(),
   },
   {
     name: 'kill the leader',
     needs: 'kill',
     of: 'leader',
-    harm: (t, id) => t.kill(id),
-    mend: (t, id) => t.start(id),
+    inject: (t, id) => t.kill(id),
+    recover: (t, id) => t.start(id),
   },
   {
     name: 'stop the leader',
     needs: 'stop',
     of: 'leader',
-    harm: (t, id) => t.stop(id),
-    mend: (t, id) => t.start(id),
+    inject: (t, id) => t.stop(id),
+    recover: (t, id) => t.start(id),
   },
   {
     name: 'pause the leader',
     needs: 'pause',
     of: 'leader',
-    harm: (t, id) => t.pause(id),
-    mend: (t, id) => t.resume(id),
+    inject: (t, id) => t.pause(id),
+    recover: (t, id) => t.resume(id),
   },
   {
     name: 'cut the leader off',
     needs: 'cut',
     of: 'leader',
-    harm: async (t, id) => {
+    inject: async (t, id) => {
       for (const other of others(t, id)) {
         await t.cut(id, other)
         await t.cut(other, id)
       }
     },
-    mend: (t) => t.heal(),
+    recover: (t) => t.heal(),
   },
   {
     name: 'kill a follower',
     needs: 'kill',
     of: 'follower',
-    harm: (t, id) => t.kill(id),
-    mend: (t, id) => t.start(id),
+    inject: (t, id) => t.kill(id),
+    recover: (t, id) => t.start(id),
   },
   {
     name: 'fill the disk of the leader',
     needs: 'disk',
     of: 'leader',
-    harm: (t, id) => t.fillDisk(id),
-    mend: async (t, id) => {
+    inject: (t, id) => t.fillDisk(id),
+    recover: async (t, id) => {
       await t.heal()
       await t.start(id)
     },
@@ -81,9 +81,9 @@ export const ROUNDS: readonly Round[] = Object.freeze([
     name: 'kill all, start all',
     needs: 'kill',
     of: 'leader',
-    endsService: true,
-    harm: (t) => onAllNodes(t, (id) => t.kill(id)),
-    mend: (t) => onAllNodes(t, (id) => t.start(id)),
+    causesOutage: true,
+    inject: (t) => onAllNodes(t, (id) => t.kill(id)),
+    recover: (t) => onAllNodes(t, (id) => t.start(id)),
   },
 ])
 

@@ -17,9 +17,7 @@ interface Options {
 }
 
 await new Command('npm run bench -- echo')
-  .description(
-    "Compare the cost of an empty unary call in grpc-js and in Balsa's server, using h2load.",
-  )
+  .description("Compare the cost of an empty unary call in grpc-js and in Balsa's server, using h2load.")
   .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 5)
   .option('--in-flight <n>', 'number of concurrent calls', wholeNumber, 64)
   .option('--times <n>', 'number of runs per server', wholeNumber, 3)
@@ -42,7 +40,9 @@ async function main({ seconds, inFlight, times }: Options): Promise<void> {
       for (const [name, server] of servers) {
         const cost = await server.measure({ seconds, inFlight, dir })
         costs.set(name, [...(costs.get(name) ?? []), cost])
-        process.stderr.write(`${run} of ${times}: ${name} ${cost.perSecond}/s, ${formatNumber(cost.cpuUs)} us\n`)
+        process.stderr.write(
+          `${run} of ${times}: ${name} ${cost.perSecond}/s, ${formatNumber(cost.cpuUs)} us\n`,
+        )
       }
     }
   } finally {

@@ -12,7 +12,7 @@ const RESPONSE = Buffer.of(8, 1)
 const MiB = 1024 * 1024
 
 if (process.argv[2] === 'direct') {
-  const rules = { most: 10_000, spare: 10, refusal: 'full' }
+  const rules = { max: 10_000, spare: 10, refusal: 'full' }
   const server = new Server({
     connections: new OpenConnections(rules, { clock: systemClock(), logger: { warn: () => {} } }),
     ...{ maxRequestBytes: 4 * MiB, maxMessageBytes: 4 * MiB, windowBytes: MiB },

@@ -55,8 +55,11 @@ export class BalsaCluster implements System {
 
   revisionOf(response: object): number {
     type WithRevision = { readonly revision: number }
-    return (this.api === 'balsa' ? (response as WithRevision) : (response as { readonly header: WithRevision }).header)
-      .revision
+    return (
+      this.api === 'balsa'
+        ? (response as WithRevision)
+        : (response as { readonly header: WithRevision }).header
+    ).revision
   }
 
   rangeOf(from: Buffer, to: Buffer, limit: number): object {

@@ -19,7 +19,11 @@ export type LeaderFault = (typeof LEADER_FAULTS)[number]
  * have recovered. The puts alternate between the other two members, which forward them, so that the result reflects
  * the cluster and not how quickly a client fails over.
  */
-export async function measureDowntime(fault: LeaderFault, system: System, valueBytes: number): Promise<number> {
+export async function measureDowntime(
+  fault: LeaderFault,
+  system: System,
+  valueBytes: number,
+): Promise<number> {
   const leader = await system.leader()
   const others = system.members().filter(({ id }) => id !== leader.id)
   const clients = others.map(({ address }) => new UnaryClient(address))

@@ -59,7 +59,11 @@ interface Options {
 
 const program = new Command('npm run bench -- etcd')
   .description(
-    'Compare Balsa with etcd on this machine, alternating between two three-node clusters. Parts: ' + "(a) unary calls from h2load; (b) Balsa's client library, which batches calls, against etcd's best " + 'unbatched result in (a); (c) downtime after kill -9 of the leader or a leadership transfer; ' + '(d) watchers of one prefix on one node; (e) transactions, locks, ranges, and events on a quiet ' + 'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table.',
+    'Compare Balsa with etcd on this machine, alternating between two three-node clusters. Parts: ' +
+      "(a) unary calls from h2load; (b) Balsa's client library, which batches calls, against etcd's best " +
+      'unbatched result in (a); (c) downtime after kill -9 of the leader or a leadership transfer; ' +
+      '(d) watchers of one prefix on one node; (e) transactions, locks, ranges, and events on a quiet ' +
+      'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table.',
   )
   .option('--parts <list>', `parts to run: ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
   .option(
@@ -68,7 +72,12 @@ const program = new Command('npm run bench -- etcd')
     listOf(oneOf<Op>(['put', 'get', 'range'])),
     ['put', 'get'],
   )
-  .option('--in-flight <list>', 'number of concurrent operations', listOf(wholeNumber), [1, 16, 64, 256, 1024])
+  .option(
+    '--in-flight <list>',
+    'number of concurrent operations',
+    listOf(wholeNumber),
+    [1, 16, 64, 256, 1024],
+  )
   .option('--pairs <n>', 'number of runs per system, each on a fresh cluster', wholeNumber, 5)
   .option('--keys <n>', 'number of keys', wholeNumber, 100_000)
   .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 256)
@@ -80,10 +89,20 @@ const program = new Command('npm run bench -- etcd')
     oneOf<Api>(['balsa', 'etcd']),
     'balsa',
   )
-  .option('--harm <kind>', 'fault to inject at the leader in (c): kill or transfer', oneOf<LeaderFault>(LEADER_FAULTS), 'kill')
+  .option(
+    '--harm <kind>',
+    'fault to inject at the leader in (c): kill or transfer',
+    oneOf<LeaderFault>(LEADER_FAULTS),
+    'kill',
+  )
   .option('--times <n>', 'number of times to inject the fault', wholeNumber, 20)
   .option('--watchers <n>', 'number of watchers', wholeNumber, 1000)
-  .option('--processes <n>', 'number of h2load processes, each with one connection and one random key', wholeNumber, 4)
+  .option(
+    '--processes <n>',
+    'number of h2load processes, each with one connection and one random key',
+    wholeNumber,
+    4,
+  )
   .option('--base-port <port>', 'first port to try for Balsa', wholeNumber, 21_001)
   .option('--etcd-base-port <port>', 'first port to try for etcd', wholeNumber, 23_790)
   .option('--dir <dir>', 'data directory for both systems; must be on disk, not in memory', tmpdir())
@@ -255,8 +274,10 @@ async function measurePair(
     for (const inFlight of options.inFlight) {
       // (b) is compared with etcd's result from (a), so etcd always runs.
       await runAndRecord(() => unaryRun(etcd, op, inFlight, pair, runOptions))
-      if (options.parts.includes('a')) await runAndRecord(() => unaryRun(balsa, op, inFlight, pair, runOptions))
-      if (options.parts.includes('b')) await runAndRecord(() => libraryRun(balsa, op, inFlight, pair, runOptions))
+      if (options.parts.includes('a'))
+        await runAndRecord(() => unaryRun(balsa, op, inFlight, pair, runOptions))
+      if (options.parts.includes('b'))
+        await runAndRecord(() => libraryRun(balsa, op, inFlight, pair, runOptions))
     }
   }
 }
@@ -279,7 +300,8 @@ async function print(
   if (runs.length > 0) {
     console.log(ratioTable(ratios))
     console.log(
-      "unary: both under h2load, compared pair by pair. library: Balsa's client library, which batches\n" + "calls, divided by etcd's best unary result in any pair, so batched versus individual requests.\n",
+      "unary: both under h2load, compared pair by pair. library: Balsa's client library, which batches\n" +
+        "calls, divided by etcd's best unary result in any pair, so batched versus individual requests.\n",
     )
     console.log(runTable(runs))
   }

@@ -153,7 +153,9 @@ async function observeRun(
   // Puts that were in flight at the end may have been applied without being counted.
   const maxGrowth = params.op === 'put' ? acknowledged + errors + params.inFlight : 0
   if (growth < (params.op === 'put' ? acknowledged : 0) || growth > maxGrowth) {
-    throw new Error(`${system.name}: ${acknowledged} ${params.op}s acknowledged, but the revision grew by ${growth}`)
+    throw new Error(
+      `${system.name}: ${acknowledged} ${params.op}s acknowledged, but the revision grew by ${growth}`,
+    )
   }
   const cpu = before && after ? ((after.cpuMs - before.cpuMs) * 1000) / acknowledged : undefined
   return {

@@ -34,7 +34,8 @@ export function installInstructions(absent: readonly (keyof typeof PROGRAMS)[]):
     ? '\nDebian starts etcd as a service; stop it with `sudo systemctl disable --now etcd`.'
     : ''
   return (
-    `This benchmark requires ${absent.join(' and ')}. To install on Debian or Ubuntu:\n` + `  ${command}${service}`
+    `This benchmark requires ${absent.join(' and ')}. To install on Debian or Ubuntu:\n` +
+    `  ${command}${service}`
   )
 }
 

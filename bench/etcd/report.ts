@@ -48,15 +48,7 @@ function combinationsOf(runs: readonly Run[]): [string, number][] {
 
 /** Formats the ratios, which are the main result of the comparison. */
 export function ratioTable(ratios: readonly Ratio[]): string {
-  const table = newTable([
-    'load on balsa',
-    'operation',
-    'in flight',
-    'balsa ÷ etcd',
-    'min',
-    'max',
-    'pairs',
-  ])
+  const table = newTable(['load on balsa', 'operation', 'in flight', 'balsa ÷ etcd', 'min', 'max', 'pairs'])
   for (const { load, op, inFlight, median, min, max, count } of ratios) {
     table.push([load, op, inFlight, formatNumber(median), formatNumber(min), formatNumber(max), count])
   }
@@ -103,9 +95,7 @@ export function throughputPlot(runs: readonly Run[]): string {
     const lines = names.map((name) => {
       const ours = matching.filter((run) => nameOf(run) === name)
       const points = combinationsOf(ours).map(([, inFlight]): [number, number] => {
-        const values = ours
-          .filter((run) => run.inFlight === inFlight)
-          .map(({ opsPerSecond }) => opsPerSecond)
+        const values = ours.filter((run) => run.inFlight === inFlight).map(({ opsPerSecond }) => opsPerSecond)
         return [inFlight, spreadOf(values).median]
       })
       return { name, points }

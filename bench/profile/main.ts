@@ -28,9 +28,7 @@ interface Options {
 }
 
 const program = new Command('npm run bench -- profile')
-  .description(
-    'Profile the leader under load: write a .cpuprofile and list its functions by self time.',
-  )
+  .description('Profile the leader under load: write a .cpuprofile and list its functions by self time.')
   .option('--op <name>', `put, get, or range (${RANGE_KEYS} keys)`, oneOf<Op>(['put', 'get', 'range']), 'put')
   .option('--unary', 'use unary calls from h2load instead of the client library')
   .option('--in-flight <n>', 'number of concurrent operations', wholeNumber, 256)
@@ -39,12 +37,7 @@ const program = new Command('npm run bench -- profile')
   .option('--warm-up <s>', 'warm-up before profiling, in seconds', wholeNumber, 3)
   .option('--seconds <s>', 'duration of the profile in seconds', wholeNumber, 10)
   .option('--top <n>', 'number of functions to print', wholeNumber, 30)
-  .option(
-    '--base-port <port>',
-    'first port to try for the cluster',
-    wholeNumber,
-    21_001,
-  )
+  .option('--base-port <port>', 'first port to try for the cluster', wholeNumber, 21_001)
   .option('--out <file>', 'output file for the profile', '.cache/profile/leader.cpuprofile')
   .option('--json', 'print one JSON object instead of a table')
   .action(profile)

@@ -53,7 +53,12 @@ export function selfTimes(profile: CpuProfile): SelfTime[] {
   }
   return [...totals.values()]
     .toSorted((a, b) => b.samples - a.samples)
-    .map(({ name, where, samples }) => ({ name, where, ms: (samples * medianInterval) / 1000, share: samples / busy }))
+    .map(({ name, where, samples }) => ({
+      name,
+      where,
+      ms: (samples * medianInterval) / 1000,
+      share: samples / busy,
+    }))
 }
 
 /** Strips everything before the package name or `dist`. */

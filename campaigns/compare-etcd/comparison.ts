@@ -62,7 +62,9 @@ export class Comparison implements Disposable {
       const difference = await this.#sendToBoth({ method: 'KV.Put', fields: { key: '~' } })
       if (difference !== undefined) return difference
     } while (this.situation.revision < this.#maxStartRevision)
-    const until = await Promise.all(this.#stores.map((store) => store.waitForRevision(this.situation.revision)))
+    const until = await Promise.all(
+      this.#stores.map((store) => store.waitForRevision(this.situation.revision)),
+    )
     const late = this.#difference(`all watches, until revision ${this.situation.revision}`, until)
     if (late !== undefined) return late
     const heard = this.#stores.map((store) => store.received)

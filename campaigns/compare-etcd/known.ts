@@ -23,7 +23,7 @@ const txn = (fields: Fields): Request => ({ method: 'KV.Txn', fields })
 export const KNOWN: readonly KnownDifference[] = [
   {
     name: 'lease with keys_only',
-    reason: "etcd 3.7.4 omits it by mistake (etcd#22209)",
+    reason: 'etcd 3.7.4 omits it by mistake (etcd#22209)',
     example: [
       { method: 'Lease.LeaseGrant', fields: { ID: 1, TTL: 600 } },
       put('a', { lease: 1 }),
@@ -34,7 +34,7 @@ export const KNOWN: readonly KnownDifference[] = [
       isDeepStrictEqual(without(etcd, 'lease'), without(balsa, 'lease')),
   },
   {
-    name: "a transaction that deletes to the end of the keyspace and puts a key in that range",
+    name: 'a transaction that deletes to the end of the keyspace and puts a key in that range',
     reason: 'etcd forbids changing a key twice, but misses this case',
     example: [
       txn({
@@ -55,8 +55,8 @@ export const KNOWN: readonly KnownDifference[] = [
     ],
   },
   {
-    name: "a limit with a sort target but no sort order",
-    reason: "etcd sorts only as many keys as it returns, plus one",
+    name: 'a limit with a sort target but no sort order',
+    reason: 'etcd sorts only as many keys as it returns, plus one',
     example: [
       put('a', { value: '3' }),
       put('b', { value: '2' }),
@@ -76,7 +76,7 @@ export const KNOWN: readonly KnownDifference[] = [
   },
   {
     name: 'a compaction at revision 0',
-    reason: "etcd accepts the first one as a no-op",
+    reason: 'etcd accepts the first one as a no-op',
     example: [{ method: 'KV.Compact', fields: { revision: 0 } }],
   },
 ]

@@ -7,7 +7,9 @@ const CLUSTER_SPECIFIC = new Set(['cluster_id', 'member_id', 'raft_term'])
 /** Converts a request's bytes fields to the form that the client expects. */
 export function withBytes(fields: Fields): Fields {
   return mapFields(fields, (name, value) =>
-    BYTES_FIELDS.has(name) && typeof value === 'string' ? Buffer.from(value, 'latin1').toString('base64') : value,
+    BYTES_FIELDS.has(name) && typeof value === 'string'
+      ? Buffer.from(value, 'latin1').toString('base64')
+      : value,
   )
 }
 

@@ -26,7 +26,9 @@ export class Store implements Disposable {
 
   /** Resolves when all watches have delivered everything up to `revision`, which must be newer than the watches. */
   waitForRevision(revision: number): Promise<Fields> {
-    return withTimeout(Promise.all(this.#streams.map((stream) => stream.waitForRevision(revision))).then(() => ({})))
+    return withTimeout(
+      Promise.all(this.#streams.map((stream) => stream.waitForRevision(revision))).then(() => ({})),
+    )
   }
 
   /** What each watch has delivered, by stream and id. */
@@ -47,7 +49,11 @@ export class Store implements Disposable {
 /** Resolves to the response, or to the reason why there is none. */
 async function withTimeout(response: Promise<Fields>): Promise<Fields> {
   const done = new AbortController()
-  const timeout = setTimeout(RESPONSE_TIMEOUT_MS, { failed: `no response in ${RESPONSE_TIMEOUT_MS / 1000} s` }, done)
+  const timeout = setTimeout(
+    RESPONSE_TIMEOUT_MS,
+    { failed: `no response in ${RESPONSE_TIMEOUT_MS / 1000} s` },
+    done,
+  )
   try {
     return await Promise.race([response, timeout])
   } catch (error) {

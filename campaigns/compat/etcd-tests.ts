@@ -11,7 +11,7 @@ const EARLY = "Balsa allows membership changes in a cluster's first five seconds
 /** etcd's own API tests, with one member and with three. They start Balsa in place of etcd. */
 export const etcdTests: Suite = {
   name: 'etcd',
-  needs: "Go and ports 20000 to 20050; 10 minutes, longer on the first run",
+  needs: 'Go and ports 20000 to 20050; 10 minutes, longer on the first run',
   isLong: true,
   known: {
     'TestMemberAdd/NotLearner/StrictReconfigCheck/NoWaitForQuorum/Three': EARLY,

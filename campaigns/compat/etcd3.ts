@@ -55,7 +55,7 @@ async function testClient({ clientAddress }: TestNode, checks: Checks): Promise<
 type Check = (name: string, attempt: () => Promise<unknown>) => ReturnType<Checks['check']>
 
 async function testReads(client: Etcd3, check: Check): Promise<void> {
-  await check("get: a missing key is null", async () => assert.equal(await client.get('none'), null))
+  await check('get: a missing key is null', async () => assert.equal(await client.get('none'), null))
   await check('get: string, number, buffer, JSON, exists', async () => {
     const bytes = Buffer.from([0, 255, 7])
     await client.put('n').value(12)
@@ -81,9 +81,7 @@ async function testReads(client: Etcd3, check: Check): Promise<void> {
     assert.equal(await client.get('a').revision(header.revision), 'old')
     assert.deepEqual(await client.getAll().revision(header.revision).strings(), { a: 'old' })
   })
-  await check("get: a future revision", () =>
-    assertRejects(client.get('a').revision(1e9), /future revision/),
-  )
+  await check('get: a future revision', () => assertRejects(client.get('a').revision(1e9), /future revision/))
   await check('all: by prefix, by range, everything', async () => {
     await fill(client, 4, 'a')
     await fill(client, 2, 'b')
@@ -93,7 +91,7 @@ async function testReads(client: Etcd3, check: Check): Promise<void> {
     assert.equal(await client.getAll().prefix('b').count(), 2)
     assert.equal(await client.getAll().prefix('none').count(), 0)
   })
-  await check("all: a limit reports that there are more keys", async () => {
+  await check('all: a limit reports that there are more keys', async () => {
     await fill(client, 5)
     const { kvs, more, count } = await client.getAll().prefix('k').limit(2).exec()
     assert.deepEqual([kvs.length, more, count], [2, true, '5'])
@@ -109,7 +107,7 @@ async function testReads(client: Etcd3, check: Check): Promise<void> {
       for (const pair of ['a3', 'b0', 'b0', 'a3', 'c2', 'b1']) await client.put(pair[0]!).value(pair[1]!)
       assert.equal((await client.getAll().all().sort(target, order).keys()).join(''), keys)
     })
-  await check("all: filters by minimum and maximum revision", async () => {
+  await check('all: filters by minimum and maximum revision', async () => {
     await client.put('a').value('1')
     const { header } = await client.put('b').value('2')
     await client.put('c').value('3')
@@ -131,7 +129,7 @@ async function testReads(client: Etcd3, check: Check): Promise<void> {
 }
 
 async function testWrites(client: Etcd3, check: Check): Promise<void> {
-  await check("put: versions and revisions increase", async () => {
+  await check('put: versions and revisions increase', async () => {
     const first = await client.put('a').value('1')
     const second = await client.put('a').value('2')
     const [kv] = (await client.get('a').exec()).kvs
@@ -140,22 +138,22 @@ async function testWrites(client: Etcd3, check: Check): Promise<void> {
     assert.equal(kv!.create_revision, first.header.revision)
     assert.equal(kv!.mod_revision, second.header.revision)
   })
-  await check("put: returns the previous value", async () => {
+  await check('put: returns the previous value', async () => {
     await client.put('a').value('1')
     const before = await client.put('a').value('2').getPrevious()
     assert.equal(before.value.toString(), '1')
     assert.ok(before.header.revision)
   })
-  await check("put: touch keeps the value and increments the version", async () => {
+  await check('put: touch keeps the value and increments the version', async () => {
     await client.put('a').value('1')
     await client.put('a').touch()
     const [kv] = (await client.get('a').exec()).kvs
     assert.deepEqual([kv!.value.toString(), kv!.version], ['1', '2'])
   })
-  await check("put: touch requires an existing key", () =>
+  await check('put: touch requires an existing key', () =>
     assertRejects(client.put('none').touch(), /key not found/),
   )
-  await check("put: an empty value and a 1 MB value", async () => {
+  await check('put: an empty value and a 1 MB value', async () => {
     await client.put('e').value('')
     assert.equal(await client.get('e').string(), '')
     assert.equal(await client.get('e').exists(), true)
@@ -177,13 +175,13 @@ async function testWrites(client: Etcd3, check: Check): Promise<void> {
     )
     assert.equal((await client.delete().prefix('k')).deleted, '2')
   })
-  await check("delete: a recreated key starts over", async () => {
+  await check('delete: a recreated key starts over', async () => {
     await fill(client, 1)
     await client.delete().key('k0')
     await fill(client, 1)
     assert.equal((await client.get('k0').exec()).kvs[0]!.version, '1')
   })
-  await check("namespaces: are isolated", async () => {
+  await check('namespaces: are isolated', async () => {
     const team = client.namespace('team/')
     const inner = team.namespace('x/')
     await team.put('a').value('1')
@@ -198,7 +196,7 @@ async function testWrites(client: Etcd3, check: Check): Promise<void> {
 }
 
 async function testTransactions(client: Etcd3, check: Check): Promise<void> {
-  await check("if: then or else, with responses", async () => {
+  await check('if: then or else, with responses', async () => {
     await client.put('a').value('1')
     const won = await client
       .if('a', 'Value', '==', '1')
@@ -229,7 +227,7 @@ async function testTransactions(client: Etcd3, check: Check): Promise<void> {
       const { succeeded } = await client.if('a', column, comparator, value).then(client.get('a')).commit()
       assert.equal(succeeded, holds)
     })
-  await check("if: several conditions and a delete", async () => {
+  await check('if: several conditions and a delete', async () => {
     await fill(client, 3)
     const { succeeded, responses } = await client
       .if('k0', 'Value', '==', 'v0')
@@ -239,7 +237,7 @@ async function testTransactions(client: Etcd3, check: Check): Promise<void> {
     assert.equal(succeeded, true)
     assert.equal(responses[0]!.response_delete_range.deleted, '3')
   })
-  await check("if: a duplicate key is refused", () => {
+  await check('if: a duplicate key is refused', () => {
     const both = [client.put('a').value('1'), client.put('a').value('2')]
     return assertRejects(
       client
@@ -249,13 +247,13 @@ async function testTransactions(client: Etcd3, check: Check): Promise<void> {
       /duplicate key/,
     )
   })
-  await check("if: one of twenty concurrent creates wins", async () => {
+  await check('if: one of twenty concurrent creates wins', async () => {
     const create = (i: number) =>
       client.if('one', 'Create', '==', 0).then(client.put('one').value(i)).commit()
     const all = await Promise.all(Array.from({ length: 20 }, (_, i) => create(i)))
     assert.equal(all.filter(({ succeeded }) => succeeded).length, 1)
   })
-  await check("stm: forty concurrent increments", async () => {
+  await check('stm: forty concurrent increments', async () => {
     await client.put('sum').value(0)
     const increment = () =>
       client.stm({ retries: 1000 }).transact(async (tx) => {
@@ -264,7 +262,7 @@ async function testTransactions(client: Etcd3, check: Check): Promise<void> {
     await Promise.all(Array.from({ length: 40 }, increment))
     assert.equal(await client.get('sum').number(), 40)
   })
-  await check("stm: reads its own writes, deletes", async () => {
+  await check('stm: reads its own writes, deletes', async () => {
     await fill(client, 2)
     await client.stm().transact(async (tx) => {
       await tx.put('k0').value('new')
@@ -289,7 +287,7 @@ async function testWatches(client: Etcd3, check: Check): Promise<void> {
     assert.deepEqual(seen, ['+w/a=1', '+w/b=2', '-w/a'])
     await watcher.cancel()
   })
-  await check("watch: from a revision, with previous values", async () => {
+  await check('watch: from a revision, with previous values', async () => {
     const { header } = await client.put('a').value('1')
     await client.put('a').value('2')
     const watcher = client.watch().key('a').startRevision(header.revision).withPreviousKV().watcher()
@@ -331,18 +329,18 @@ async function testWatches(client: Etcd3, check: Check): Promise<void> {
 }
 
 async function testLeases(client: Etcd3, check: Check): Promise<void> {
-  await check("lease: keys are deleted when it is revoked", async () => {
+  await check('lease: keys are deleted when it is revoked', async () => {
     const lease = client.lease(20)
     await lease.put('l').value('1')
     assert.notEqual((await client.get('l').exec()).kvs[0]!.lease, '0')
     await lease.revoke()
     assert.equal(await client.get('l'), null)
   })
-  await check("lease: keys are deleted when it expires", async () => {
+  await check('lease: keys are deleted when it expires', async () => {
     const lease = client.lease(2, { autoKeepAlive: false })
     await lease.put('l').value('1')
     const startedAt = performance.now()
-    await until("the key to expire", async () => !(await client.get('l').exists()))
+    await until('the key to expire', async () => !(await client.get('l').exists()))
     const ms = performance.now() - startedAt
     assert.ok(ms > 1500 && ms < 6000, `${ms} ms`)
   })
@@ -353,7 +351,7 @@ async function testLeases(client: Etcd3, check: Check): Promise<void> {
     assert.equal(await client.get('l'), '1')
     await lease.revoke()
   })
-  await check("lease: a keep-alive returns the TTL; a lost lease is reported", async () => {
+  await check('lease: a keep-alive returns the TTL; a lost lease is reported', async () => {
     const lease = client.lease(30)
     const ID = await lease.grant()
     assert.equal(Number((await lease.keepaliveOnce()).TTL), 30)
@@ -362,17 +360,17 @@ async function testLeases(client: Etcd3, check: Check): Promise<void> {
     await assertRejects(lease.keepaliveOnce(), /lease/i)
     await lost
   })
-  await check("lease: a put with an unknown lease", () =>
+  await check('lease: a put with an unknown lease', () =>
     assertRejects(client.put('a').value('1').lease('123456789'), /lease not found/),
   )
-  await check("lease: a put without a lease detaches the key", async () => {
+  await check('lease: a put without a lease detaches the key', async () => {
     const lease = client.lease(20)
     await lease.put('l').value('1')
     await client.put('l').value('2')
     await lease.revoke()
     assert.equal(await client.get('l'), '2')
   })
-  await check("lease: ignoreLease keeps the key attached", async () => {
+  await check('lease: ignoreLease keeps the key attached', async () => {
     const lease = client.lease(20)
     await lease.put('l').value('1')
     await client.put('l').value('2').ignoreLease()
@@ -382,7 +380,7 @@ async function testLeases(client: Etcd3, check: Check): Promise<void> {
 }
 
 async function testCoordination(client: Etcd3, check: Check): Promise<void> {
-  await check("lock: a second attempt fails, then succeeds after release", async () => {
+  await check('lock: a second attempt fails, then succeeds after release', async () => {
     const [first, second] = [client.lock('m').ttl(10), client.lock('m').ttl(10)]
     await first.acquire()
     await assertRejects(second.acquire(), /lock/i)
@@ -390,21 +388,21 @@ async function testCoordination(client: Etcd3, check: Check): Promise<void> {
     await second.acquire()
     await second.release()
   })
-  await check("lock: do() releases, even after an error", async () => {
+  await check('lock: do() releases, even after an error', async () => {
     await assertRejects(
       client.lock('m').do(() => assert.fail('inside')),
       /inside/,
     )
     assert.equal(await client.lock('m').do(() => 7), 7)
   })
-  await check("election: candidates lead in order of arrival", async () => {
+  await check('election: candidates lead in order of arrival', async () => {
     const election = client.election('boss', 5)
     const first = election.campaign('a')
     await once(first, 'elected')
     const second = election.campaign('b')
     const turn = once(second, 'elected')
     await until(
-      "the second candidate to campaign",
+      'the second candidate to campaign',
       async () => (await client.getAll().prefix('election/boss/').count()) === 2,
     )
     assert.equal(await election.leader(), 'a')
@@ -415,7 +413,7 @@ async function testCoordination(client: Etcd3, check: Check): Promise<void> {
     assert.equal(await election.leader(), 'b2')
     await second.resign()
   })
-  await check("election: observers see each leader", async () => {
+  await check('election: observers see each leader', async () => {
     const election = client.election('boss2', 5)
     const campaign = election.campaign('a')
     await campaign.wait()
@@ -440,7 +438,7 @@ async function testMaintenance(client: Etcd3, check: Check): Promise<void> {
     assert.deepEqual(alarms, [])
     assert.ok(Number.isFinite((await client.maintenance.hash()).hash))
   })
-  await check("compaction: older revisions are gone", async () => {
+  await check('compaction: older revisions are gone', async () => {
     const { header: first } = await client.put('a').value('1')
     await client.put('a').value('2')
     const { header: last } = await client.put('a').value('3')
@@ -453,7 +451,7 @@ async function testMaintenance(client: Etcd3, check: Check): Promise<void> {
 async function testConnections(client: Etcd3, url: string, check: Check): Promise<void> {
   const logIn = (username: string, password: string) =>
     new Etcd3({ hosts: url, auth: { username, password } })
-  await check("roles and users: range permissions, login and cleanup", async () => {
+  await check('roles and users: range permissions, login and cleanup', async () => {
     const role = await client.role('r1').create()
     const user = await client.user('u1').create('secret')
     await client.role('root').create()
@@ -484,7 +482,7 @@ async function testConnections(client: Etcd3, url: string, check: Check): Promis
     await root.delete()
     for (const each of [admin, one, wrong]) each.close()
   })
-  await check("two hosts: an unreachable one is tolerated", async () => {
+  await check('two hosts: an unreachable one is tolerated', async () => {
     const [nobody] = await reservePorts(1)
     const two = new Etcd3({ hosts: [`http://127.0.0.1:${nobody}`, url] })
     const again = <T>(attempt: () => Promise<T>): Promise<T> => attempt().catch(attempt)

@@ -11,7 +11,7 @@ import { startNode, type Checks, type Suite } from './suite.ts'
 /** Runs the same etcdctl session against a fresh etcd and a fresh Balsa node, and compares each command's output. */
 export const etcdctl: Suite = {
   name: 'etcdctl',
-  needs: "Go; 2 minutes, longer on the first run",
+  needs: 'Go; 2 minutes, longer on the first run',
   isLong: true,
   known: {
     'get l1 --keys-only -w json': 'Balsa shows the lease, which etcd 3.7 omits by mistake',
@@ -82,7 +82,7 @@ async function runCommands(session: Session): Promise<void> {
     get l --prefix | lease timetolive LEASE1`)
   await session.lease(2)
   await session.run('put short v --lease LEASE2')
-  await until("the lease to expire", async () => (await session.query('get', 'short')).stdout === '')
+  await until('the lease to expire', async () => (await session.query('get', 'short')).stdout === '')
   await session.run('get short -w json | lease timetolive LEASE2 | lease list')
 
   // A watch from a past revision delivers all its events immediately.

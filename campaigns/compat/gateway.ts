@@ -190,7 +190,12 @@ async function testGateway(checks: Checks, send: Send): Promise<void> {
 /**
  * Sends a request and masks what varies between clusters. @param lines the number of lines to expect from a stream
  */
-type Call = (url: string, body: string | undefined, lines: number, options?: CallOptions) => Promise<GatewayResponse>
+type Call = (
+  url: string,
+  body: string | undefined,
+  lines: number,
+  options?: CallOptions,
+) => Promise<GatewayResponse>
 
 function createCaller(send: Send): Call {
   return async (url, body, lines, options = {}) => {
@@ -207,8 +212,7 @@ function createCaller(send: Send): Call {
       for await (const chunk of chunks) {
         text += Buffer.from(chunk).toString()
         other ??= options.meanwhile?.()
-        if (lines > 0 && text.split('\n').length > lines)
-          void setTimeout(IDLE_MS).then(() => enough.abort())
+        if (lines > 0 && text.split('\n').length > lines) void setTimeout(IDLE_MS).then(() => enough.abort())
       }
     } catch (error) {
       // A watch never ends on its own.

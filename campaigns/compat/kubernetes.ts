@@ -6,7 +6,7 @@ import { startNode, type Checks, type Suite } from './suite.ts'
 /** Kubernetes' own custom resource tests, with a real API server that stores its objects in Balsa. */
 export const kubernetes: Suite = {
   name: 'kubernetes',
-  needs: "Go; 5 minutes, longer on the first run",
+  needs: 'Go; 5 minutes, longer on the first run',
   isLong: true,
   run: runKubernetesTests,
 }

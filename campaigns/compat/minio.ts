@@ -67,13 +67,21 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
   const client = cluster.client({ timeoutMs: 60_000 })
   await using load = new Load(client)
   const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress).join()
-  await server.balsa('archive', 'start', ARCHIVE_URL, '--archive-lag', `${LAG_MS}ms`, '--endpoints', endpoints)
+  await server.balsa(
+    'archive',
+    'start',
+    ARCHIVE_URL,
+    '--archive-lag',
+    `${LAG_MS}ms`,
+    '--endpoints',
+    endpoints,
+  )
   const store = await openStore(ARCHIVE_URL, { env })
   const archive = await cluster.until('the first base', async () => (await findArchives(store))[0])
   const startedAt = Date.now()
   const caughtUp = (): Promise<number> => lagOf(client, archive)
 
-  await checks.check("stays within its lag limit", async () => {
+  await checks.check('stays within its lag limit', async () => {
     // A busy machine can delay any single write, so this requires three on time in a row.
     const lags: number[] = []
     while (lags.length < 3 || Math.max(...lags.slice(-3)) > LAG_MS) {
@@ -95,9 +103,9 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
       )
     })
   }
-  await checks.check("reports that MinIO was killed, and catches up when it is back", async () => {
+  await checks.check('reports that MinIO was killed, and catches up when it is back', async () => {
     await server.kill()
-    await cluster.until("the status to report it", async () =>
+    await cluster.until('the status to report it', async () =>
       (await cluster.statuses()).some(({ archive }) => archive?.error),
     )
     await server.start()

@@ -52,7 +52,7 @@ async function testPatroni(checks: Checks): Promise<void> {
   )
   await eventually('and n2 sees it', 15, async () => (await n2.settings()).includes('2000000'))
 
-  await checks.check("a switchover is accepted", () =>
+  await checks.check('a switchover is accepted', () =>
     control('switchover', SCOPE, '--leader', 'n1', '--candidate', 'n2', '--force'),
   )
   if (!(await eventually('n2 is primary', 30, () => n2.is('primary')))) return
@@ -64,12 +64,16 @@ async function testPatroni(checks: Checks): Promise<void> {
   await n2.kill()
   if (!(await eventually('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
   // It reports itself as primary as soon as it holds the key, shortly before PostgreSQL accepts writes.
-  await eventually("accepts writes", 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
+  await eventually(
+    'accepts writes',
+    10,
+    async () => (await n1.sql('insert into t values (0) returning i')) === '0',
+  )
   await checks.check('and has all rows', async () =>
     assert.equal(await n1.sql('select count(*) from t'), '1001'),
   )
   n2.start()
-  await eventually("n2 comes back as a replica", 60, () => n2.is('replica'))
+  await eventually('n2 comes back as a replica', 60, () => n2.is('replica'))
   await eventually('with the new row', 20, async () => (await n2.sql('select count(*) from t')) === '1001')
   await checks.check('pause and resume', async () => {
     await control('pause', '--wait')
@@ -77,7 +81,7 @@ async function testPatroni(checks: Checks): Promise<void> {
   })
   const stopped = n1.stop()
   // Long before the key would expire.
-  await eventually("a clean stop of n1 releases the leader key", 12, () => n2.is('primary'))
+  await eventually('a clean stop of n1 releases the leader key', 12, () => n2.is('primary'))
   await stopped
   await n2.stop()
   await checks.check('patronictl removes the keys', () => n1.remove())
@@ -244,7 +248,9 @@ class PostgresNode implements AsyncDisposable {
 
   async sql(command: string): Promise<string> {
     const where = ['-h', '127.0.0.1', '-p', `${this.#port}`, '-U', 'postgres', '-d', 'postgres']
-    return (await run(join(this.#programs.postgres, 'psql'), [...where, '-AtXqc', command], this.#spawnOptions)).trim()
+    return (
+      await run(join(this.#programs.postgres, 'psql'), [...where, '-AtXqc', command], this.#spawnOptions)
+    ).trim()
   }
 
   control(...args: readonly string[]): Promise<string> {
@@ -258,7 +264,11 @@ class PostgresNode implements AsyncDisposable {
 
   #control(args: readonly string[], input = ''): Promise<string> {
     const program = [join(this.#programs.packages, 'bin/patronictl'), '-c', this.#settings]
-    return run(this.#programs.python, [...program, ...args], { ...this.#spawnOptions, input, timeoutMs: 60_000 })
+    return run(this.#programs.python, [...program, ...args], {
+      ...this.#spawnOptions,
+      input,
+      timeoutMs: 60_000,
+    })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

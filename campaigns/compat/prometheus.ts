@@ -94,10 +94,10 @@ async function scrapeCluster(program: string, checks: Checks): Promise<void> {
       })
     }
   }
-  await checks.check("a healthy cluster raises no node or leader alerts", () =>
+  await checks.check('a healthy cluster raises no node or leader alerts', () =>
     untilTrue('sum(balsa_ready) == 3 and absent(ALERTS{alertname=~"BalsaHasNoLeader|BalsaNodeIsNotReady"})'),
   )
-  await checks.check("losing a majority makes both alerts pending", async () => {
+  await checks.check('losing a majority makes both alerts pending', async () => {
     await client.close()
     await Promise.all(cluster.othersThan('n1').map((node) => node.kill()))
     await untilTrue('ALERTS{alertname="BalsaHasNoLeader"}')

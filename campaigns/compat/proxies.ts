@@ -195,11 +195,11 @@ async function testProxy(
     const { chunks } = await openBackup([`localhost:${port}`], { tls: { ca: authority.ca } })
     for await (const chunk of chunks) assert.ok(chunk.length > 0)
   })
-  await check("etcd client calls", async () => {
+  await check('etcd client calls', async () => {
     await etcd.put('etcd').value('works')
     assert.equal(await etcd.get('etcd').string(), 'works')
   })
-  await check("pages and the JSON gateway", async () => {
+  await check('pages and the JSON gateway', async () => {
     assert.match(await fetchText(`${url}/readyz`, ca), /^200 /)
     const key = Buffer.from('etcd').toString('base64')
     assert.match(await fetchText(`${url}/v3/kv/range`, ca, JSON.stringify({ key })), /^200 .*"count":"1"/)
@@ -222,9 +222,9 @@ async function testProxy(
     await client.put('rare', value)
     const { value: change } = (await next) as IteratorYieldResult<Change>
     assert.equal(change.entry?.text(), value)
-    await until("the etcd client to receive it", () => found.includes(value))
+    await until('the etcd client to receive it', () => found.includes(value))
   }
-  await check("a watch that is idle for a long time", async () => {
+  await check('a watch that is idle for a long time', async () => {
     await watch.begun
     await until('the watch to be connected', () => watch.connected)
     for (const end = Date.now() + QUIET_MS; Date.now() < end; await setTimeout(50)) assert.ok(watch.connected)
@@ -243,10 +243,10 @@ async function testProxy(
     await another.put('greeting', 'again')
     await hears('second')
   })
-  await check("the response when no node is reachable", async () => {
+  await check('the response when no node is reachable', async () => {
     await Promise.all(cluster.nodes.map((node) => node.kill()))
     await using another = newClient()
-    await until("a response from the proxy", async () => {
+    await until('a response from the proxy', async () => {
       const [first] = (await another.status({ timeoutMs: 5000 })).nodes
       return /HTTP status 50[234]/.test(first!.health)
     })

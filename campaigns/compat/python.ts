@@ -48,7 +48,8 @@ const TESTS_TIMEOUT_MS = 5 * 60_000
 const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
 
 async function runTests(checks: Checks, { packages, tests, leftOut = [] }: PythonTests): Promise<void> {
-  if (!(await isInstalled('python3', '--version'))) throw new MissingDependencyError('python3 is not installed')
+  if (!(await isInstalled('python3', '--version')))
+    throw new MissingDependencyError('python3 is not installed')
   const dir = join(temporaryFolder(), 'packages')
   await installPackages(dir, packages)
   await using balsa = await startNode()

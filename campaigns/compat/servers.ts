@@ -9,7 +9,8 @@ import { MissingDependencyError } from './suite.ts'
 /** Finds a program, or installs it from conda-forge. @param version the argument that makes it print its version */
 export async function programOf(name: string, version: string, condaPackage = name): Promise<string> {
   if (await isInstalled(name, version)) return name
-  if (!(await isInstalled('micromamba', '--version'))) throw new MissingDependencyError(`${name} is not installed`)
+  if (!(await isInstalled('micromamba', '--version')))
+    throw new MissingDependencyError(`${name} is not installed`)
   const dir = temporaryFolder()
   const install = ['create', '--yes', '--quiet', '--prefix', dir, '--channel', 'conda-forge', condaPackage]
   await run('micromamba', install, { timeoutMs: INSTALL_MS }).catch((error: Error) => {

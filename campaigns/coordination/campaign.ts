@@ -105,7 +105,7 @@ export async function runCampaign({ dir, seconds, seed, print }: CampaignOptions
     const end = now()
     clearInterval(look)
     await participants.stop()
-    await wait("all queues to drain", async () => {
+    await wait('all queues to drain', async () => {
       return (await client.count({ prefix: 'locks/' })) + (await client.count({ prefix: 'election/' })) === 0
     })
     clearInterval(ticker)
@@ -177,7 +177,9 @@ function summarize(seen: RunRecord, print: (line: string) => void): void {
     Math.max(0, ...longestWaits(seen, during).values()),
   )
   print(`${changes.reduce((sum, count) => sum + count, 0)} changes delivered to ${watches.length} watches`)
-  print(`${grants} grants, ${refusals.length} stale accesses refused, ${observations.length} leader observations`)
+  print(
+    `${grants} grants, ${refusals.length} stale accesses refused, ${observations.length} leader observations`,
+  )
   print(`${jobs.put.length} jobs, begun ${tenures.length - grants} times`)
   print(`longest time without a holder: ${waited} ms; during quiet periods: ${inQuiet} ms`)
   print(`${[...stalls.values()].flat().length} participant stalls`)

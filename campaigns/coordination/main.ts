@@ -16,7 +16,8 @@ function parsePositiveInteger(text: string): number {
 
 const program = new Command('npm run campaign -- coordination')
   .description(
-    'Runs watches, mirrors, locks, an election and a job queue while nodes and clients are killed and paused, ' + 'then compares what each of them observed.',
+    'Runs watches, mirrors, locks, an election and a job queue while nodes and clients are killed and paused, ' +
+      'then compares what each of them observed.',
   )
   .option('--seconds <seconds>', 'how long to inject faults', parsePositiveInteger, 45)
   .option('--seed <seed>', 'random seed for the faults', parsePositiveInteger, 1)

@@ -3,7 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { BalsaClient, BalsaError, TimeoutError } from '../../src/index.ts'
 import { Rng } from '../sim/engine/rng.ts'
-import { type RegisterResponse, LOCKS, type ParticipantEvent, type ParticipantConfig, TTL_MS } from './messages.ts'
+import {
+  type RegisterResponse,
+  LOCKS,
+  type ParticipantEvent,
+  type ParticipantConfig,
+  TTL_MS,
+} from './messages.ts'
 import { now } from './tenures.ts'
 
 /**

@@ -51,7 +51,9 @@ export function conflicts(tenures: readonly Tenure[], stalls: Stalls): string[] 
     const before = last.get(tenure.resource)
     if (before !== undefined && tenure.from < before.until) {
       const ms = Math.min(before.until, tenure.until) - tenure.from
-      problems.push(`${formatHolder(before)} and ${formatHolder(tenure)} both had ${tenure.resource} for ${ms} ms`)
+      problems.push(
+        `${formatHolder(before)} and ${formatHolder(tenure)} both had ${tenure.resource} for ${ms} ms`,
+      )
     }
     if (before?.token !== undefined && tenure.token! <= before.token)
       problems.push(`${formatHolder(tenure)} had ${tenure.resource} after ${formatHolder(before)}`)

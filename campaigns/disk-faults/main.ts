@@ -20,7 +20,10 @@ const CONCURRENCY = 3
 const NO_CHECKPOINTS = { '--checkpoint-interval-ms': '3600000' }
 
 const EXIT_CODES: Readonly<Record<InjectedError, number>> = Object.freeze({ EIO: 5, ENOSPC: 6 })
-const ERROR_PATTERNS = Object.freeze({ EIO: /Input\/output error|EIO/, ENOSPC: /no space left on device\. Free up/ })
+const ERROR_PATTERNS = Object.freeze({
+  EIO: /Input\/output error|EIO/,
+  ENOSPC: /no space left on device\. Free up/,
+})
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
@@ -76,10 +79,10 @@ else {
 }
 if (filter === '' || filter === 'full') {
   const noMount = smallDiskObstacle()
-  if (noMount !== undefined) skip("a full disk", noMount)
+  if (noMount !== undefined) skip('a full disk', noMount)
   else {
-    await check("a full disk: exits with 6, and recovers when space is freed", fullDisk)
-    await check("low on space: refuses writes, allows reads and deletes, recovers automatically", lowSpace)
+    await check('a full disk: exits with 6, and recovers when space is freed', fullDisk)
+    await check('low on space: refuses writes, allows reads and deletes, recovers automatically', lowSpace)
   }
 }
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
@@ -176,9 +179,14 @@ async function withFault(
     const end = await withTimeout(EXIT_TIMEOUT_MS, ended)
     const triggered = (await readFile(output, 'utf8')).split('\n').find((line) => line.includes('INJECTED'))
     if (end === undefined) {
-      assert.fail(triggered === undefined ? 'the fault never triggered' : `the node kept running after ${triggered}`)
+      assert.fail(
+        triggered === undefined ? 'the fault never triggered' : `the node kept running after ${triggered}`,
+      )
     }
-    assert.ok(triggered !== undefined, `the node exited with ${JSON.stringify(end)} before the fault triggered`)
+    assert.ok(
+      triggered !== undefined,
+      `the node exited with ${JSON.stringify(end)} before the fault triggered`,
+    )
     const log = node.log.slice(-4000)
     assert.deepEqual(end, { code: EXIT_CODES[error], signal: null }, `${triggered}\n${log}`)
     assert.match(log, ERROR_PATTERNS[error])

@@ -193,7 +193,9 @@ class Run {
       }
       if (performance.now() - startedAt > REST_MS) {
         const found = await this.#disk()
-        this.problems.push(`still full after ${seconds} s: ${error.message}; ${found ? formatDisk(found) : ''}`)
+        this.problems.push(
+          `still full after ${seconds} s: ${error.message}; ${found ? formatDisk(found) : ''}`,
+        )
         return
       }
       await new Promise((resolve) => setTimeout(resolve, SAMPLE_MS))

@@ -17,7 +17,8 @@ function parseCount(text: string): number {
 
 const program = new Command('npm run campaign -- disk-space')
   .description(
-    "Writes far more data to a few keys than a real node's disk can hold, killing the node occasionally. Space " + 'must be reclaimed under load, at rest, and after a nearly full disk caused writes to be refused.',
+    "Writes far more data to a few keys than a real node's disk can hold, killing the node occasionally. Space " +
+      'must be reclaimed under load, at rest, and after a nearly full disk caused writes to be refused.',
   )
   .option('--gigabytes <n>', 'amount of data to write', parsePositive, 2)
   .option('--kills <count>', 'number of times to kill the node (kill -9)', parseCount, 2)

@@ -17,7 +17,9 @@ function parseInteger(text: string): number {
 }
 
 const program = new Command('npm run campaign -- http2')
-  .description('Generates random HTTP/2 conversations, most with protocol errors, and feeds them to a connection.')
+  .description(
+    'Generates random HTTP/2 conversations, most with protocol errors, and feeds them to a connection.',
+  )
   .option('--seconds <seconds>', 'how long to run', parseInteger, 60)
   .option('--seed <seed>', 'first seed', parseInteger, 1)
   .option('--only', 'run only this seed')

@@ -43,7 +43,10 @@ async function runCases(who: string, cases: readonly Case[], address: string): P
     const startedAt = performance.now()
     let timer: NodeJS.Timeout | undefined
     const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`timed out after ${CASE_TIMEOUT_MS / 1000} s`)), CASE_TIMEOUT_MS)
+      timer = setTimeout(
+        () => reject(new Error(`timed out after ${CASE_TIMEOUT_MS / 1000} s`)),
+        CASE_TIMEOUT_MS,
+      )
     })
     try {
       await Promise.race([run(address), late])
@@ -58,7 +61,8 @@ async function runCases(who: string, cases: readonly Case[], address: string): P
 
 async function withGo(dir: string, address: string): Promise<void> {
   const count = goCases(dir).length + h2specCases(dir).length + balsaCases.length
-  if (!(await isInstalled('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'Go is not installed')
+  if (!(await isInstalled('go', 'version')))
+    return skipped('gRPC in Go, and h2spec', count, 'Go is not installed')
   await installGoPrograms(dir)
   await runCases('grpc-go calls Balsa', goCases(dir), address)
   await runCases('h2spec', h2specCases(dir), address)

@@ -79,19 +79,19 @@ export function pythonCases(python: string): readonly Case[] {
 /** Requests that people try by hand. */
 export const curlCases: readonly Case[] = Object.freeze([
   {
-    name: "GET returns a plain-text explanation",
+    name: 'GET returns a plain-text explanation',
     async run(address) {
       assert.match(await curl([`http://${address}/`]), /^HTTP\/2 415 .*This port speaks gRPC only/s)
     },
   },
   {
-    name: "HEAD gets a response",
+    name: 'HEAD gets a response',
     async run(address) {
       assert.match(await curl(['--head', `http://${address}/`]), /^HTTP\/2 415 /)
     },
   },
   {
-    name: "POST of a message returns a message",
+    name: 'POST of a message returns a message',
     async run(address) {
       const headers = ['-H', 'content-type: application/grpc', '-H', 'te: trailers']
       const url = `http://${address}/grpc.testing.TestService/EmptyCall`

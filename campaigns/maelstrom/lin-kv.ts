@@ -42,7 +42,10 @@ export class LinKv implements Workload {
   readonly #keys: Key[]
   #keyCount = 0
   #lastValue = 0
-  readonly expectedErrors = new Set<unknown>([MaelstromError.KeyDoesNotExist, MaelstromError.PreconditionFailed])
+  readonly expectedErrors = new Set<unknown>([
+    MaelstromError.KeyDoesNotExist,
+    MaelstromError.PreconditionFailed,
+  ])
 
   /** @param clients the number of clients */
   constructor(rng: Rng, clients: number) {

@@ -39,23 +39,29 @@ function numberInRange(min: number, max = Infinity): (text: string) => number {
 
 const program = new Command('npm run campaign -- maelstrom')
   .description(
-    'Runs nodes as Maelstrom does, on a network with delays, loss and partitions. Register reads, writes and cas ' + 'must be linearizable, list transactions must be strictly serializable, and enough operations must complete.',
+    'Runs nodes as Maelstrom does, on a network with delays, loss and partitions. Register reads, writes and cas ' +
+      'must be linearizable, list transactions must be strictly serializable, and enough operations must complete.',
   )
-  .addOption(
-    new Option('-w, --workload <name>', 'client workload').choices(WORKLOAD_NAMES).default('lin-kv'),
-  )
+  .addOption(new Option('-w, --workload <name>', 'client workload').choices(WORKLOAD_NAMES).default('lin-kv'))
   .option('--nodes <count>', 'number of nodes', numberInRange(1), 5)
   .option('--concurrency <count>', 'number of clients, each with one request at a time', numberInRange(1), 20)
   .option('--rate <hz>', 'requests per second, across all clients', numberInRange(0.1), 100)
   .option('--latency <ms>', 'mean latency between nodes', numberInRange(0), 5)
-  .addOption(new Option('--latency-dist <name>', 'latency distribution').choices(LATENCIES).default('exponential'))
+  .addOption(
+    new Option('--latency-dist <name>', 'latency distribution').choices(LATENCIES).default('exponential'),
+  )
   .option('--loss <share>', 'fraction of messages between nodes to drop', numberInRange(0, 1), 0)
   .addOption(new Option('--nemesis <name>', 'fault to inject').choices(['partition']))
   .option('--nemesis-interval <s>', 'time between nemesis operations', numberInRange(0.1), 5)
   .option('--time-limit <s>', 'duration of the load', numberInRange(0.1), 60)
   .option('--seed <seed>', 'random seed for latency, loss, partitions and requests', numberInRange(0), 1)
   .option('--runs <count>', 'number of runs, with consecutive seeds', numberInRange(1), 1)
-  .option('--least-ok <percent>', 'minimum percentage of operations that must complete', numberInRange(0, 100), 60)
+  .option(
+    '--least-ok <percent>',
+    'minimum percentage of operations that must complete',
+    numberInRange(0, 100),
+    60,
+  )
   .option('--reads <how>', 'as of `balsa maelstrom`', 'index')
   .option('--heartbeat-ms <ms>', 'as of `balsa maelstrom`')
   .option('--election-ms <ms>', 'as of `balsa maelstrom`')

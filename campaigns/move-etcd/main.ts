@@ -22,7 +22,8 @@ const {
   steps,
 } = new Command('npm run campaign -- move-etcd')
   .description(
-    'Migrates random histories from etcd to Balsa by snapshot and by standby, through an archive, and back. ' + 'Compares the contents after each step.',
+    'Migrates random histories from etcd to Balsa by snapshot and by standby, through an archive, and back. ' +
+      'Compares the contents after each step.',
   )
   .option('--seed <seed>', 'first seed', whole, 1)
   .option('--seeds <count>', 'number of seeds, each run on fresh stores', whole, 10)

@@ -73,7 +73,8 @@ function split(list: string): string[] {
 
 function wholeNumber(text: string): number {
   const number = Number(text)
-  if (!Number.isSafeInteger(number) || number < 1) throw new InvalidArgumentError('Must be a positive integer.')
+  if (!Number.isSafeInteger(number) || number < 1)
+    throw new InvalidArgumentError('Must be a positive integer.')
   return number
 }
 

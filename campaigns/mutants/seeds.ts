@@ -48,7 +48,12 @@ interface ProcessResult {
   readonly timedOut: boolean
 }
 
-function runProgram(root: string, args: string[], timeoutMs: number, signal: AbortSignal): Promise<ProcessResult> {
+function runProgram(
+  root: string,
+  args: string[],
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<ProcessResult> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, [...RUN_TYPESCRIPT, ...args], {
       cwd: root,

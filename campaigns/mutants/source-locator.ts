@@ -66,7 +66,9 @@ export class SourceLocator {
         const found = bestMatches(search(files, renamed))
         if (found.length === 1) return found[0]!
         if (found.length > 1)
-          throw new Error(`${found.map(({ file }) => file).join(', ')}: matches more than once:\n${edit.find}`)
+          throw new Error(
+            `${found.map(({ file }) => file).join(', ')}: matches more than once:\n${edit.find}`,
+          )
       }
     }
     throw new Error(`no longer matches anything in src, formerly in ${edit.file}:\n${edit.find}`)

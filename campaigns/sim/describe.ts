@@ -52,7 +52,8 @@ export function* describeStep(inputs: readonly Input[], output: Output): Generat
     const { role, term, leader, transferring } = status
     yield `is ${role} in term ${term}, leader ${leader ?? 'unknown'}${transferring ? ', transferring' : ''}`
   }
-  if (proposed !== undefined) yield `appends ${proposed.count} entries starting at ${proposed.first}/${proposed.term}`
+  if (proposed !== undefined)
+    yield `appends ${proposed.count} entries starting at ${proposed.first}/${proposed.term}`
   if (write?.hardState !== undefined) {
     const { currentTerm, votedFor } = write.hardState
     yield `persists currentTerm ${currentTerm}, votedFor ${votedFor ?? 'nobody'}`

@@ -81,7 +81,10 @@ export class Invariants {
         `${id} restarted in term ${currentTerm} after making a promise in term ${promisedTerm}`,
       )
     } else if (currentTerm === promisedTerm && promisedVote !== undefined && votedFor !== promisedVote) {
-      this.#fail('promises kept', `${id} restarted without its vote for ${promisedVote} in term ${promisedTerm}`)
+      this.#fail(
+        'promises kept',
+        `${id} restarted without its vote for ${promisedVote} in term ${promisedTerm}`,
+      )
     }
     if (node.durable[promised.index] !== promised.checksum) {
       this.#fail('promises kept', `${id} restarted without entry ${promised.index}, which it acknowledged`)
@@ -138,13 +141,18 @@ export class Invariants {
     const entries = output.write?.entries
     if (entries !== undefined && entries.length > 0) this.#written(node, entries, view)
     if (view.lastIndex !== node.log.length - 1) {
-      this.#fail('log', `${id}: the log ends at ${view.lastIndex}, but its writes end at ${node.log.length - 1}`)
+      this.#fail(
+        'log',
+        `${id}: the log ends at ${view.lastIndex}, but its writes end at ${node.log.length - 1}`,
+      )
     }
     if (view.term < node.term) this.#fail('terms', `${id}: the term decreased to ${view.term}`)
     if (view.commitIndex < node.commitIndex) this.#fail('commitIndex', `${id}: commitIndex decreased`)
     if (view.lastApplied < node.lastApplied) this.#fail('lastApplied', `${id}: lastApplied decreased`)
-    if (view.lastApplied > view.commitIndex) this.#fail('lastApplied', `${id}: lastApplied exceeds commitIndex`)
-    if (view.role === 'leader' && (node.role !== 'leader' || node.term !== view.term)) this.#checkNewLeader(node, view)
+    if (view.lastApplied > view.commitIndex)
+      this.#fail('lastApplied', `${id}: lastApplied exceeds commitIndex`)
+    if (view.role === 'leader' && (node.role !== 'leader' || node.term !== view.term))
+      this.#checkNewLeader(node, view)
     const before = node.commitIndex
     if (view.role !== node.role) {
       const name = `${node.role} → ${view.role}`
@@ -220,7 +228,10 @@ export class Invariants {
       this.#applied[index] = { outcome, hash }
     } else {
       if (known.outcome !== outcome) {
-        this.#fail('state machine safety', `${id} got ${outcome} for entry ${index}, but other nodes got ${known.outcome}`)
+        this.#fail(
+          'state machine safety',
+          `${id} got ${outcome} for entry ${index}, but other nodes got ${known.outcome}`,
+        )
       }
       if (known.hash !== hash) this.#fail('equal state', `${id} has a different state after entry ${index}`)
     }
@@ -241,10 +252,7 @@ export class Invariants {
       )
     }
     if (node.boundaryIndex < index || node.durable[index] !== checksum) {
-      this.#fail(
-        'one batch makes it count',
-        `${id} installed a snapshot before resetting its log on disk`,
-      )
+      this.#fail('one batch makes it count', `${id} installed a snapshot before resetting its log on disk`)
     }
     if (index <= node.machineIndex) {
       this.#fail(
@@ -345,7 +353,10 @@ export class Invariants {
     node.log.length = first
     for (const entry of entries) {
       if (view.role === 'leader' && entry.term !== view.term) {
-        this.#fail('leader append-only', `${node.id} appended an entry of term ${entry.term} in term ${view.term}`)
+        this.#fail(
+          'leader append-only',
+          `${node.id} appended an entry of term ${entry.term} in term ${view.term}`,
+        )
       }
       this.#tree.add(entry, before)
       node.log.push(entry.checksum)
@@ -374,7 +385,8 @@ export class Invariants {
     const checksum = node.log[index]!
     const known = this.#committed[index]
     if (known !== undefined) {
-      if (known !== checksum) this.#fail('state machine safety', `${node.id} committed a different entry ${index}`)
+      if (known !== checksum)
+        this.#fail('state machine safety', `${node.id} committed a different entry ${index}`)
       return
     }
     const holds = (id: NodeId): boolean => this.shadows.get(id)!.durable[index] === checksum

@@ -107,7 +107,8 @@ export class Ledger {
     } else if (operation.type === 'revokeLease') {
       this.#expire({ leases: [operation.lease], decidedAt: entry.index })
     } else if (operation.type === 'transaction') {
-      for (const step of result.succeeded ? operation.then : operation.otherwise) this.#applyStep(step, revision)
+      for (const step of result.succeeded ? operation.then : operation.otherwise)
+        this.#applyStep(step, revision)
     } else if (operation.type === 'delete') {
       this.#put(operation.key, revision, undefined)
     } else if (operation.type === 'put' || operation.type === 'cas') {
@@ -190,13 +191,20 @@ export class Ledger {
     // A scan's revision may be compacted before the scan finishes.
     if (request.type === 'scan') return
     if (code === 'COMPACTED' && !(request.type === 'get' && (request.revision ?? Infinity) < this.#compacted))
-      this.#broken('history', `${JSON.stringify(request)} was refused, but revision ${this.#compacted} is readable`)
+      this.#broken(
+        'history',
+        `${JSON.stringify(request)} was refused, but revision ${this.#compacted} is readable`,
+      )
     if (code === 'INVALID_ARGUMENT' && !(request.type === 'get' && request.stale))
-      this.#broken('history', `${JSON.stringify(request)} was refused as a future revision, but it was already seen`)
+      this.#broken(
+        'history',
+        `${JSON.stringify(request)} was refused as a future revision, but it was already seen`,
+      )
     for (const [key, value] of effectsOf(request)) {
       if (value === undefined) continue
       this.#refused.add(value)
-      if (this.#stored.has(value)) this.#broken('no false failure', `${key} = ${value} was refused after being applied`)
+      if (this.#stored.has(value))
+        this.#broken('no false failure', `${key} = ${value} was refused after being applied`)
     }
   }
 
@@ -314,13 +322,19 @@ export class Ledger {
         return `at revision ${revision} ${key} is ${version?.value}`
       }
     }
-    if ((request.type === 'put' && !request.withoutPrevious) || request.type === 'delete' || request.type === 'cas') {
+    if (
+      (request.type === 'put' && !request.withoutPrevious) ||
+      request.type === 'delete' ||
+      request.type === 'cas'
+    ) {
       const problem = this.#difference(request.key, revision - 1, response.previous)
       if (problem !== undefined) return `wrong previous value: ${problem}`
     }
     if (request.type !== 'cas' && request.type !== 'transaction') return undefined
     const before = this.#versionAt(request.key, revision - 1)
-    return this.#holds(request, before) ? undefined : `the condition did not hold: the value was ${before?.value}`
+    return this.#holds(request, before)
+      ? undefined
+      : `the condition did not hold: the value was ${before?.value}`
   }
 
   /** The keys with a prefix that were deleted at a revision, in order. */
@@ -339,16 +353,22 @@ export class Ledger {
     before: LedgerPosition,
   ): string | undefined {
     if (response.revision !== request.revision) return 'a different revision was requested'
-    if (!request.stale && response.revision < before.compacted) return `it was compacted to ${before.compacted}`
+    if (!request.stale && response.revision < before.compacted)
+      return `it was compacted to ${before.compacted}`
     return this.#readProblem(request, response)
   }
 
   /** Checks that the data that was read, or that a condition failed against, existed at that revision. */
-  #readProblem(request: ClientRequest, { revision, entries, keys, current }: ClientResponse): string | undefined {
+  #readProblem(
+    request: ClientRequest,
+    { revision, entries, keys, current }: ClientResponse,
+  ): string | undefined {
     const differs = (key: string, seen: ObservedEntry | undefined) => this.#difference(key, revision, seen)
     switch (request.type) {
       case 'get':
-        return request.keys.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
+        return request.keys
+          .map((key, i) => differs(key, entries?.[i]))
+          .find((problem) => problem !== undefined)
       case 'scan': {
         const existing = [...this.#versions.keys()]
           .filter(

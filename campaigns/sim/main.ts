@@ -53,7 +53,8 @@ function parseIntegers(text: string): number[] {
 
 function parseSizes(text: string): number[] {
   const found = parseIntegers(text)
-  if (found.length === 0 || found.includes(0)) throw new InvalidArgumentError('Expected a list of positive integers.')
+  if (found.length === 0 || found.includes(0))
+    throw new InvalidArgumentError('Expected a list of positive integers.')
   return found
 }
 
@@ -96,7 +97,10 @@ const program = new Command('npm run campaign -- sim')
   .option('--replay <seed>', 'replay a single seed exactly', parseInteger)
   .option('--trace', 'with --replay: print every event')
   .option('--mermaid <file>', 'with --replay: write a sequence diagram')
-  .option('--window <from-to>', 'time range of the trace and diagram, in seconds (diagram default: the last second)')
+  .option(
+    '--window <from-to>',
+    'time range of the trace and diagram, in seconds (diagram default: the last second)',
+  )
   .option('--shrink <seed>', 'find a minimal set of faults that still causes the violation', parseInteger)
 program.options.find(({ long }) => long === '--window')!.argParser(parseWindow)
 

@@ -341,7 +341,8 @@ export class SimulatedNode {
             if (!this.onOlderCopy) invariants?.sent(message)
           },
           received: ({ type }) => {
-            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply')) this.#reportUnsupported(type)
+            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply'))
+              this.#reportUnsupported(type)
           },
         }),
         peerLost: (peer) => channels.lost(peer),
@@ -378,7 +379,8 @@ export class SimulatedNode {
   /** The process exited on its own. Restarts it shortly, as a supervisor would. */
   #exited(process: Process, reason: unknown): void {
     if (!process.alive) return
-    const why = reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
+    const why =
+      reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
     this.#die(process, false)
     if (why instanceof OlderCopyError && this.#latestImage !== undefined) {

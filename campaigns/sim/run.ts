@@ -183,7 +183,10 @@ class Run {
     const { events, takers } = this.#world
     const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
     if (!this.#until(events.now + limit, () => takers.every(({ isServed }) => isServed)))
-      this.#world.broken('locks', `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`)
+      this.#world.broken(
+        'locks',
+        `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`,
+      )
   }
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
@@ -213,7 +216,8 @@ class Run {
     )
     runMicrotasks()
     this.#until(events.now + RECOVERY_MS, () => outcome !== undefined)
-    if (outcome !== 'stored') return world.broken('liveness', `no put succeeded after the faults ended: ${outcome}`)
+    if (outcome !== 'stored')
+      return world.broken('liveness', `no put succeeded after the faults ended: ${outcome}`)
     for (let term = 0; term < RESTARTS.terms; term++) {
       if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
       const leader = world.node(world.leader ?? world.ids[0]!)
@@ -249,9 +253,11 @@ class Run {
       return
     }
     const { open } = this.#world.ledger.promised
-    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes were lost: ${open.join('; ')}`)
+    if (open.length > 0)
+      this.#world.broken('acknowledged writes', `fast writes were lost: ${open.join('; ')}`)
     const hashes = new Set(nodes.map((node) => node.replica?.view().stateHash))
-    if (hashes.size > 1) this.#world.broken('equal state', `the final state hashes differ: ${[...hashes].join(', ')}`)
+    if (hashes.size > 1)
+      this.#world.broken('equal state', `the final state hashes differ: ${[...hashes].join(', ')}`)
   }
 
   /** With no operations in progress, every watcher eventually receives all changes. */

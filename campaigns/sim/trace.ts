@@ -77,7 +77,9 @@ export class Trace {
 
   ended(recorded: RecordedOp): void {
     const { process, request, outcome } = recorded
-    this.#text(`${process} ${outcome.type} ${outcome.type === 'ok' ? outcome.response.revision : outcome.code}`)
+    this.#text(
+      `${process} ${outcome.type} ${outcome.type === 'ok' ? outcome.response.revision : outcome.code}`,
+    )
     this.note(process, () => `${describeRequest(request)} → ${describeOutcome(outcome)}`)
   }
 

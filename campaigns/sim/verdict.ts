@@ -8,7 +8,12 @@ import {
   type Operation,
 } from '../../src/tools/check/index.ts'
 import type { RecordedOp } from './workload/client.ts'
-import { UNTRACKED_PREFIX, type ClientResponse, type ClientRequest, type ObservedEntry } from './workload/operation.ts'
+import {
+  UNTRACKED_PREFIX,
+  type ClientResponse,
+  type ClientRequest,
+  type ObservedEntry,
+} from './workload/operation.ts'
 
 /** The checker's step limit. A history that it cannot decide counts as a violation. */
 const MAX_STEPS = 2_000_000
@@ -61,7 +66,13 @@ function partsOf(
     case 'putMany':
       return request.puts.map(([key, value]) => [key, { op: 'put', value }, observed({})])
     case 'delete':
-      return [[request.key, { op: 'delete' }, observed(request.fast ? {} : { deleted: response?.succeeded === true })]]
+      return [
+        [
+          request.key,
+          { op: 'delete' },
+          observed(request.fast ? {} : { deleted: response?.succeeded === true }),
+        ],
+      ]
     case 'transaction': {
       const comparison = partsOf({ ...request, type: 'cas' }, response, keys)
       if (response?.succeeded === false) return comparison
@@ -86,7 +97,11 @@ function partsOf(
         .map((key, i): Part => [key, { op: 'get' }, observed({ entry: entryOf(response!.entries![i]) })])
         .filter(([key]) => !key.startsWith(UNTRACKED_PREFIX))
     case 'get':
-      return request.keys.map((key, i) => [key, { op: 'get' }, observed({ entry: entryOf(response?.entries?.[i]) })])
+      return request.keys.map((key, i) => [
+        key,
+        { op: 'get' },
+        observed({ entry: entryOf(response?.entries?.[i]) }),
+      ])
   }
 }
 

@@ -53,7 +53,8 @@ function parsePositiveInteger(text: string): number {
 
 const program = new Command('npm run campaign -- soak')
   .description(
-    'Kills real nodes (kill -9) at random times under load. Acknowledged writes must be applied exactly once, ' + 'all nodes must have the same state, and the client history must be linearizable.',
+    'Kills real nodes (kill -9) at random times under load. Acknowledged writes must be applied exactly once, ' +
+      'all nodes must have the same state, and the client history must be linearizable.',
   )
   .option('--kills <count>', 'number of kills', parsePositiveInteger, 200)
   .option('--seed <seed>', 'which nodes, and when', parsePositiveInteger, 1)
@@ -62,11 +63,7 @@ const program = new Command('npm run campaign -- soak')
   .option('--replace', 'also replace nodes continuously: two join, then the two oldest leave')
   .option('--singly', 'kill one node at a time, so that a majority is always up')
   .option('--plot <file>', 'write an SVG chart of writes, members and kills')
-  .option(
-    '--rolling <rounds>',
-    'instead of kills, perform this many rolling restarts',
-    parsePositiveInteger,
-  )
+  .option('--rolling <rounds>', 'instead of kills, perform this many rolling restarts', parsePositiveInteger)
   .option('--move', 'with --rolling: restart each node on a different address')
   .action((flags: Flags) => (flags.rolling === undefined ? soak(flags) : roll(flags.rolling, flags)))
 
@@ -119,7 +116,9 @@ async function soak({
     while (killer.total < kills && killer.deaths.length === 0 && performance.now() < end) {
       await (replacing?.round(killer) ?? killer.round())
       if (!(await grows(acknowledged, WRITES_BETWEEN))) {
-        problems.push(`fewer than ${WRITES_BETWEEN} writes within ${WRITES_TIMEOUT_MS} ms after a round of kills`)
+        problems.push(
+          `fewer than ${WRITES_BETWEEN} writes within ${WRITES_TIMEOUT_MS} ms after a round of kills`,
+        )
         break
       }
     }
@@ -135,7 +134,8 @@ async function soak({
   const { lost, twice, undead: appliedFailures, unknown } = await verdictOf(writers, cluster)
   if (lost.length > 0) problems.push(`acknowledged, but lost: ${formatSample(lost)}`)
   if (twice.length > 0) problems.push(`applied twice: ${formatSample(twice)}`)
-  if (appliedFailures.length > 0) problems.push(`reported as definitely failed, but applied: ${formatSample(appliedFailures)}`)
+  if (appliedFailures.length > 0)
+    problems.push(`reported as definitely failed, but applied: ${formatSample(appliedFailures)}`)
   const violation = registers.problem()
   if (violation !== undefined) {
     problems.push(`the history is not linearizable:\n${violation}`)

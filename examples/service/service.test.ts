@@ -69,7 +69,7 @@ describe('the example service', () => {
     }
   })
 
-  it("reassigns a job when its claim is lost, and ignores the late result", async (t) => {
+  it('reassigns a job when its claim is lost, and ignores the late result', async (t) => {
     const job = new EventEmitter()
     const started = once(job, 'started')
     const slow = await start(t, {
@@ -94,7 +94,7 @@ describe('the example service', () => {
     await eventually(() => get(service, 'ada/jobs/1'), { state: 'failed', error: 'Error: no paper' })
   })
 
-  it("shares the rate limit across instances", async (t) => {
+  it('shares the rate limit across instances', async (t) => {
     let now = Date.now()
     t.mock.method(Date, 'now', () => now)
     await using one = await start(t, { jobsPerMinute: 3 })
@@ -106,7 +106,7 @@ describe('the example service', () => {
     assert.equal(await put(one, 'ada/jobs/next'), 202)
   })
 
-  it("schedules one job per period, regardless of the number of instances", async (t) => {
+  it('schedules one job per period, regardless of the number of instances', async (t) => {
     const store = storeOf(t)
     const { revision } = await store.read(['jobs/'])
     const schedules = [{ name: 'tick', everyMs: 100, input: null }]
@@ -125,7 +125,7 @@ describe('the example service', () => {
     assert.equal(new Set(added).size, 10)
   })
 
-  it("serves flags while the whole cluster is down, and recovers afterward", async (t) => {
+  it('serves flags while the whole cluster is down, and recovers afterward', async (t) => {
     await using service = await start(t, {}, storeOf(t, 1000))
     assert.deepEqual(await get(service, 'ada/flags/charts'), { enabled: false })
     await storeOf(t).put('flags/charts', '100')

@@ -34,7 +34,10 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
   const flags = await client.namespace('flags/').mirror({ prefix: '' }, { wait: true })
   flags.on('error', onError)
 
-  async function handleRequest({ method, url = '' }: IncomingMessage): Promise<[status: number, body: unknown]> {
+  async function handleRequest({
+    method,
+    url = '',
+  }: IncomingMessage): Promise<[status: number, body: unknown]> {
     const [, user = '', resource, name = '', query] = ROUTE.exec(url) ?? []
     switch (`${method} ${resource}`) {
       case 'GET flags':

@@ -143,7 +143,8 @@ export class Archive {
       if (reach < to) {
         if (listings < MAX_LISTINGS) continue
         throw new DamagedDataError(
-          `${this.location} is missing the changes after revision ${reach}. Choose that revision or an earlier one, ` + 'or one at or after a later base.',
+          `${this.location} is missing the changes after revision ${reach}. Choose that revision or an earlier one, ` +
+            'or one at or after a later base.',
         )
       }
       const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)

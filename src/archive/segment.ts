@@ -53,7 +53,8 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
     yield Buffer.concat(frames.splice(0))
     bytes = 0
   }
-  if (previous.more) throw new BrokenInvariantError(`A segment ends in the middle of revision ${previous.revision}.`)
+  if (previous.more)
+    throw new BrokenInvariantError(`A segment ends in the middle of revision ${previous.revision}.`)
   if (bytes > 0) yield Buffer.concat(frames)
 }
 
@@ -84,8 +85,7 @@ export async function* decodeSegment(
   if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
     throw damaged('SHA-256 mismatch')
   const header = headerOf(span)
-  if (!header.equals(content.subarray(0, header.length)))
-    throw damaged('its revisions do not match its name')
+  if (!header.equals(content.subarray(0, header.length))) throw damaged('its revisions do not match its name')
   for (const block of framesOf(content.subarray(header.length))) {
     const records = await compression.inflate(block)
     for (const frame of framesOf(records)) yield revisionRecord.decode(frame)

@@ -6,7 +6,8 @@
 const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
   [
     /this port has TLS/,
-    'Use https:// in --endpoints or BALSA_ENDPOINTS. ' + 'If the cluster has its own certificate authority, pass its ca.crt with --tls-ca.',
+    'Use https:// in --endpoints or BALSA_ENDPOINTS. ' +
+      'If the cluster has its own certificate authority, pass its ca.crt with --tls-ca.',
   ],
   [
     /(?<!perhaps )this port has no TLS/,
@@ -26,7 +27,8 @@ const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
   ],
   [
     /this port (?:requires a client|asks for a) certificate/,
-    'Provide a client certificate with --tls-cert and --tls-key, ' + 'or BALSA_CLIENT_TLS_CERT and BALSA_CLIENT_TLS_KEY.',
+    'Provide a client certificate with --tls-cert and --tls-key, ' +
+      'or BALSA_CLIENT_TLS_CERT and BALSA_CLIENT_TLS_KEY.',
   ],
   [
     /the client certificate was rejected: the revocation list|the certificate that was shown is refused: the list/,

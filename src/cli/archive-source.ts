@@ -63,7 +63,8 @@ export async function openTimeline(
   if (timelines.length === 1) return timelines[0]!
   if (timelines.length === 0) {
     throw new UsageError(
-      `${store.location} has no archive, or its first base backup is not complete yet. ` + 'Specify the target of `balsa archive start`, as seen from this machine',
+      `${store.location} has no archive, or its first base backup is not complete yet. ` +
+        'Specify the target of `balsa archive start`, as seen from this machine',
     )
   }
   const lines = timelines
@@ -73,7 +74,10 @@ export async function openTimeline(
 }
 
 /** Finds the restore point that the options select, by default the latest. */
-export async function chooseRestorePoint(timeline: Timeline, { at, revision, base }: RestorePointFlags): Promise<RestorePoint> {
+export async function chooseRestorePoint(
+  timeline: Timeline,
+  { at, revision, base }: RestorePointFlags,
+): Promise<RestorePoint> {
   if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
   if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
   throw new InvalidArgumentError(
@@ -85,7 +89,11 @@ export async function chooseRestorePoint(timeline: Timeline, { at, revision, bas
 }
 
 /** Describes the selected revision, and how the time was interpreted. */
-export function describeRestorePoint({ end }: Timeline, { revision }: RestorePoint, { at }: RestorePointFlags): string {
+export function describeRestorePoint(
+  { end }: Timeline,
+  { revision }: RestorePoint,
+  { at }: RestorePointFlags,
+): string {
   // An idle cluster is indistinguishable from a stopped archive, so show where the archive ends.
   const latestNote =
     revision === end.revision ? ` (the latest: the archive ends at ${formatTime(end.timeMs)})` : ''

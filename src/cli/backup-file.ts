@@ -29,7 +29,11 @@ export async function openBackupFile(
   if (path === '-' || path === '/dev/stdin') {
     const stdin = standardInput(context)
     if (stdin.isTTY === true) throw new UsageError('cannot read a backup from a terminal: specify a file')
-    return { name: 'standard input', size: 0, bytes: untilAborted(stdin as AsyncIterable<Uint8Array>, signal) }
+    return {
+      name: 'standard input',
+      size: 0,
+      bytes: untilAborted(stdin as AsyncIterable<Uint8Array>, signal),
+    }
   }
   try {
     const { size } = await stat(path)

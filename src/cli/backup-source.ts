@@ -23,7 +23,8 @@ export async function requestBackup(
       signal,
       tls,
       login,
-      onAccepted: (endpoint) => (waitMessage = `${endpoint} is preparing the backup by writing its state to disk`),
+      onAccepted: (endpoint) =>
+        (waitMessage = `${endpoint} is preparing the backup by writing its state to disk`),
     })
   } finally {
     wait[Symbol.dispose]()

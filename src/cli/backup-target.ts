@@ -55,7 +55,8 @@ export async function openBackupTarget(
   context: CliContext,
   options: TargetOptions,
 ): Promise<BackupTarget> {
-  const descriptor = name === '-' || name === '/dev/stdout' ? 1 : Number(DESCRIPTOR_PATH.exec(name)?.[1] ?? -1)
+  const descriptor =
+    name === '-' || name === '/dev/stdout' ? 1 : Number(DESCRIPTOR_PATH.exec(name)?.[1] ?? -1)
   if (descriptor === 1) {
     if (context.stdout.isTTY !== true) return new StreamTarget(context.stdout, options.signal, true)
     throw new UsageError('cannot write a backup to a terminal: specify a file, or use a pipe')
@@ -66,7 +67,10 @@ export async function openBackupTarget(
   if (stats?.isDirectory()) throw new UsageError(`${name} is a directory: specify a file name`)
   if (stats?.isFIFO()) return new StreamTarget(await openPipe(path, context, options.signal), options.signal)
   if (stats !== undefined && !stats.isFile()) {
-    return new StreamTarget(createWriteStream('', { fd: openOrThrow(path, constants.O_WRONLY) }), options.signal)
+    return new StreamTarget(
+      createWriteStream('', { fd: openOrThrow(path, constants.O_WRONLY) }),
+      options.signal,
+    )
   }
   if (stats !== undefined && !options.force) throw alreadyExistsError(name)
   return FileTarget.open(path, options.force)
@@ -220,7 +224,8 @@ function streamForDescriptor(fd: number, name: string): Writable {
     return createWriteStream('', { fd })
   } catch (error) {
     throw new UsageError(
-      `${name} cannot be written: ${(error as Error).message}. ` + 'npx does not pass on extra file descriptors, so use - for standard output',
+      `${name} cannot be written: ${(error as Error).message}. ` +
+        'npx does not pass on extra file descriptors, so use - for standard output',
     )
   }
 }
@@ -234,7 +239,8 @@ async function removeAbandoned(path: string): Promise<void> {
     if (!/^\.[0-9a-f]{8}\.partial$/.test(suffix)) continue
     const partialPath = join(directory, name)
     const stats = await stat(partialPath).catch(() => undefined)
-    if (stats !== undefined && Date.now() - stats.mtimeMs > ABANDONED_MS) await rm(partialPath, { force: true })
+    if (stats !== undefined && Date.now() - stats.mtimeMs > ABANDONED_MS)
+      await rm(partialPath, { force: true })
   }
 }
 

@@ -78,7 +78,9 @@ function separateOperands(args: readonly string[], command: Command, program: Co
       operands.push(...words)
       continue
     }
-    const isOperandOption = command.options.some((option) => option instanceof OperandOption && option.long === flag)
+    const isOperandOption = command.options.some(
+      (option) => option instanceof OperandOption && option.long === flag,
+    )
     if (isOperandOption && operands.length > 1) throw ambiguousArgumentError(flag, command)
     if (!isOperandOption && operands.length > 0) flagBetweenOperands ??= flag
     if (HELP_OPTION.test(flag)) helpFlag ??= flag
@@ -96,7 +98,8 @@ function tokenize(args: readonly string[], options: readonly Option[]): Token[] 
   for (let index = 0; index < args.length; index++) {
     const arg = args[index]!
     if (arg === '--') {
-      while (++index < args.length) tokens.push({ flag: undefined, words: [args[index]!], at: index, isMissingValue: false })
+      while (++index < args.length)
+        tokens.push({ flag: undefined, words: [args[index]!], at: index, isMissingValue: false })
       break
     }
     const flag = OPTION_PATTERN.exec(arg)?.[1]
@@ -249,7 +252,8 @@ function assertNoHint(args: readonly string[], program: Command): void {
 
 function invalidUtf8Error(arg: string): UsageError {
   return new UsageError(
-    `"${arg}" is not UTF-8, or contains the replacement character U+FFFD. Pass keys and values ` + 'with --hex or --base64, or use - to read the value from standard input. If it is a file, rename it',
+    `"${arg}" is not UTF-8, or contains the replacement character U+FFFD. Pass keys and values ` +
+      'with --hex or --base64, or use - to read the value from standard input. If it is a file, rename it',
   )
 }
 
@@ -266,6 +270,7 @@ function ambiguousArgumentError(flag: string, command: Command): UsageError {
     ? `For help, run: balsa help ${name}`
     : 'Options go before the first key or after the last argument'
   return new UsageError(
-    `${flag} could be either an option or a key or value, so nothing was done. ${hint}. ` + `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
+    `${flag} could be either an option or a key or value, so nothing was done. ${hint}. ` +
+      `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
   )
 }

@@ -65,7 +65,8 @@ async function* unzip(source: BackupSource & AsyncDisposable): AsyncGenerator<Ui
 }
 
 async function onlyFile(zip: ZipFile, name: string): Promise<Entry> {
-  const unsupportedError = (reason: string) => new UsageError(`${name} ${reason}: unzip it, and specify the backup or snapshot file`)
+  const unsupportedError = (reason: string) =>
+    new UsageError(`${name} ${reason}: unzip it, and specify the backup or snapshot file`)
   let found: Entry | undefined
   for await (const entry of zip.eachEntry()) {
     if (NOT_A_FILE.test(entry.fileName)) continue
@@ -73,7 +74,8 @@ async function onlyFile(zip: ZipFile, name: string): Promise<Entry> {
     found = entry
   }
   if (found === undefined) throw new UsageError(`${name} is an empty zip file`)
-  if (!found.canDecodeFileData()) throw unsupportedError('is encrypted, or uses an unsupported compression method')
+  if (!found.canDecodeFileData())
+    throw unsupportedError('is encrypted, or uses an unsupported compression method')
   return found
 }
 

@@ -4,7 +4,11 @@
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
-const SHORT_ESCAPES: Readonly<Record<string, string>> = Object.freeze({ '\n': '\\n', '\r': '\\r', '\t': '\\t' })
+const SHORT_ESCAPES: Readonly<Record<string, string>> = Object.freeze({
+  '\n': '\\n',
+  '\r': '\\r',
+  '\t': '\\t',
+})
 
 /** Where text is written: a terminal, a pipe or a file. */
 export interface Destination {

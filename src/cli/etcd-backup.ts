@@ -72,7 +72,8 @@ async function convert(
   if (writer.authEnabled) {
     await write(
       context.stderr,
-      "Access control is on, and etcd cannot verify Balsa's passwords. Reset them in etcd using a client " + 'certificate for root, or write the file with --disable-auth.\n',
+      "Access control is on, and etcd cannot verify Balsa's passwords. Reset them in etcd using a client " +
+        'certificate for root, or write the file with --disable-auth.\n',
     )
   }
   return summary

@@ -16,7 +16,8 @@ export function describeSnapshot(
   snapshot: EtcdSnapshot,
   accessControl: EtcdRestoreOptions['rights']['table'],
 ): { words: string; json: object; warnings: string[] } {
-  const { revision, compactedRevision, liveChanges, leases, users, authEnabled, sha256, hasChecksum } = snapshot
+  const { revision, compactedRevision, liveChanges, leases, users, authEnabled, sha256, hasChecksum } =
+    snapshot
   const counts = {
     keys: liveChanges.length,
     leases: leases.length,
@@ -26,7 +27,9 @@ export function describeSnapshot(
   const formattedCounts = Object.entries(counts).map(
     ([noun, count]) => `${count.toLocaleString('en')} ${count === 1 ? noun.slice(0, -1) : noun}`,
   )
-  const withPassword = accessControl.users.filter(({ password }) => password.length > 0).map(({ name }) => name)
+  const withPassword = accessControl.users
+    .filter(({ password }) => password.length > 0)
+    .map(({ name }) => name)
   const needPassword = users
     .filter(({ name, options }) => options?.noPassword !== true && !withPassword.includes(name))
     .map(({ name }) => name)
@@ -34,7 +37,9 @@ export function describeSnapshot(
     "etcd's passwords cannot be carried over. Once the cluster is running, set them with `balsa user password NAME -` for " +
     needPassword.map((name) => JSON.stringify(name)).join(', ')
   const checksumWarning =
-    `${snapshot.name} has no checksum (like etcd's member/snap/db), so damaged values cannot be detected. ` + 'It may be missing the latest writes, which etcd keeps in its WAL, and is consistent only if etcd ' + 'was stopped when it was copied.'
+    `${snapshot.name} has no checksum (like etcd's member/snap/db), so damaged values cannot be detected. ` +
+    'It may be missing the latest writes, which etcd keeps in its WAL, and is consistent only if etcd ' +
+    'was stopped when it was copied.'
   return {
     words: `an etcd snapshot at revision ${revision}: ${formattedCounts.join(', ')}`,
     json: {
@@ -48,6 +53,9 @@ export function describeSnapshot(
         hasChecksum,
       },
     },
-    warnings: [...(hasChecksum ? [] : [checksumWarning]), ...(needPassword.length === 0 ? [] : [passwordWarning])],
+    warnings: [
+      ...(hasChecksum ? [] : [checksumWarning]),
+      ...(needPassword.length === 0 ? [] : [passwordWarning]),
+    ],
   }
 }

@@ -11,7 +11,10 @@ export interface IncompleteFlag {
 
 /** The command-line option for `IncompleteFlag`. */
 export function allowIncompleteOption(): Option {
-  return new Option('--allow-incomplete', 'accept data from a standby that has not finished copying its source')
+  return new Option(
+    '--allow-incomplete',
+    'accept data from a standby that has not finished copying its source',
+  )
 }
 
 /** Returns a warning if the state is a standby's incomplete copy, otherwise undefined. */

@@ -198,7 +198,8 @@ class Descendants {
     if (all === undefined) return command === undefined ? [] : [command]
     const found = new Set(
       all.filter(
-        (proc) => proc.pid === command || this.#seen.get(proc.pid) === proc.startedAt || this.#hasMarker(proc),
+        (proc) =>
+          proc.pid === command || this.#seen.get(proc.pid) === proc.startedAt || this.#hasMarker(proc),
       ),
     )
     // The set grows during iteration until it contains all descendants.

@@ -95,7 +95,8 @@ export class Joiner {
     }
     if (joinAs === 'learner' || (await this.#isVoter())) return
     const members = await this.#change('voter')
-    if (members?.some((member) => member.id === id && member.voter)) this.#logger.info('this node is now a voter')
+    if (members?.some((member) => member.id === id && member.voter))
+      this.#logger.info('this node is now a voter')
   }
 
   /** True if this node is already a voter. Unlike a membership change, this check requires no permissions. */
@@ -137,13 +138,21 @@ export class Joiner {
   }
 
   async #connect(): Promise<Connector> {
-    this.#credentials = await loadJoinCredentials(this.#config, { clock: systemClock(), logger: this.#logger })
+    this.#credentials = await loadJoinCredentials(this.#config, {
+      clock: systemClock(),
+      logger: this.#logger,
+    })
     return grpcConnector(this.#credentials, loginHeaders(this.#login))
   }
 
   async #requestMembers(changes: Request['changes'] = []): ReturnType<typeof requestMembers> {
     this.#connector ??= await this.#connect()
-    const response = await requestMembers(this.#connector, this.#endpoints, { changes, force: false }, REQUEST_TIMEOUT_MS)
+    const response = await requestMembers(
+      this.#connector,
+      this.#endpoints,
+      { changes, force: false },
+      REQUEST_TIMEOUT_MS,
+    )
     const others = response.members.filter(({ id }) => id !== this.#config.id)
     const known = others.map(({ clientAddress }) => clientAddress).filter((address) => address !== '')
     this.#endpoints = [...new Set([...this.#endpoints, ...known])]

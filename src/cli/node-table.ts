@@ -10,7 +10,15 @@ export interface Column {
 }
 
 /** The left-aligned columns. All others are numeric. */
-const TEXT_COLUMNS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
+const TEXT_COLUMNS: ReadonlySet<string> = new Set([
+  '',
+  'node',
+  'role',
+  'address',
+  'health',
+  'version',
+  'space',
+])
 
 /** Builds a column for each title. A value that a node did not report is shown as a dash. */
 export function columnsOf(

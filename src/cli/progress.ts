@@ -26,7 +26,9 @@ export function showProgress(
   label: string,
   total: number,
 ): Progress {
-  return stream.isTTY === true ? new ProgressBar(stream, label, total) : new ProgressLines(stream, label, total)
+  return stream.isTTY === true
+    ? new ProgressBar(stream, label, total)
+    : new ProgressLines(stream, label, total)
 }
 
 /** Prints the reason for a delay after WAIT_MS, then every LINE_MS until disposed. */
@@ -82,7 +84,8 @@ class ProgressLines implements Progress {
   update(bytes: number, keys?: number): void {
     if (performance.now() < this.#nextLineAt) return
     this.#nextLineAt = performance.now() + LINE_MS
-    const totalSuffix = this.#total > bytes ? ` of about ${Math.ceil(this.#total / MB).toLocaleString('en')} MB` : ''
+    const totalSuffix =
+      this.#total > bytes ? ` of about ${Math.ceil(this.#total / MB).toLocaleString('en')} MB` : ''
     void write(this.#stream, `${this.#label}: ${formatProgress(bytes, keys)}${totalSuffix}\n`)
   }
 

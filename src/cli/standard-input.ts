@@ -9,9 +9,7 @@ import { UsageError } from './failure.ts'
  */
 export function standardInput({ stdin, shellClient }: CliContext): CliContext['stdin'] {
   if (shellClient !== undefined)
-    throw new UsageError(
-      '"-" cannot read standard input in the shell; for a literal dash, use --hex 2d',
-    )
+    throw new UsageError('"-" cannot read standard input in the shell; for a literal dash, use --hex 2d')
   if (stdin.isTTY === true || stdin.fd === undefined || isReadable(stdin.fd)) return stdin
   throw new UsageError('"-" reads from standard input, but it is closed or not readable')
 }

@@ -31,7 +31,8 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   } = TIME.exec(normalized)?.groups ?? {}
   if (day === undefined && hour === undefined) {
     throw new InvalidArgumentError(
-      "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " + "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
+      "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " +
+        "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
     )
   }
   if (hour === undefined && /^[+-]/.test(zone ?? '')) {
@@ -66,7 +67,8 @@ function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
   const matching = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
   if (matching.length === 1) return wallMs - matching[0]!
   throw new InvalidArgumentError(
-    `This time ${matching.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` + `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
+    `This time ${matching.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` +
+      `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
   )
 }
 

@@ -92,7 +92,8 @@ export async function suggestPrefix(
   const options = { consistency, revision, limit: 1, keysOnly: true, timeoutMs: Math.min(timeoutMs, 1000) }
   try {
     const { done } = await call.client.scan({ prefix }, options)[Symbol.asyncIterator]().next()
-    if (!done) await printExitReason(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
+    if (!done)
+      await printExitReason(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
   }

@@ -57,7 +57,13 @@ export function findLeases(
     if (checked.ids !== undefined) return requests.queryLeases(query, timeoutMs, complete, reject, signal)
     const request = (page: LeaseQuery): Promise<LeasePage> =>
       new Promise((resolvePage, rejectPage) =>
-        requests.queryLeases(page, timeoutMs, (leases, more) => resolvePage({ leases, more }), rejectPage, signal),
+        requests.queryLeases(
+          page,
+          timeoutMs,
+          (leases, more) => resolvePage({ leases, more }),
+          rejectPage,
+          signal,
+        ),
       )
     const list = async (): Promise<LeaseInfo[]> => {
       const all: LeaseInfo[] = []

@@ -101,7 +101,10 @@ export class LeaseHolder {
     // The restored cluster may have given whatever these leases protect to another client.
     cluster.onRestored((cause) => {
       for (const held of this.#held)
-        this.#abandon(held, new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }))
+        this.#abandon(
+          held,
+          new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }),
+        )
     })
   }
 
@@ -137,7 +140,9 @@ export class LeaseHolder {
 
   #revoke(held: HeldLease, message: string): Promise<void> {
     this.#abandon(held, new AbortedError(message))
-    held.revoked ??= promiseOf('revoke', undefined, (resolve, reject) => this.#sendRevoke(held, resolve, reject))
+    held.revoked ??= promiseOf('revoke', undefined, (resolve, reject) =>
+      this.#sendRevoke(held, resolve, reject),
+    )
     return held.revoked
   }
 
@@ -212,7 +217,8 @@ export class LeaseHolder {
 
   #renewed(leases: readonly HeldLease[], statuses: readonly LeaseStatus[], sentAt: number): void {
     for (const [i, held] of leases.entries()) {
-      if (!statuses[i]?.ttlMs) this.#abandon(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
+      if (!statuses[i]?.ttlMs)
+        this.#abandon(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
       else {
         held.sentAt = sentAt
         held.renewAt = sentAt + held.ttlMs * RENEW_FRACTION

@@ -43,7 +43,10 @@ export class Namespace {
     // Exclude the key that equals the prefix: in this namespace it would be the empty key, which no call accepts.
     const bound = (key: Uint8Array): Uint8Array =>
       key.length === 0 ? keyAfter(this.prefix) : this.#prefixed(key)
-    return { from: bound(relative.from), to: relative.to === undefined ? prefixEnd(this.prefix) : bound(relative.to) }
+    return {
+      from: bound(relative.from),
+      to: relative.to === undefined ? prefixEnd(this.prefix) : bound(relative.to),
+    }
   }
 
   #prefixed(key: Uint8Array): Uint8Array {

@@ -16,7 +16,9 @@ export function parseAddress(text: string, minPort: 0 | 1 = 1): HostPort {
   const host = match?.[1] ?? match?.[2]
   const port = Number(match?.[3])
   if (host === undefined) {
-    throw new SettingProblem(`"${text}" is not host:port; use an address such as 127.0.0.1:7001 or [::1]:7001`)
+    throw new SettingProblem(
+      `"${text}" is not host:port; use an address such as 127.0.0.1:7001 or [::1]:7001`,
+    )
   }
   if (port > 65_535 || port < minPort) {
     throw new SettingProblem(`"${text}" has invalid port ${port}; expected ${minPort} to 65535`)

@@ -48,7 +48,8 @@ export function oneOf<T extends string>(choices: readonly [T, T], description: s
     defaultValue: first,
     parse(input) {
       const choice = choices.find((each) => each === input)
-      if (choice === undefined) throw new SettingProblem(`"${input}" is not a valid choice; expected ${first} or ${second}`)
+      if (choice === undefined)
+        throw new SettingProblem(`"${input}" is not a valid choice; expected ${first} or ${second}`)
       return choice
     },
   }
@@ -67,12 +68,7 @@ export function count(value: number, max: number, description: string): Setting<
 }
 
 /** A number of milliseconds, at least `min` (default 1). Also accepts a duration with units. */
-export function milliseconds(
-  value: number,
-  max: number,
-  description: string,
-  min = 1,
-): Setting<number> {
+export function milliseconds(value: number, max: number, description: string, min = 1): Setting<number> {
   return wholeNumber('ms', ' of milliseconds', value, max, description, min)
 }
 

@@ -170,7 +170,11 @@ export const SETTINGS = Object.freeze({
     3_600_000,
     'Interval between checkpoints, which write applied changes to disk.',
   ),
-  checkpointBytes: bytes(8 * MIB, [KIB, 16 * GIB], 'Size of pending changes that triggers an early checkpoint.'),
+  checkpointBytes: bytes(
+    8 * MIB,
+    [KIB, 16 * GIB],
+    'Size of pending changes that triggers an early checkpoint.',
+  ),
   logTailBytes: bytes(8 * MIB, [KIB, 64 * GIB], 'Recent log kept in memory for followers.'),
   logKeepBytes: bytes(
     64 * MIB,
@@ -265,9 +269,7 @@ function listenAddress(given: string): string {
 function dialAddress(given: string): string {
   const address = parseAddress(given)
   if (isWildcard(address.host)) {
-    throw new SettingProblem(
-      `"${given}" is a wildcard address; use one that others can connect to`,
-    )
+    throw new SettingProblem(`"${given}" is a wildcard address; use one that others can connect to`)
   }
   return formatAddress(address)
 }
@@ -309,7 +311,9 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
       if (members.has(id)) throw new SettingProblem(`duplicate id ${id}; each node needs a unique id`)
       const owner = owners.get(address)
       if (owner !== undefined) {
-        throw new SettingProblem(`${owner} and ${id} have the same address ${address}; each node needs a unique address`)
+        throw new SettingProblem(
+          `${owner} and ${id} have the same address ${address}; each node needs a unique address`,
+        )
       }
       if (isWildcard(parsed.host)) {
         throw new SettingProblem(
@@ -325,9 +329,7 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
   }
   if (problems.length > 0) throw new SettingProblem(problems.join('; '))
   if (members.size === 0) {
-    throw new SettingProblem(
-      'must not be empty; list all nodes, including this one, or omit the setting',
-    )
+    throw new SettingProblem('must not be empty; list all nodes, including this one, or omit the setting')
   }
   return members
 }

@@ -16,7 +16,10 @@ interface ShellPath {
 export function shellPath(path: string, home = homedir()): ShellPath | undefined {
   const unquoted = unquote(path)
   if (unquoted !== undefined)
-    return { expanded: shellPath(unquoted, home)?.expanded ?? unquoted, why: 'has quotes, which only a shell removes' }
+    return {
+      expanded: shellPath(unquoted, home)?.expanded ?? unquoted,
+      why: 'has quotes, which only a shell removes',
+    }
   const [start] = /^(?:~|\$HOME|\$\{HOME\})(?=$|[/\\])/.exec(path) ?? []
   if (start === undefined) return undefined
   return {
@@ -32,7 +35,5 @@ export function unquote(text: string): string | undefined {
 
 /** A suffix for the error message about a rejected value, if enclosing quotes may be the cause. */
 export function quotesHint(text: string): string {
-  return unquote(text) === undefined
-    ? ''
-    : '. The quotes are treated as part of the value: remove them'
+  return unquote(text) === undefined ? '' : '. The quotes are treated as part of the value: remove them'
 }

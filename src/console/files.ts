@@ -47,7 +47,8 @@ export function fileHandler(): (
     if (path === '/console/') return sendText(302, 'The console is at /console.', { Location: '../console' })
     const file = FILES.get(path)
     if (file === undefined) return sendText(404, 'Not found. The console is at /console.')
-    if (method !== 'GET' && method !== 'HEAD') return sendText(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
+    if (method !== 'GET' && method !== 'HEAD')
+      return sendText(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
     if (!contents.has(path)) contents.set(path, await load(file.name))
     const { plain, gzipped, etag } = contents.get(path)!
     // Browsers revalidate every time, so an upgrade takes effect on the next reload.

@@ -40,11 +40,7 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
     const name = path.slice(API.length)
     const method = methods.get(name)
     if (method === undefined)
-      return fail(
-        response,
-        { code: 'INVALID_ARGUMENT', message: 'unknown API method: reload the page' },
-        404,
-      )
+      return fail(response, { code: 'INVALID_ARGUMENT', message: 'unknown API method: reload the page' }, 404)
     if (request.method !== 'POST') {
       response.setHeader('Allow', 'POST')
       return fail(response, { code: 'INVALID_ARGUMENT', message: 'use POST' }, 405)
@@ -56,7 +52,8 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       const { servingGuard, rights } = deps.replica
       // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
-        servingGuard.refusal ?? (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
+        servingGuard.refusal ??
+        (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
       send(response, 200, await method(await readJson(request, maxBytes), caller))
     } catch (error) {

@@ -40,7 +40,9 @@ export function unaryHandler(method: Method, handle: MethodHandler): UnaryHandle
 
 /** Encodes a response, unless it is already encoded. */
 export function encodeResponse(method: Method, response: object): OutgoingMessage {
-  return response instanceof Uint8Array || isMultipart(response) ? response : method.responseSerialize(response)
+  return response instanceof Uint8Array || isMultipart(response)
+    ? response
+    : method.responseSerialize(response)
 }
 
 /** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */

@@ -156,7 +156,12 @@ export class ReadJob implements BudgetUser {
    *
    * @param revision 0 for the latest revision
    */
-  async read(range: RangeQuery, revision: number, isStale: boolean, pageBytes: number): Promise<ReadResponse> {
+  async read(
+    range: RangeQuery,
+    revision: number,
+    isStale: boolean,
+    pageBytes: number,
+  ): Promise<ReadResponse> {
     await this.pause()
     const consistency = isStale ? 'stale' : 'linearizable'
     try {

@@ -95,7 +95,8 @@ export function etcdServices({
   const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
     [
       methodsOf(protos, 'etcdserverpb.Watch').Watch!,
-      (stream, method) => stream.listen(new WatchStream({ node, callers: users, method, format, turns }, stream)),
+      (stream, method) =>
+        stream.listen(new WatchStream({ node, callers: users, method, format, turns }, stream)),
     ],
     [
       methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!,

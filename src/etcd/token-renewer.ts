@@ -48,7 +48,10 @@ export class TokenRenewer {
     if (token === undefined) return
     if (token.lease === undefined) return this.#setRenewAt(authorization, token.expiresAtMs)
     const isNew = token.expiresAtMs - now > RENEWABLE_TOKEN_TTL_MS - RENEW_INTERVAL_MS
-    this.#setRenewAt(authorization, isNew ? token.expiresAtMs - RENEWABLE_TOKEN_TTL_MS + RENEW_INTERVAL_MS : now + RENEW_INTERVAL_MS)
+    this.#setRenewAt(
+      authorization,
+      isNew ? token.expiresAtMs - RENEWABLE_TOKEN_TTL_MS + RENEW_INTERVAL_MS : now + RENEW_INTERVAL_MS,
+    )
     if (isNew) return
     this.#renew(token.lease, token.expiresAtMs, { authorization, peerName }).catch(() =>
       this.#setRenewAt(authorization, Date.now() + RETRY_MS),

@@ -165,7 +165,8 @@ export class WatchStream implements IncomingListener {
     const range = { from: new Uint8Array(from), to: to && new Uint8Array(to) }
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
-    if (refusal !== undefined) return this.#refuse(formatGoError(errorOf(refusal, hasCredentials(this.#stream))))
+    if (refusal !== undefined)
+      return this.#refuse(formatGoError(errorOf(refusal, hasCredentials(this.#stream))))
     if (request.start_revision.startsWith('-')) return this.#refuse(errors.compacted.message)
     if (range.to !== undefined && Buffer.compare(range.from, range.to) >= 0)
       return this.#refuse('mvcc: watcher range is empty')
@@ -359,7 +360,11 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
   open(): void {
     const { node, format, request, range } = this.#deps
     const { prev_kv: previous } = request
-    this.#watch = node.replica.watches.open({ ...range, revision: this.#sentUpTo + 1, previous }, this, format)
+    this.#watch = node.replica.watches.open(
+      { ...range, revision: this.#sentUpTo + 1, previous },
+      this,
+      format,
+    )
   }
 
   /** The revision up to which all changes have been sent. */
@@ -422,7 +427,9 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
       return
     }
     const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))
-    const incomplete = this.#isUnfiltered ? unfinished : concatEvents(wanted.filter((event) => event.revision > revision))
+    const incomplete = this.#isUnfiltered
+      ? unfinished
+      : concatEvents(wanted.filter((event) => event.revision > revision))
     // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
       const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)

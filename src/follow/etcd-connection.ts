@@ -112,7 +112,9 @@ export class EtcdConnection {
     if (this.#login === undefined) return undefined
     const request = { name: this.#login.user, password: this.#login.password }
     try {
-      return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, DEFAULT_TIMEOUT_MS)).token
+      return (
+        await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, DEFAULT_TIMEOUT_MS)
+      ).token
     } catch (error) {
       const { cause } = error as { cause?: ServiceError }
       if (cause?.details === errors.authNotEnabled.message) return undefined

@@ -120,7 +120,10 @@ export class EtcdSource implements Source {
 
   async #headOf(member: EtcdConnection): Promise<Head> {
     // Request a single key, because etcd counts every key in a range regardless of the limit.
-    const { header } = await member.unary<RangeResponse>('KV.Range', { key: this.#range.key, count_only: true })
+    const { header } = await member.unary<RangeResponse>('KV.Range', {
+      key: this.#range.key,
+      count_only: true,
+    })
     const clusterId = Buffer.alloc(8)
     clusterId.writeBigUInt64BE(BigInt(header.cluster_id))
     return { clusterId, ancestors: [], revision: Number(header.revision) }

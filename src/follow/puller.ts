@@ -129,7 +129,8 @@ export class Puller {
     let polledAt = clock.now()
     for await (const batch of source.changesAfter(replica.machine.revision)) {
       const oversized = batch.find((record) => revisionRecord.sizeOf(record) > MAX_REQUEST_BYTES)
-      if (oversized !== undefined) throw new CompactedError(`revision ${oversized.revision} is too large for one log entry`)
+      if (oversized !== undefined)
+        throw new CompactedError(`revision ${oversized.revision} is too large for one log entry`)
       const [first, ...rest] = batch
       if (first !== undefined) {
         const withoutTtl = batch.flatMap(({ changes, leases }) => {

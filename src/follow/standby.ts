@@ -103,7 +103,8 @@ export class Standby {
   async #follow({ source, prefix, recopy = false }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     const { replica, openSource, logger } = this.#deps
     // The credentials would end up in the log and in every status response.
-    if (source.includes('@')) return invalid(`the address must not contain a user name or password: ${CREDENTIALS_HINT}`)
+    if (source.includes('@'))
+      return invalid(`the address must not contain a user name or password: ${CREDENTIALS_HINT}`)
     const { archive, following } = replica.machine.mirroring
     // The archive's base would be that of an empty cluster, and no changes lead from there to the source's revisions.
     if (archive !== undefined && following === undefined)
@@ -149,7 +150,8 @@ export class Standby {
     if (following === undefined || revision <= 1 || checkHead(head, sourceIdsOf(following), revision))
       return head
     try {
-      if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy) throw unverifiableError(revision)
+      if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy)
+        throw unverifiableError(revision)
     } catch (error) {
       // A standby that is applying changes cannot be compared. The next connection does the comparison.
       if (machine.revision === revision && !machine.isBusy) throw error
@@ -228,7 +230,8 @@ export class Standby {
         state.heads = state.heads.filter((_, i) => i % 2 === 0)
     }
     try {
-      if (!state.signal.aborted) await new Puller({ ...this.#deps, source, onHead, onProgress }).run(following)
+      if (!state.signal.aborted)
+        await new Puller({ ...this.#deps, source, onHead, onProgress }).run(following)
     } finally {
       await source.close()
     }

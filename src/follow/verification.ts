@@ -51,7 +51,8 @@ export function checkHead(head: Head, known: ClusterIds, revision: number): bool
   const relation = kinshipOf(head, known)
   if (relation === 'unconfirmed')
     throw new UnavailableError('the source has not confirmed its previous identity')
-  if (relation !== 'same' && relation !== 'successor') throw new DivergedError('is another cluster than before')
+  if (relation !== 'same' && relation !== 'successor')
+    throw new DivergedError('is another cluster than before')
   if (head.revision < revision)
     throw new DivergedError(`is back at revision ${head.revision}, before ${revision}`)
   return relation === 'same' && known.identity !== undefined

@@ -85,7 +85,9 @@ export class AccessControl {
   /** The inverse of `encoded`. Throws WireError if the bytes are malformed. */
   static decode(encoded: Uint8Array): AccessControl {
     // Copied, because decoded byte fields are views of a record that should not be kept in memory.
-    return encoded.length === 0 ? AccessControl.NONE : new AccessControl(rightsTable.decode(new Uint8Array(encoded)))
+    return encoded.length === 0
+      ? AccessControl.NONE
+      : new AccessControl(rightsTable.decode(new Uint8Array(encoded)))
   }
 
   get enabled(): boolean {
@@ -121,7 +123,8 @@ export class AccessControl {
       ['write', required.write, granted.write],
     ] as const) {
       const missing = ranges.find((range) => !permitted.covers(range))
-      if (missing !== undefined) return denied(`permission denied: ${user} cannot ${access} ${describeRange(missing)}`)
+      if (missing !== undefined)
+        return denied(`permission denied: ${user} cannot ${access} ${describeRange(missing)}`)
     }
     return undefined
   }
@@ -405,10 +408,17 @@ class RefusedChangeError extends Error {
  *
  * @param featureLevel the active feature level
  */
-export function applyAccessChange(accessControl: AccessControl, change: RightsChange, featureLevel: number): AccessControl | ErrorDetail {
+export function applyAccessChange(
+  accessControl: AccessControl,
+  change: RightsChange,
+  featureLevel: number,
+): AccessControl | ErrorDetail {
   try {
     const changes = accessControl.table.changes + 1
-    const next = new AccessControl({ ...tableAfter(accessControl, change, featureLevel), changes }, accessControl)
+    const next = new AccessControl(
+      { ...tableAfter(accessControl, change, featureLevel), changes },
+      accessControl,
+    )
     if (next.size > MAX_ACCESS_CONTROL_BYTES)
       return invalid(`the total size of all users and roles cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
     return next
@@ -426,12 +436,16 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
   switch (action) {
     case 'enable':
       if (accessControl.user(ROOT)?.roles.includes(ROOT) !== true)
-        throw new RefusedChangeError(`add the user ${ROOT} first, or nobody could turn access control off again`, 'NO_ROOT_USER')
+        throw new RefusedChangeError(
+          `add the user ${ROOT} first, or nobody could turn access control off again`,
+          'NO_ROOT_USER',
+        )
       return { ...table, enabled: true }
     case 'disable':
       return { ...table, enabled: false }
     case 'addUser':
-      if (accessControl.user(user) !== undefined) throw new RefusedChangeError(`there is a user ${user} already`, 'USER_EXISTS')
+      if (accessControl.user(user) !== undefined)
+        throw new RefusedChangeError(`there is a user ${user} already`, 'USER_EXISTS')
       return withUser(accessControl, {
         name: validateName(user, featureLevel),
         password,
@@ -454,7 +468,10 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
       if (!existing.roles.includes(role))
         throw new RefusedChangeError(`${user} does not have the role ${role}`, 'ROLE_NOT_GRANTED')
       if (user === ROOT && role === ROOT && table.enabled)
-        throw new RefusedChangeError(`cannot revoke this role from ${ROOT} while rights are checked`, 'ROOT_IN_USE')
+        throw new RefusedChangeError(
+          `cannot revoke this role from ${ROOT} while rights are checked`,
+          'ROOT_IN_USE',
+        )
       return withUser(accessControl, { ...existing, roles: existing.roles.filter((each) => each !== role) })
     }
     case 'addRole':
@@ -482,7 +499,10 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
       const permission = permissionOf(change)
       const permissions = existing.permissions.filter((each) => !hasSameKeys(each, permission))
       if (permissions.length === existing.permissions.length)
-        throw new RefusedChangeError(`${role} has no permission for exactly these keys`, 'PERMISSION_NOT_GRANTED')
+        throw new RefusedChangeError(
+          `${role} has no permission for exactly these keys`,
+          'PERMISSION_NOT_GRANTED',
+        )
       return withRole(accessControl, { ...existing, permissions })
     }
     default:
@@ -501,14 +521,16 @@ function validateName(name: string, featureLevel: number): string {
 
 function userOf(accessControl: AccessControl, name: string): User {
   const user = accessControl.user(name)
-  if (user === undefined) throw new RefusedChangeError(`there is no user ${JSON.stringify(name)}`, 'USER_NOT_FOUND')
+  if (user === undefined)
+    throw new RefusedChangeError(`there is no user ${JSON.stringify(name)}`, 'USER_NOT_FOUND')
   return user
 }
 
 function roleOf(accessControl: AccessControl, name: string): Role {
   const role = accessControl.role(name)
   if (role !== undefined) return role
-  if (name === ROOT) throw new RefusedChangeError(`the ${ROOT} role has all permissions and cannot be changed`)
+  if (name === ROOT)
+    throw new RefusedChangeError(`the ${ROOT} role has all permissions and cannot be changed`)
   throw new RefusedChangeError(`there is no role ${JSON.stringify(name)}`, 'ROLE_NOT_FOUND')
 }
 

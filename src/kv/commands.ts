@@ -1,6 +1,12 @@
 import type { Expiry } from '../wire/types.ts'
 import { Level } from './feature-level.ts'
-import { applyAccessChange, isOwnPassword, permissionsForWrite, ANY_USER, AccessControl } from './access-control.ts'
+import {
+  applyAccessChange,
+  isOwnPassword,
+  permissionsForWrite,
+  ANY_USER,
+  AccessControl,
+} from './access-control.ts'
 import { isUnfinished, type LongWork } from './long-work.ts'
 import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
@@ -47,9 +53,15 @@ export class Commands {
     return this.#run(command, context, admission.session)
   }
 
-  #run(command: Command, context: ApplyContext, session: Session | undefined): ApplyResult | LongWork<ApplyResult> {
+  #run(
+    command: Command,
+    context: ApplyContext,
+    session: Session | undefined,
+  ): ApplyResult | LongWork<ApplyResult> {
     const outcome = this.#execute(command, context)
-    return isUnfinished(outcome) ? this.#finish(outcome, command, session) : this.#recordOutcome(outcome, command, session)
+    return isUnfinished(outcome)
+      ? this.#finish(outcome, command, session)
+      : this.#recordOutcome(outcome, command, session)
   }
 
   *#finish(
@@ -61,7 +73,11 @@ export class Commands {
   }
 
   /** Records a command's outcome, and returns its response. */
-  #recordOutcome(outcome: Outcome | ErrorDetail, { sequence }: Command, session: Session | undefined): ApplyResult {
+  #recordOutcome(
+    outcome: Outcome | ErrorDetail,
+    { sequence }: Command,
+    session: Session | undefined,
+  ): ApplyResult {
     if ('code' in outcome) return outcome
     this.revision = outcome.revision
     if (session === undefined) return { ...outcome, session: 0 }
@@ -157,7 +173,10 @@ export class Commands {
     return { revision: this.revision, succeeded: true, current: undefined, session: 0 }
   }
 
-  #execute({ operation }: Command, context: ApplyContext): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
+  #execute(
+    { operation }: Command,
+    context: ApplyContext,
+  ): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
     if (isImmediate(operation)) return this.#writes.apply(operation, this.revision, context)
     if (operation.type === 'rights') {
       const next = applyAccessChange(this.rights, operation, context.featureLevel)

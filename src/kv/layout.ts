@@ -107,7 +107,8 @@ export function damaged(storeKey: Uint8Array, problem: string, cause?: unknown):
   const key = bufferOf(storeKey)
   const hex = key.subarray(0, 40).toString('hex') + (key.length > 40 ? '…' : '')
   return new DamagedDataError(
-    `state store record ${hex} (hex) is damaged: ${problem}. ` + 'Run `balsa recover --data DIR` to rebuild the state',
+    `state store record ${hex} (hex) is damaged: ${problem}. ` +
+      'Run `balsa recover --data DIR` to rebuild the state',
     { cause },
   )
 }

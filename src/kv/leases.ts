@@ -170,7 +170,10 @@ export class Leases {
   #limitRefusal(count: number, maxLeases: number): ErrorDetail | undefined {
     if (count === 0 || this.size + count <= maxLeases) return undefined
     const available = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
-    return refusal('RESOURCE_EXHAUSTED', `too many leases: ${this.size} exist, and ${available} more can be granted`)
+    return refusal(
+      'RESOURCE_EXHAUSTED',
+      `too many leases: ${this.size} exist, and ${available} more can be granted`,
+    )
   }
 
   /** Grants a lease with the first free id at or above `id`. */

@@ -11,6 +11,8 @@ export function runStep<Result>(work: LongWork<Result>): Result | LongWork<Resul
 }
 
 /** True if this is unfinished work rather than a result. */
-export function isUnfinished<Result extends object>(value: Result | LongWork<Result>): value is LongWork<Result> {
+export function isUnfinished<Result extends object>(
+  value: Result | LongWork<Result>,
+): value is LongWork<Result> {
   return 'next' in value
 }

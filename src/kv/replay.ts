@@ -124,8 +124,13 @@ export class Replay {
     let count = 0
     for (const record of records) {
       const { revision, changes, offset } = record
-      const refuse = (problem: string): ErrorDetail => invalid(`revision ${revision} cannot be replayed: ${problem}`)
-      if (revision < lastComplete || (revision === lastComplete && (offset + changes.length > 0 || record.more))) continue
+      const refuse = (problem: string): ErrorDetail =>
+        invalid(`revision ${revision} cannot be replayed: ${problem}`)
+      if (
+        revision < lastComplete ||
+        (revision === lastComplete && (offset + changes.length > 0 || record.more))
+      )
+        continue
       const expected = unfinished === undefined ? 0 : unfinished.offset + unfinished.changes.length
       if (offset !== expected || revision !== (unfinished ?? record).revision)
         return refuse('a part is missing')
@@ -163,7 +168,9 @@ export class Replay {
         'this cluster has already been written to, so it cannot follow another cluster: start a new one',
       )
     if (following !== undefined && Buffer.compare(prefix, following.prefix) !== 0)
-      return invalid('this cluster follows a different prefix: specify the same prefix, or start a new cluster')
+      return invalid(
+        'this cluster follows a different prefix: specify the same prefix, or start a new cluster',
+      )
     const copyingAfter = following === undefined ? 0 : following.copyingAfter
     this.#set({
       following: { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy, copyingAfter },

@@ -88,7 +88,10 @@ export class HeldWrites {
     const id = ++this.#lastRecord
     this.#records.set(id, unwritten.length)
     for (const held of unwritten) held.record = id
-    return { added: { id, writes: unwritten.map(({ term, write }) => ({ term, command: write.data })) }, removed }
+    return {
+      added: { id, writes: unwritten.map(({ term, write }) => ({ term, command: write.data })) },
+      removed,
+    }
   }
 
   /** The commands of all held writes, to be sent with this node's vote. */

@@ -119,8 +119,7 @@ export function enterJoint(
   autoLeave: boolean,
 ): Configuration | Refusal {
   if (isJoint(configuration)) return CHANGE_IN_PROGRESS
-  if (configuration.voters.length === 0)
-    return new Refusal('there are no voters to approve the change')
+  if (configuration.voters.length === 0) return new Refusal('there are no voters to approve the change')
   return validateChange(
     configuration,
     applyChanges({ ...configuration, outgoing: configuration.voters, autoLeave }, changes),

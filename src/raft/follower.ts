@@ -219,8 +219,7 @@ export class Follower implements RoleBehavior {
     const local = this.#state.log.positionAt(prevLogIndex)
     assert(
       local === undefined || local.checksum === prevChecksum,
-      () =>
-        `entry ${prevLogIndex} has the same index and term on ${from}, but a different checksum`,
+      () => `entry ${prevLogIndex} has the same index and term on ${from}, but a different checksum`,
     )
   }
 

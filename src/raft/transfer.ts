@@ -22,7 +22,11 @@ export class Transfer {
   #sentTimeoutNow = false
   #ticks = 0
 
-  constructor(state: RaftState, progress: ReadonlyMap<NodeId, Progress>, lease: Pick<ReadLease, 'relinquish'>) {
+  constructor(
+    state: RaftState,
+    progress: ReadonlyMap<NodeId, Progress>,
+    lease: Pick<ReadLease, 'relinquish'>,
+  ) {
     this.#state = state
     this.#progress = progress
     this.#lease = lease

@@ -79,7 +79,13 @@ export function withAuditLog(machine: StateMachine, logger: Logger): StateMachin
  * The parts of the state that clients can change. A duplicate write changes none of them, nor does one whose
  * condition fails.
  */
-function mutableStateOf({ revision, compactedRevision, configuration, leases, rights }: StateMachine): unknown[] {
+function mutableStateOf({
+  revision,
+  compactedRevision,
+  configuration,
+  leases,
+  rights,
+}: StateMachine): unknown[] {
   return [revision, compactedRevision, configuration, leases.size, rights]
 }
 
@@ -166,7 +172,11 @@ function withoutPassword({
   role,
   permission,
 }: RightsChange): Readonly<Record<string, unknown>> {
-  const names = { action: truncate(action), user: truncate(user) || undefined, role: truncate(role) || undefined }
+  const names = {
+    action: truncate(action),
+    user: truncate(user) || undefined,
+    role: truncate(role) || undefined,
+  }
   if (permission === null) return names
   const { from, to, read, write } = permission
   return { ...names, from: formatKey(keyString(from)), to: formatKey(keyString(to)), read, write }

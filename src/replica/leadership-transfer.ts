@@ -104,11 +104,15 @@ export class LeadershipTransfer {
     if (to !== undefined && members.contactOf(to) === undefined)
       throw new InvalidArgumentError(`unknown node ${to}: the members are ${members.ids.join(', ')}`)
     const candidates = peers().filter(({ id }) => (to ?? id) === id)
-    const ready = candidates.filter(({ connected, features }) => connected && features.includes(TRANSFER_FEATURE))
+    const ready = candidates.filter(
+      ({ connected, features }) => connected && features.includes(TRANSFER_FEATURE),
+    )
     if (ready.length > 0) return ready.map(({ id }) => id)
     const outdated = candidates.find(({ connected }) => connected)
     if (outdated !== undefined)
-      throw new UnavailableError(`${outdated.id} runs an older release that does not support leadership transfer`)
+      throw new UnavailableError(
+        `${outdated.id} runs an older release that does not support leadership transfer`,
+      )
     const subject = to === undefined ? 'no other node is' : `${to} is not`
     throw new UnavailableError(`${members.self} is the leader, and ${subject} connected to it`)
   }

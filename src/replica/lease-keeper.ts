@@ -23,8 +23,7 @@ import type { CurrentState } from './state/current-state.ts'
  */
 export const CHECK_MS = 250
 
-const TOO_MANY_KEYS =
-  'too many keys to list: request fewer leases at a time, or omit their keys'
+const TOO_MANY_KEYS = 'too many keys to list: request fewer leases at a time, or omit their keys'
 
 /** The maximum number of leases that one entry expires or stamps. */
 const MAX_LEASES_PER_ENTRY = 1000
@@ -261,7 +260,11 @@ export class LeaseKeeper {
     const found = new Set(this.#granted.filter((lease) => this.#exists(lease)))
     this.#granted = []
     // The iterator also yields new leases, so it must advance faster than they are granted.
-    for (let remaining = MAX_LEASES_PER_CHECK + found.size; this.#inherited !== undefined && remaining > 0; remaining--) {
+    for (
+      let remaining = MAX_LEASES_PER_CHECK + found.size;
+      this.#inherited !== undefined && remaining > 0;
+      remaining--
+    ) {
       const next = this.#inherited.next()
       if (next.done === true) this.#inherited = undefined
       else found.add(next.value)
@@ -323,7 +326,9 @@ export class LeaseKeeper {
 
   #needsStamp(lease: HeldLease): boolean {
     const { leases, mirroring } = this.#deps.state.machine
-    return this.#canStamp && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !belongsToSource(mirroring, lease)
+    return (
+      this.#canStamp && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !belongsToSource(mirroring, lease)
+    )
   }
 
   #stampEntry(leases: readonly HeldLease[]): PendingWrite {
@@ -371,6 +376,7 @@ export class LeaseKeeper {
 
 function groupByEntry(leases: readonly HeldLease[]): HeldLease[][] {
   const groups: HeldLease[][] = []
-  for (let i = 0; i < leases.length; i += MAX_LEASES_PER_ENTRY) groups.push(leases.slice(i, i + MAX_LEASES_PER_ENTRY))
+  for (let i = 0; i < leases.length; i += MAX_LEASES_PER_ENTRY)
+    groups.push(leases.slice(i, i + MAX_LEASES_PER_ENTRY))
   return groups
 }

@@ -66,7 +66,8 @@ export class LongReads {
   submit(read: PastRead | RangeRead, request: PendingRead): void {
     const active = { read, request }
     if (this.#stopError !== undefined) request.fail(this.#stopError)
-    else if (this.#respond(active, read.advance(request.body.range === undefined ? 0 : FIRST_SLICE_BYTES))) return
+    else if (this.#respond(active, read.advance(request.body.range === undefined ? 0 : FIRST_SLICE_BYTES)))
+      return
     else this.#add(active)
   }
 

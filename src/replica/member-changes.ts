@@ -154,8 +154,7 @@ export class MemberChanges {
     if (id === '') return 'a membership change requires a node id'
     if (type === 'remove') return { type, id }
     if (known === undefined && type !== 'learner') return `${id} is not a member`
-    if (known === undefined && given.peerAddress === '')
-      return `missing peer address for ${id}`
+    if (known === undefined && given.peerAddress === '') return `missing peer address for ${id}`
     // An address that was never set stays out of the configuration: each node uses the one from its own settings.
     const recorded = members.configuration.contacts.get(id)
     const contact: Contact = {
@@ -165,10 +164,16 @@ export class MemberChanges {
     }
     if (type === 'learner' && known !== undefined && !this.#mayJoin(id, given.incarnation))
       return (
-        `${id} is already a member, with a different data directory: give the new node another id, ` + `or replace the old one with: balsa members replace ${id}`
+        `${id} is already a member, with a different data directory: give the new node another id, ` +
+        `or replace the old one with: balsa members replace ${id}`
       )
     const knownIncarnation = recorded?.incarnation || this.#deps.incarnationOf(id)
-    if (type === 'update' && given.incarnation !== 0 && knownIncarnation !== undefined && given.incarnation !== knownIncarnation)
+    if (
+      type === 'update' &&
+      given.incarnation !== 0 &&
+      knownIncarnation !== undefined &&
+      given.incarnation !== knownIncarnation
+    )
       return `the node claiming to be ${id} has a different data directory than that member`
     // A joining node reports its incarnation. An existing member's feature level was checked when it connected.
     const isNewcomer = given.incarnation !== 0 && type !== 'update'
@@ -264,7 +269,8 @@ export function checkSafety(
   after: Configuration,
   progressOf: (id: NodeId) => MemberProgress,
 ): ErrorDetail | undefined {
-  const notReady = (detail: string): ErrorDetail => refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${detail}`)
+  const notReady = (detail: string): ErrorDetail =>
+    refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${detail}`)
   const atRisk = (detail: string): ErrorDetail => refusalFor('CLUSTER_AT_RISK', `${UNSAFE_PREFIX}: ${detail}`)
   for (const id of after.voters) {
     if (before.voters.includes(id)) continue
@@ -281,9 +287,13 @@ export function checkSafety(
     )
   }
   const addsMember = membersOf(after).some((id) => !membersOf(before).includes(id))
-  const disconnectedLearner = before.learners.find((id) => after.learners.includes(id) && !progressOf(id).connected)
+  const disconnectedLearner = before.learners.find(
+    (id) => after.learners.includes(id) && !progressOf(id).connected,
+  )
   if (addsMember && disconnectedLearner !== undefined) {
-    return atRisk(`${disconnectedLearner} was added earlier and is not connected to the leader: repair or remove it first`)
+    return atRisk(
+      `${disconnectedLearner} was added earlier and is not connected to the leader: repair or remove it first`,
+    )
   }
   return undefined
 }

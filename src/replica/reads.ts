@@ -266,7 +266,8 @@ export class WaitingReads {
       const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)
       return this.#longReads.submit(machine.readRange(range, revision, pageBytes), request)
     }
-    if (revision !== 0) return this.#longReads.submit(machine.readAt(keys, revision, maxResponseBytes), request)
+    if (revision !== 0)
+      return this.#longReads.submit(machine.readAt(keys, revision, maxResponseBytes), request)
     const entries = currentEntries(machine, keys, maxResponseBytes)
     if (entries === undefined) request.fail(invalid(responseTooLarge(maxResponseBytes)))
     else request.succeed({ revision: machine.revision, entries })

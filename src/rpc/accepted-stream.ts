@@ -10,7 +10,12 @@ import {
   type IncomingStream,
   type StreamStatus,
 } from './message-stream.ts'
-import { MessageReader, type MessageReceiver, type MessageWriter, type OutgoingMessage } from './message-framing.ts'
+import {
+  MessageReader,
+  type MessageReceiver,
+  type MessageWriter,
+  type OutgoingMessage,
+} from './message-framing.ts'
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
@@ -189,7 +194,8 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     const listener = this.#listener
     this.#listener = undefined
     const finalStatus = this.#finalStatus
-    if (finalStatus === undefined || (code !== undefined && finalStatus === OK_STATUS)) listener?.closed(CONNECTION_LOST)
+    if (finalStatus === undefined || (code !== undefined && finalStatus === OK_STATUS))
+      listener?.closed(CONNECTION_LOST)
     else listener?.closed(finalStatus.code === status.OK ? undefined : finalStatus)
   }
 

@@ -89,6 +89,7 @@ export class Backlog {
       this.#progressAt = this.#node.clock.now()
     }
     const fellTo = (level: number): boolean => before > level && this.#bytes <= level
-    if (fellTo(LOW_WATER_BYTES) || fellTo(SMALL_BACKLOG_BYTES)) for (const stream of this.streams) stream.backlogDrained()
+    if (fellTo(LOW_WATER_BYTES) || fellTo(SMALL_BACKLOG_BYTES))
+      for (const stream of this.streams) stream.backlogDrained()
   }
 }

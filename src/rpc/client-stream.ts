@@ -26,7 +26,10 @@ function statusOfReset(code: number): StreamStatus {
     case ErrorCode.Cancel:
       return reset(status.CANCELLED, 'the peer canceled the call')
     case ErrorCode.EnhanceYourCalm:
-      return reset(status.RESOURCE_EXHAUSTED, 'the call uses too many resources, or too many responses are unread')
+      return reset(
+        status.RESOURCE_EXHAUSTED,
+        'the call uses too many resources, or too many responses are unread',
+      )
     case ErrorCode.InadequateSecurity:
       return reset(status.PERMISSION_DENIED, 'the connection is not secure enough for the call')
   }

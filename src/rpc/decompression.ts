@@ -54,7 +54,11 @@ export class Decompressor {
    * @param deliver receives each message
    * @param fail called if a message cannot be decompressed
    */
-  constructor(maxBytes: number, deliver: (message: Uint8Array) => void, fail: (failure: StreamStatus) => void) {
+  constructor(
+    maxBytes: number,
+    deliver: (message: Uint8Array) => void,
+    fail: (failure: StreamStatus) => void,
+  ) {
     this.#maxBytes = maxBytes
     this.#deliver = deliver
     this.#fail = fail

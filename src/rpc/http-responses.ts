@@ -11,18 +11,10 @@ import { status } from './status.ts'
 const HTTP_STATUSES: Readonly<Record<string, readonly [code: number, name: string, advice: string]>> = {
   401: [status.UNAUTHENTICATED, 'Unauthorized', 'a proxy requires authentication'],
   403: [status.PERMISSION_DENIED, 'Forbidden', 'a proxy rejected the call'],
-  404: [
-    status.UNIMPLEMENTED,
-    'Not Found',
-    'no route to a node: check the address and the proxy routes',
-  ],
+  404: [status.UNIMPLEMENTED, 'Not Found', 'no route to a node: check the address and the proxy routes'],
   407: [status.UNAUTHENTICATED, 'Proxy Authentication Required', 'a proxy requires authentication'],
   408: [status.UNAVAILABLE, 'Request Timeout', 'a proxy timed out too early'],
-  413: [
-    status.UNIMPLEMENTED,
-    'Content Too Large',
-    'a proxy limits the request size: raise its limit',
-  ],
+  413: [status.UNIMPLEMENTED, 'Content Too Large', 'a proxy limits the request size: raise its limit'],
   425: [status.UNAVAILABLE, 'Too Early', 'a proxy requested a retry'],
   429: [status.UNAVAILABLE, 'Too Many Requests', 'a proxy is rate limiting requests'],
   500: [status.UNAVAILABLE, 'Internal Server Error', 'a proxy failed: check its log'],
@@ -58,7 +50,9 @@ export function http1StatusOf(first: Uint8Array, hasTls: boolean): StreamStatus 
   if (http === undefined) return undefined
   const { code, details } = statusFor(http, undefined)
   if (code === status.UNAVAILABLE) return { code, details }
-  const advice = hasTls ? 'enable HTTP/2 on the server' : 'enable HTTP/2 on the server, or use https:// if the port uses TLS'
+  const advice = hasTls
+    ? 'enable HTTP/2 on the server'
+    : 'enable HTTP/2 on the server, or use https:// if the port uses TLS'
   return { code: status.UNIMPLEMENTED, details: `HTTP/1.1 (status ${http}) instead of gRPC: ${advice}` }
 }
 
@@ -71,7 +65,11 @@ function describeOtherStatus(http: string, location: string | undefined): readon
   if (http.startsWith('5') && !PERMANENT_5XX.has(http))
     return [status.UNAVAILABLE, '', 'a proxy failed: check its log']
   if (location !== undefined)
-    return [status.UNIMPLEMENTED, '', `redirected to ${printable(location)}, but gRPC clients do not follow redirects`]
+    return [
+      status.UNIMPLEMENTED,
+      '',
+      `redirected to ${printable(location)}, but gRPC clients do not follow redirects`,
+    ]
   return [status.UNIMPLEMENTED, '', 'the server does not speak gRPC']
 }
 

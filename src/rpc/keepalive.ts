@@ -61,7 +61,8 @@ export class Keepalive {
   #pingIfIdle(): void {
     const { clock, everyMs } = this.#options
     const remainingMs = Math.floor(this.#lastActivityAt + everyMs - clock.now())
-    if (remainingMs > 0 && this.#connection.bytesWritten > this.#written) this.#timer = this.#schedulePing(remainingMs)
+    if (remainingMs > 0 && this.#connection.bytesWritten > this.#written)
+      this.#timer = this.#schedulePing(remainingMs)
     else this.#ping()
   }
 

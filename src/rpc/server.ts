@@ -332,7 +332,8 @@ class ClientConnection implements AcceptedConnection {
       stream.reset(ErrorCode.EnhanceYourCalm)
       return undefined
     }
-    if (headers.isTruncated) return respondWithText(stream, headers, 431, 'The request headers are too large.')
+    if (headers.isTruncated)
+      return respondWithText(stream, headers, 431, 'The request headers are too large.')
     if (refusal !== undefined) {
       this.drain()
       return respondWithText(stream, headers, 403, refusal)

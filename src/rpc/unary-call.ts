@@ -4,7 +4,12 @@ import { grpcError } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import type { Caller } from './message-stream.ts'
-import { MessageReader, type MessageReceiver, type MessageWriter, type OutgoingMessage } from './message-framing.ts'
+import {
+  MessageReader,
+  type MessageReceiver,
+  type MessageWriter,
+  type OutgoingMessage,
+} from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
 import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus } from './trailers.ts'

@@ -35,7 +35,10 @@ export class NodeCertificates {
       return { credentials, acceptor: new TlsAcceptor(credentials, authMode) }
     }
     const { tlsCert, tlsKey, tlsCa, tlsCrl, peerTlsCert, peerTlsKey, peerTlsCa, peerTlsCrl } = config
-    const clients = await loadPort({ flags: '--tls', cert: tlsCert, key: tlsKey, ca: tlsCa, crl: tlsCrl }, clientAuth)
+    const clients = await loadPort(
+      { flags: '--tls', cert: tlsCert, key: tlsKey, ca: tlsCa, crl: tlsCrl },
+      clientAuth,
+    )
     try {
       const nodes = {
         cert: peerTlsCert,

@@ -30,7 +30,9 @@ export async function openHealthPort(
       server.once('error', reject).listen({ host, port }, () => {
         server.off('error', reject)
         // The process is out of file descriptors. Without a listener, the error would crash it.
-        server.on('error', (error) => logger.warn(`cannot accept a health check connection: ${error.message}`))
+        server.on('error', (error) =>
+          logger.warn(`cannot accept a health check connection: ${error.message}`),
+        )
         resolve((server.address() as AddressInfo).port)
       })
     })

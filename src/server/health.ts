@@ -58,10 +58,7 @@ export class NodeHealth {
         name: 'state',
         etcdName: 'serializable_read',
         passed: toReplay === 0 && notServing === undefined,
-        words:
-          toReplay === 0
-            ? (notServing ?? 'loaded')
-            : `${toReplay} log entries left to apply`,
+        words: toReplay === 0 ? (notServing ?? 'loaded') : `${toReplay} log entries left to apply`,
       },
     ]
   }

@@ -58,11 +58,12 @@ export class NodeMetrics {
     const delay = this.#eventLoop
     if (delay.count === 0) return undefined
     // A delay is measured from one timer to the next, so it includes the interval.
-    const seconds = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e9 - SAMPLE_INTERVAL_MS / 1000)
+    const seconds = (nanoseconds: number): number =>
+      Math.max(0, nanoseconds / 1e9 - SAMPLE_INTERVAL_MS / 1000)
     const result = {
       median: seconds(delay.percentile(50)),
       p99: seconds(delay.percentile(99)),
-      longest: seconds(delay.max),
+      max: seconds(delay.max),
     }
     delay.reset()
     return result

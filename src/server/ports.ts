@@ -169,7 +169,8 @@ export function rulesForClients(configured: number, openFiles: number, peers: nu
   const free = Math.max(Math.floor(openFiles * (1 - TABLE_FILES_SHARE)) - reserved, 2)
   const max = Math.floor(Math.min(configured, free * 0.9))
   const refusal =
-    `this node has reached its limit of ${max} client connections (--max-connections, or fewer if the open file ` + 'limit is low): close unused connections, or use another node'
+    `this node has reached its limit of ${max} client connections (--max-connections, or fewer if the open file ` +
+    'limit is low): close unused connections, or use another node'
   return { max, spare: Math.floor(Math.min(free - max, MAX_SPARE)), refusal }
 }
 

@@ -37,7 +37,10 @@ interface ReflectionResponse {
 
 const responseCodec = message<ReflectionResponse>({
   question: [2, optional(bytes)],
-  files: [4, optional(message<NonNullable<ReflectionResponse['files']>>({ files: [1, list(bytes, 'files')] }))],
+  files: [
+    4,
+    optional(message<NonNullable<ReflectionResponse['files']>>({ files: [1, list(bytes, 'files')] })),
+  ],
   extensions: [5, optional(message<NonNullable<ReflectionResponse['extensions']>>({ of: [1, string] }))],
   services: [
     6,
@@ -47,7 +50,10 @@ const responseCodec = message<ReflectionResponse>({
       }),
     ),
   ],
-  error: [7, optional(message<NonNullable<ReflectionResponse['error']>>({ code: [1, uint], message: [2, string] }))],
+  error: [
+    7,
+    optional(message<NonNullable<ReflectionResponse['error']>>({ code: [1, uint], message: [2, string] })),
+  ],
 })
 
 /** Accepts services written for grpc-js. */
@@ -67,7 +73,9 @@ export function addReflection(server: Server): void {
       transform(request: ReceivedRequest, _encoding, done) {
         files ??= FileDescriptors.load()
         files
-          .then((descriptors) => responseCodec.encode({ question: request.bytes, ...responseTo(request, descriptors) }))
+          .then((descriptors) =>
+            responseCodec.encode({ question: request.bytes, ...responseTo(request, descriptors) }),
+          )
           .then((bytes) => done(null, bytes), done)
       },
     })
@@ -98,7 +106,8 @@ function responseTo(request: ReceivedRequest, descriptors: FileDescriptors): Ref
   const notFound = (what: string): ReflectionResponse => ({
     error: { code: status.NOT_FOUND, message: `There is no ${what}` },
   })
-  if (services !== undefined) return { services: { services: descriptors.services.map((name) => ({ name })) } }
+  if (services !== undefined)
+    return { services: { services: descriptors.services.map((name) => ({ name })) } }
   if (file !== undefined) {
     const files = descriptors.file(file)
     return files === undefined ? notFound(`file ${file}`) : { files: { files } }

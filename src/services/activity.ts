@@ -7,7 +7,13 @@ const SAMPLE_MS = 1000
 /** Latencies are computed over this many samples, because only some requests are timed. */
 const LATENCY_SAMPLES = 10
 
-const READ_METHODS: ReadonlySet<MethodName> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
+const READ_METHODS: ReadonlySet<MethodName> = new Set([
+  'Get',
+  'GetMany',
+  'Range',
+  'LeaseTimeToLive',
+  'Rights',
+])
 
 /** A node's counters at one point in time. */
 interface Totals {

@@ -1,5 +1,13 @@
 import { createHash } from 'node:crypto'
-import { ADMIN_ONLY, EXPIRED_TOKEN, type AccessControl, ROOT, THROTTLED_LOGIN, INVALID_LOGIN, INVALID_TOKEN } from '../kv/access-control.ts'
+import {
+  ADMIN_ONLY,
+  EXPIRED_TOKEN,
+  type AccessControl,
+  ROOT,
+  THROTTLED_LOGIN,
+  INVALID_LOGIN,
+  INVALID_TOKEN,
+} from '../kv/access-control.ts'
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
@@ -162,7 +170,9 @@ export class Callers {
 
   /** Hashes a new password, under the same limit as logins. Resolves to undefined if too many are waiting. */
   async hash(password: string): Promise<Uint8Array | undefined> {
-    return this.#waiters.length < this.#maxChecks ? this.#withHashSlot(() => hashPassword(password)) : undefined
+    return this.#waiters.length < this.#maxChecks
+      ? this.#withHashSlot(() => hashPassword(password))
+      : undefined
   }
 
   async #withHashSlot<Result>(computeHash: () => Promise<Result>): Promise<Result> {

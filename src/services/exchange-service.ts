@@ -250,7 +250,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
   left(bytes: number): void {
     this.#relay?.clientDrained()
     this.#flushedBytes += bytes
-    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#flushedBytes) this.#sending.shift()!.sent()
+    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#flushedBytes)
+      this.#sending.shift()!.sent()
   }
 
   ended(): void {
@@ -453,7 +454,12 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
       }
       this.#hasWritten = false
     }
-    if (this.#isHalfClosed && this.#pendingCount === 0 && this.#pausedFrames === undefined && this.#stage !== 'closed')
+    if (
+      this.#isHalfClosed &&
+      this.#pendingCount === 0 &&
+      this.#pausedFrames === undefined &&
+      this.#stage !== 'closed'
+    )
       this.#client.end()
   }
 

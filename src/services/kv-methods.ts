@@ -18,7 +18,12 @@ type Read = Omit<Method<ReadRequest, ReadResponse>, 'path'>
 type Response = Codec<Partial<CommandResult>, CommandResult>
 
 /** Defaults for the result fields that a response may omit. */
-const RESULT_DEFAULTS: CommandResult = Object.freeze({ revision: 0, succeeded: true, current: undefined, session: 0 })
+const RESULT_DEFAULTS: CommandResult = Object.freeze({
+  revision: 0,
+  succeeded: true,
+  current: undefined,
+  session: 0,
+})
 
 function resultOf({ encode, decode }: Response): Codec<CommandResult> {
   return { encode, decode: (bytes) => ({ ...RESULT_DEFAULTS, ...decode(bytes) }) }
@@ -123,7 +128,10 @@ export const KV_METHODS = withPaths({
       if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
         return store.write(body, request, bytes)
       request.fail(
-        refusal('PERMISSION_DENIED', 'cannot change your password with a token: log in with your current password'),
+        refusal(
+          'PERMISSION_DENIED',
+          'cannot change your password with a token: log in with your current password',
+        ),
       )
     },
   } satisfies Write,
@@ -148,23 +156,29 @@ function withPaths<Methods extends Partial<Record<keyof typeof kvMethods, object
   return Object.freeze(Object.fromEntries(named)) as ReturnType<typeof withPaths<Methods>>
 }
 
-const METHOD_BY_OPERATION: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> = Object.freeze({
-  put: KV_METHODS.Put,
-  putMany: KV_METHODS.PutMany,
-  delete: KV_METHODS.Delete,
-  cas: KV_METHODS.CompareAndSwap,
-  compact: KV_METHODS.Compact,
-  transaction: KV_METHODS.Transaction,
-  grantLease: KV_METHODS.GrantLease,
-  revokeLease: KV_METHODS.RevokeLease,
-  rights: KV_METHODS.ChangeRights,
-})
+const METHOD_BY_OPERATION: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> =
+  Object.freeze({
+    put: KV_METHODS.Put,
+    putMany: KV_METHODS.PutMany,
+    delete: KV_METHODS.Delete,
+    cas: KV_METHODS.CompareAndSwap,
+    compact: KV_METHODS.Compact,
+    transaction: KV_METHODS.Transaction,
+    grantLease: KV_METHODS.GrantLease,
+    revokeLease: KV_METHODS.RevokeLease,
+    rights: KV_METHODS.ChangeRights,
+  })
 
 export function methodOfWrite({ type }: Operation): Method<Command, CommandResult> {
   return METHOD_BY_OPERATION[type]
 }
 
-export function methodOfRead({ keys, range, leases, rights }: ReadRequest): Method<ReadRequest, ReadResponse> {
+export function methodOfRead({
+  keys,
+  range,
+  leases,
+  rights,
+}: ReadRequest): Method<ReadRequest, ReadResponse> {
   if (rights) return KV_METHODS.Rights
   if (leases !== undefined) return leases.renew ? KV_METHODS.KeepLeaseAlive : KV_METHODS.LeaseTimeToLive
   return range !== undefined ? KV_METHODS.Range : keys.length === 1 ? KV_METHODS.Get : KV_METHODS.GetMany

@@ -24,8 +24,7 @@ export function localLogLevel(
     kind: 'other',
     execute(request) {
       const { level, node } = request.body
-      if (node !== '' && node !== id)
-        return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
+      if (node !== '' && node !== id) return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
       void callers.refusalOf(request.caller).then((denied) => {
         if (denied !== undefined) return request.fail(denied)
         const previous = logger.level

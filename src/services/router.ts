@@ -115,7 +115,8 @@ export class Router implements Completion {
     const leaderChanged = forwardedTo !== undefined && notExecuted && (leader?.term ?? 0) > forwardedTo.term
     if (leaderChanged && request.attempts === 1) return this.#attempt(request)
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
-    if (this.#shouldWaitForLeader(request, error)) this.#deps.clock.after(RETRY_DELAY_MS, () => this.#attempt(request))
+    if (this.#shouldWaitForLeader(request, error))
+      this.#deps.clock.after(RETRY_DELAY_MS, () => this.#attempt(request))
     else this.#finish(request, error)
   }
 

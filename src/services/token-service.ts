@@ -4,7 +4,11 @@ import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import { WireError } from '../wire/protobuf.ts'
 import { tokenFor } from '../wire/token.ts'
-import { issueTokenRequest, issueTokenResponse, type IssueTokenResponse } from '../wire/unary/access-control.ts'
+import {
+  issueTokenRequest,
+  issueTokenResponse,
+  type IssueTokenResponse,
+} from '../wire/unary/access-control.ts'
 import type { Callers } from './callers.ts'
 
 /** The current users, and the reason, if any, why this node's copy cannot be trusted. */
@@ -53,7 +57,9 @@ async function issue(
   const stored = name === undefined ? undefined : rights.user(name)?.password
   if (name === undefined || stored === undefined) return unauthenticated(name)
   if (stored.length === 0)
-    return invalid(`cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`)
+    return invalid(
+      `cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`,
+    )
   const requestedExpiryMs = Math.ceil(Date.now() / 1000 + seconds) * 1000
   const expiresAtMs = Math.min(requestedExpiryMs, callers.expiryOf(call))
   return { token: tokenFor(name, stored, expiresAtMs), expiresAtMs }

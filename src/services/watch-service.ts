@@ -128,7 +128,10 @@ class WatchStream implements IncomingListener, WatchSink {
 }
 
 /** Returns the error if a client that expects the given cluster cannot watch this one; otherwise undefined. */
-function clusterMismatch(expectedId: Uint8Array, { clusterId, ancestors }: ClusterIds): ErrorDetail | undefined {
+function clusterMismatch(
+  expectedId: Uint8Array,
+  { clusterId, ancestors }: ClusterIds,
+): ErrorDetail | undefined {
   const isExpected = (id: Uint8Array): boolean => Buffer.compare(id, expectedId) === 0
   if (expectedId.length === 0 || isExpected(clusterId)) return undefined
   return ancestors.some(isExpected)

@@ -39,7 +39,9 @@ export class AddressFile implements AddressStore {
     if (address === this.#address) return this.#pendingWrite
     this.#address = address
     // Writes are serialized because they share a temporary file.
-    const written = this.#pendingWrite.then(() => this.#disk.replaceFile(ADDRESS_FILE, encodeChecked(address)))
+    const written = this.#pendingWrite.then(() =>
+      this.#disk.replaceFile(ADDRESS_FILE, encodeChecked(address)),
+    )
     this.#pendingWrite = written.catch(() => undefined)
     return written
   }

@@ -199,11 +199,13 @@ async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
 export function checkAnchor(state: LogPosition, recovered: RecoveredLog, path: string): void {
   const { anchor, boundary, last } = recovered
   const summary = `The state in ${path} includes everything up to entry ${state.index}`
-  if (state.index < boundary.index) throw damaged(`${summary}, but the log starts after entry ${boundary.index}`)
+  if (state.index < boundary.index)
+    throw damaged(`${summary}, but the log starts after entry ${boundary.index}`)
   if (anchor === undefined) throw damaged(`${summary}, but the log ends at entry ${last.index}`)
   if (anchor.index !== state.index || anchor.term !== state.term || anchor.checksum !== state.checksum) {
     throw damaged(
-      `${summary} of term ${state.term} (checksum ${hex(state.checksum)}), but log entry ${anchor.index} ` + `has term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
+      `${summary} of term ${state.term} (checksum ${hex(state.checksum)}), but log entry ${anchor.index} ` +
+        `has term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
     )
   }
 }

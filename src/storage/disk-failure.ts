@@ -42,7 +42,8 @@ export function openFailure(error: unknown, location: string): StopError {
   const failure = failureOf(error)
   if (failure.code === 'LEVEL_LOCKED') {
     return new WrongDirectoryError(
-      `${location}: another process is using this directory. ` + 'Stop that node first, or give this one its own directory.',
+      `${location}: another process is using this directory. ` +
+        'Stop that node first, or give this one its own directory.',
       { cause: error },
     )
   }
@@ -54,7 +55,9 @@ export function openFailure(error: unknown, location: string): StopError {
 /** Creates a DamagedDataError that describes the damage and what to do about it. */
 export function damaged(description: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
-    `${description}. The node will not serve damaged data. ` + 'Run `balsa recover --data DIR` for a diagnosis and repair options; ' + 'keep the directory for inspection until then.',
+    `${description}. The node will not serve damaged data. ` +
+      'Run `balsa recover --data DIR` for a diagnosis and repair options; ' +
+      'keep the directory for inspection until then.',
     { cause },
   )
 }

@@ -214,7 +214,8 @@ function decodeIdentity(
   const isFormer = isObject(value) && value['former'] !== undefined
   if (isFormer && !former) {
     throw new WrongDirectoryError(
-      `${disk.path} was being turned into a new cluster, but that was interrupted. ` + 'Run `balsa recover --data DIR --force-new-cluster --yes` to finish it.',
+      `${disk.path} was being turned into a new cluster, but that was interrupted. ` +
+        'Run `balsa recover --data DIR --force-new-cluster --yes` to finish it.',
     )
   }
   const identity = parseIdentity(isFormer ? value['former'] : value)
@@ -235,14 +236,17 @@ function formatMismatchMessage(path: string, found: number): string {
 function assertExpected(path: string, found: Identity, expected: ExpectedIdentity): void {
   if (found.nodeId !== expected.nodeId) {
     throw new WrongDirectoryError(
-      `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` + 'Start it with its original id, or give this node its own directory.',
+      `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` +
+        'Start it with its original id, or give this node its own directory.',
     )
   }
   // The configured founders do not matter to a node that joined later.
   if (found.joined !== undefined || found.alone) return
   if (!Buffer.from(found.clusterId).equals(clusterIdOf(expected.clusterName, expected.members))) {
     throw new WrongDirectoryError(
-      `${path} belongs to cluster "${found.clusterName}" of ${found.members.join(', ')}, ` + `not to "${expected.clusterName}" of ${sorted(expected.members).join(', ')}. ` + 'Start it with its original name and members, or give this node its own directory.',
+      `${path} belongs to cluster "${found.clusterName}" of ${found.members.join(', ')}, ` +
+        `not to "${expected.clusterName}" of ${sorted(expected.members).join(', ')}. ` +
+        'Start it with its original name and members, or give this node its own directory.',
     )
   }
 }

@@ -28,7 +28,8 @@ export async function readVerdict(disk: Disk): Promise<OlderCopyError | undefine
   const value = decodeChecked(bytes)
   if (typeof value !== 'object' || value === null) {
     return new OlderCopyError(
-      `${disk.path} must no longer be used, according to a peer. ` + `(The ${VERDICT_FILE} file, which has the details, is corrupt.)`,
+      `${disk.path} must no longer be used, according to a peer. ` +
+        `(The ${VERDICT_FILE} file, which has the details, is corrupt.)`,
     )
   }
   if (!('finding' in value) || typeof value.finding !== 'string') return undefined

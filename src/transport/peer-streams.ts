@@ -365,7 +365,9 @@ export class PeerStream implements IncomingListener {
     if (this.#expected.role === 'acceptor') this.#onBroken(streamStatus?.details ?? 'the stream ended')
     else {
       const name = `${this.#expected.id} at ${this.#expected.address}`
-      this.#onBroken(streamStatus === undefined ? `${name} closed the stream` : `${name}: ${describe(streamStatus)}`)
+      this.#onBroken(
+        streamStatus === undefined ? `${name} closed the stream` : `${name}: ${describe(streamStatus)}`,
+      )
     }
   }
 
@@ -441,7 +443,9 @@ export class PeerStream implements IncomingListener {
     if (messages.length === 0 && logBatch === 0) return
     for (const message of messages) {
       if (message.from !== this.#id || message.to !== this.#self.id) {
-        this.fail(`${this.#name()} sent ${this.#self.id} a message addressed from ${message.from} to ${message.to}`)
+        this.fail(
+          `${this.#name()} sent ${this.#self.id} a message addressed from ${message.from} to ${message.to}`,
+        )
         return
       }
     }

@@ -414,7 +414,8 @@ class SnapshotAcceptor implements IncomingListener {
       (decision) => {
         if (this.#stage !== 'answering') return
         if (decision.type === 'have') this.#sendFinal({ chunks: 0, done: true, failure: '' })
-        else if (decision.type === 'refuse') this.#sendFinal({ chunks: 0, done: false, failure: decision.reason })
+        else if (decision.type === 'refuse')
+          this.#sendFinal({ chunks: 0, done: false, failure: decision.reason })
         else {
           this.#stage = 'taking'
           this.#sink = decision.sink

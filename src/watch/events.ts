@@ -27,7 +27,7 @@ export interface MessageBuilder<Message> {
 /** Encoded WatchResponse messages. */
 export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
   name: 'balsa',
-  begin() {
+  createBuilder() {
     const writer = new Writer(0)
     return {
       add(event: WatchEvent) {

@@ -221,7 +221,8 @@ function* encode(
   for (let at = selection; at.event !== undefined; at = at.before!) events.push(at.event)
   const batch = new EventBatch(format)
   for (const event of events.reverse()) {
-    const includesPrevious = previous && !(format.omitsCompactedPrevious === true && event.entry.modRevision === first)
+    const includesPrevious =
+      previous && !(format.omitsCompactedPrevious === true && event.entry.modRevision === first)
     batch.add(includesPrevious || event.previous === undefined ? event : { ...event, previous: undefined })
     yield
   }

@@ -131,7 +131,11 @@ export class Watches {
    */
   open(request: WatchRequest, sink: WatchSink): OpenWatch
   open<Message>(request: WatchRequest, sink: WatchSink<Message>, format: EventFormat<Message>): OpenWatch
-  open(request: WatchRequest, sink: WatchSink<unknown>, format: EventFormat<unknown> = WATCH_RESPONSE_FORMAT): OpenWatch {
+  open(
+    request: WatchRequest,
+    sink: WatchSink<unknown>,
+    format: EventFormat<unknown> = WATCH_RESPONSE_FORMAT,
+  ): OpenWatch {
     const { machine } = this.#deps.state
     const next = request.revision === 0 ? machine.revision + 1 : request.revision
     const watcher: Watcher = {
@@ -286,7 +290,8 @@ export class Watches {
       this.#live.seek(this.#deps.state.machine)
     }
     this.#transfer(watcher, this.#live)
-    if (watcher.told < head.next - 1) this.#deliver(watcher, [progressMessage(watcher.format)], head, head.next - 1)
+    if (watcher.told < head.next - 1)
+      this.#deliver(watcher, [progressMessage(watcher.format)], head, head.next - 1)
   }
 
   *#deliverLive(): Steps {
@@ -314,7 +319,8 @@ export class Watches {
 
   #wakePasses(): void {
     const first = this.#passes[0]
-    if (first !== undefined && comparePositions(first.position, this.#head) <= 0) this.#tasks.catchUp.schedule()
+    if (first !== undefined && comparePositions(first.position, this.#head) <= 0)
+      this.#tasks.catchUp.schedule()
   }
 
   *#catchUp(): Steps {

@@ -58,7 +58,8 @@ function toMembers(configuration: Configuration): Members {
 }
 
 function fromMembers({ members, autoLeave }: Members): Configuration {
-  const idsOf = (predicate: (member: Member) => boolean): NodeId[] => members.filter(predicate).map(({ id }) => id)
+  const idsOf = (predicate: (member: Member) => boolean): NodeId[] =>
+    members.filter(predicate).map(({ id }) => id)
   return {
     voters: idsOf(({ voter }) => voter),
     outgoing: idsOf(({ outgoing }) => outgoing),

@@ -228,7 +228,8 @@ function assertFollows(previous: LogEntry | undefined, index: number, term: numb
 function assertKnownKind(index: number, kind: number): asserts kind is EntryKind {
   if (kind > EntryKind.Mirroring) {
     throw new UnknownKindError(
-      `entry ${index} has unknown kind ${kind}: ` + 'it was written by a newer version of Balsa, which is needed to read it',
+      `entry ${index} has unknown kind ${kind}: ` +
+        'it was written by a newer version of Balsa, which is needed to read it',
     )
   }
 }

@@ -145,7 +145,12 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
     const text = message === '' ? summary : `${summary}: ${message}`
     return { code: 'UNAVAILABLE', message: text, notExecuted, leader }
   }
-  const reason = sentReason === undefined ? reasonFromMessage(code, message) : isReason(sentReason) ? sentReason : undefined
+  const reason =
+    sentReason === undefined
+      ? reasonFromMessage(code, message)
+      : isReason(sentReason)
+        ? sentReason
+        : undefined
   return {
     code,
     message,

@@ -155,7 +155,8 @@ export class Writer {
 
   fixed32(field: number, value: number): void {
     this.varint((field << 3) | WireType.Fixed32)
-    if (!(value >= 0 && value <= 0xffff_ffff)) throw new WireError(`${value} is not an unsigned 32-bit integer`)
+    if (!(value >= 0 && value <= 0xffff_ffff))
+      throw new WireError(`${value} is not an unsigned 32-bit integer`)
     this.reserve(4)
     this.#position = this.#buffer.writeUInt32LE(value, this.#position)
   }

@@ -33,7 +33,12 @@ export interface TokenUser {
  * @param isRenewable the token stays valid as long as its lease exists. Nodes below the feature level `EtcdRules`
  *   refuse such tokens.
  */
-export function tokenFor(name: string, passwordHash: Uint8Array, expiresAtMs: number, isRenewable = false): string {
+export function tokenFor(
+  name: string,
+  passwordHash: Uint8Array,
+  expiresAtMs: number,
+  isRenewable = false,
+): string {
   // A key derived from an empty hash would not be secret.
   if (passwordHash.length === 0) throw new RangeError('cannot issue a token for a user without a password')
   const expiry = `${Math.floor(expiresAtMs / 1000)}${isRenewable ? '+' : ''}`
@@ -82,7 +87,10 @@ export function verifyToken(
   if (passwordHash === undefined || passwordHash.length === 0) return 'wrong'
   const expiresAtMs = Number(seconds) * 1000
   // Compare the whole token, which has only one valid encoding.
-  const [actual, expected] = [Buffer.from(token), Buffer.from(tokenFor(name, passwordHash, expiresAtMs, plus === '+'))]
+  const [actual, expected] = [
+    Buffer.from(token),
+    Buffer.from(tokenFor(name, passwordHash, expiresAtMs, plus === '+')),
+  ]
   if (actual.length !== expected.length || !timingSafeEqual(actual, expected)) return 'wrong'
   const lease = plus === '+' ? leaseOf(token, passwordHash) : undefined
   const isValid = nowMs < expiresAtMs || (lease !== undefined && hasLease(lease))

@@ -16,7 +16,11 @@ import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
 import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
 
-export { MAX_NESTING_DEPTH as MOST_LEVELS, NESTED_TOO_DEEPLY as TOO_MANY_LEVELS, transaction } from './operations.ts'
+export {
+  MAX_NESTING_DEPTH as MOST_LEVELS,
+  NESTED_TOO_DEEPLY as TOO_MANY_LEVELS,
+  transaction,
+} from './operations.ts'
 
 /** The result of an executed step. */
 export type StepResult<Range = ReadResult> =
@@ -137,7 +141,9 @@ function isTrivial(steps: readonly Step[]): boolean {
 class InvalidTransactionError extends Error {}
 
 function changedTwice(key: string): InvalidTransactionError {
-  return new InvalidTransactionError(`the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`)
+  return new InvalidTransactionError(
+    `the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`,
+  )
 }
 
 /** Only one of `then` and `otherwise` runs, so a key needs to be unique only within each branch. */

@@ -33,8 +33,8 @@ function journalWith(parts: Partial<JournalDeps> = {}) {
   return { journal, stamp, put }
 }
 
-describe("the archive journal", () => {
-  it("uses its own clock when live, and the next timestamp when behind", () => {
+describe('the archive journal', () => {
+  it('uses its own clock when live, and the next timestamp when behind', () => {
     const { journal, put, stamp } = journalWith()
     stamp(50_000)
     for (const atMs of [50_100, 55_000, 900_000]) put(atMs)
@@ -45,7 +45,7 @@ describe("the archive journal", () => {
     )
   })
 
-  it("does not guess the time of a replayed entry whose leader died before writing a timestamp", () => {
+  it('does not guess the time of a replayed entry whose leader died before writing a timestamp', () => {
     const { journal, put, stamp } = journalWith({ replayEnd: 2 })
     stamp(50_000)
     put(55_000)
@@ -53,7 +53,7 @@ describe("the archive journal", () => {
     assert.equal(journal.noteOf(1)!.timeMs, undefined)
   })
 
-  it("frees space by rounding times up within their second, then by dropping them", () => {
+  it('frees space by rounding times up within their second, then by dropping them', () => {
     const { journal, put } = journalWith({ isLeaderIn: () => true, maxBytes: 2400 })
     for (let i = 1; i <= 100; i++) put(100 * i)
     assert.deepEqual([journal.noteOf(1)!.timeMs, journal.lostUpTo], [1000, -1])
@@ -63,7 +63,7 @@ describe("the archive journal", () => {
     assert.notEqual(journal.noteOf(journal.lostUpTo + 1), undefined)
   })
 
-  it("continues after a page torn by a crash", async () => {
+  it('continues after a page torn by a crash', async () => {
     const folder = temporaryFolder()
     const file = new JournalFile(folder, assert.ifError)
     const pages = [1, 2].map((index) => ({ index, lostUpTo: -1, notes: [] }))

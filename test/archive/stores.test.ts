@@ -31,11 +31,11 @@ function refused(attempt: Promise<unknown>, code: string, message: RegExp): Prom
   })
 }
 
-describe("a directory as an object store", () => {
+describe('a directory as an object store', () => {
   for (const [name, check] of Object.entries(STORE_CONTRACT))
     it(name, async () => check(await openStore(join(temporaryFolder(), 'new'))))
 
-  it("does not exhaust the thread pool while it hangs, however often it is opened", async () => {
+  it('does not exhaust the thread pool while it hangs, however often it is opened', async () => {
     const folder = temporaryFolder()
     // Opening a pipe without a writer blocks a thread, like a hung network share.
     execFileSync('mkfifo', [join(folder, 'pipe')])
@@ -58,7 +58,7 @@ describe("a directory as an object store", () => {
     await stuck.return?.()
   })
 
-  it("is private, and removes old leftovers from a crash", async () => {
+  it('is private, and removes old leftovers from a crash', async () => {
     const store = await openStore(temporaryFolder())
     await store.put('a/b', [])
     assert.deepEqual(
@@ -91,7 +91,7 @@ describe('S3 as an object store', () => {
     return openStore(location, { env, clock, ...options })
   }
 
-  it("retries after a busy server and a broken response", async (t) => {
+  it('retries after a busy server and a broken response', async (t) => {
     const tokens: unknown[] = []
     const store = await storeAt(t, (request, response) => {
       tokens.push(request.headers['x-amz-security-token'])
@@ -103,8 +103,12 @@ describe('S3 as an object store', () => {
     assert.deepEqual(tokens, Array(3).fill(KEYS.AWS_SESSION_TOKEN))
   })
 
-  it("gives up on an unresponsive server, and when aborted", async (t) => {
-    await refused((await storeAt(t, () => {}, { idleTimeoutMs: 5 })).list(''), 'UNAVAILABLE', /no activity for 5 ms/)
+  it('gives up on an unresponsive server, and when aborted', async (t) => {
+    await refused(
+      (await storeAt(t, () => {}, { idleTimeoutMs: 5 })).list(''),
+      'UNAVAILABLE',
+      /no activity for 5 ms/,
+    )
     const stop = new AbortController()
     await refused(
       (await storeAt(t, () => stop.abort(), { signal: stop.signal })).list(''),
@@ -125,7 +129,7 @@ describe('S3 as an object store', () => {
     assert.equal(last, 'DELETE /bucket/path/a?uploadId=07')
   })
 
-  it("explains how to fix a refused request", async (t) => {
+  it('explains how to fix a refused request', async (t) => {
     for (const [status, body, code, advice] of [
       [404, '<Error><Code>NoSuchBucket</Code></Error>', 'INVALID_ARGUMENT', /Create the bucket/],
       [
@@ -206,14 +210,14 @@ describe('S3 as an object store', () => {
       })
     }
 
-    it("rejects a listing whose tokens change without making progress", async (t) => {
+    it('rejects a listing whose tokens change without making progress', async (t) => {
       let count = 0
       const store = await storeAt(t, (_, response) => response.end(page(true, token(`${count++}`), first)))
       await refused(store.list(''), 'INVALID_ARGUMENT', /does not advance/)
     })
   })
 
-  it("rejects invalid locations and settings before sending anything", async () => {
+  it('rejects invalid locations and settings before sending anything', async () => {
     for (const location of [
       '',
       'gs://b',
@@ -233,7 +237,7 @@ describe('S3 as an object store', () => {
     )
   })
 
-  it("reads settings from a profile, unless environment variables override them", async () => {
+  it('reads settings from a profile, unless environment variables override them', async () => {
     const folder = temporaryFolder()
     const env = {
       AWS_PROFILE: 'a.b',

@@ -89,8 +89,8 @@ async function assertReads(
   assert.deepEqual(read, expected.map(brief))
 }
 
-describe("archive objects", () => {
-  it("keep the newest permissions last, even if a crash lost their timestamp", async () => {
+describe('archive objects', () => {
+  it('keep the newest permissions last, even if a crash lost their timestamp', async () => {
     const archive = archiveIn()
     const granted = { ...EMPTY_RECORD, revision: 1, timeMs: timeOf(1), rights: Buffer.from('granted') }
     const revoked = { ...EMPTY_RECORD, revision: 1, rights: Buffer.from('revoked') }
@@ -99,7 +99,7 @@ describe("archive objects", () => {
     await assertReads(archive, 1, 1, [granted, revoked])
   })
 
-  it("may overlap, without losing data that only one writer had", async () => {
+  it('may overlap, without losing data that only one writer had', async () => {
     const archive = archiveIn()
     const ended = (revision: number): RevisionRecord => ({ ...EMPTY_RECORD, revision, endedLeases: [7n] })
     await write(
@@ -133,7 +133,7 @@ describe("archive objects", () => {
     await assert.rejects(assertReads(archive, 3, 12), /is missing the changes after revision 7/)
   })
 
-  it("can be merged while being read", async () => {
+  it('can be merged while being read', async () => {
     for (let moment = 1; moment <= 5; moment++) {
       const objects = new Map<string, Buffer>()
       const writer = archiveIn(objects)
@@ -148,7 +148,7 @@ describe("archive objects", () => {
     }
   })
 
-  it("are deleted when old, but only if there is an intact base", async () => {
+  it('are deleted when old, but only if there is an intact base', async () => {
     const objects = new Map<string, Buffer>([['notes.txt', Buffer.from('mine')]])
     const archive = archiveIn(objects)
     for (const revision of [0, 3]) await writeBase(archive, revision)
@@ -183,7 +183,7 @@ describe("archive objects", () => {
     await assertReads(archive, 5, 5, [2, 3, 4].map(event))
   })
 
-  it("get a new base after a day with changes, or once the changes are larger than the last base", () => {
+  it('get a new base after a day with changes, or once the changes are larger than the last base', () => {
     const bases = [{ name: '', bytes: 1e8, revision: 1, timeMs: 0 }]
     const isDue = (hours: number, ...sizes: number[]): boolean => {
       const segments = sizes.map((bytes) => ({ name: '', bytes, first: 2, last: 2, timeMs: 1 }))
@@ -195,7 +195,7 @@ describe("archive objects", () => {
     )
   })
 
-  it("keep every recent restore point, however two writers interleave and crash", async () => {
+  it('keep every recent restore point, however two writers interleave and crash', async () => {
     const move = fc.record({
       writer: fc.nat(1),
       job: fc.constantFrom('write', 'write', 'write', 'base', 'merge', 'prune'),

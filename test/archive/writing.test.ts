@@ -80,7 +80,7 @@ async function archived(client: BalsaClient, from: number, to: number): Promise<
 const keysIn = (records: readonly RevisionRecord[]): string[] =>
   records.flatMap(({ changes }) => changes.map(({ key }) => Buffer.from(key).toString()))
 
-describe("archiving on a single node", () => {
+describe('archiving on a single node', () => {
   const data = temporaryFolder()
   const target = new Target()
   let node: LiveNode
@@ -100,16 +100,19 @@ describe("archiving on a single node", () => {
   before(() => start())
   after(stop)
 
-  it("does not start with an unusable target", async () => {
+  it('does not start with an unusable target', async () => {
     target.become('away')
-    assert.match(await run('archive', 'start', target.path), /^2 .*nothing was changed.*Part of the path is a file/)
+    assert.match(
+      await run('archive', 'start', target.path),
+      /^2 .*nothing was changed.*Part of the path is a file/,
+    )
     assert.match(await run('archive', 'start', join(data, 'copy')), /^2 .*inside the data directory/)
     assert.match(await run('archive', 'start', ''), /^2 .*the target must not be empty/)
     assert.match(await run('archive', 'status'), /^3 Archiving is off/)
     target.become('first')
   })
 
-  it("starts with a base, and keeps its directory when a setting changes", async () => {
+  it('starts with a base, and keeps its directory when a setting changes', async () => {
     await put('before')
     assert.match(await run('archive', 'start', target.path, '--archive-lag', '100ms'), /^0 .*100ms.*30d/)
     await caughtUp(client)
@@ -123,7 +126,7 @@ describe("archiving on a single node", () => {
     assert.match(await run('archive', 'status'), /^0 .*is up to date/)
   })
 
-  it("reports an unavailable target, and loses nothing across a restart during the outage", async () => {
+  it('reports an unavailable target, and loses nothing across a restart during the outage', async () => {
     target.become('away')
     const first = await put('a')
     await client.put('leased', 'v', { ttlMs: 600_000 })
@@ -155,11 +158,11 @@ describe("archiving on a single node", () => {
     )
   })
 
-  it("prevents the cluster from becoming a standby, whose changes would not match its base", async () => {
+  it('prevents the cluster from becoming a standby, whose changes would not match its base', async () => {
     assert.match(await run('follow', node.clientAddress), /^2 .*must start following before it archives/)
   })
 
-  it("archives changes before a client compacts them, and refuses compaction while the target is unavailable", async () => {
+  it('archives changes before a client compacts them, and refuses compaction while the target is unavailable', async () => {
     await run('archive', 'start', target.path, '--archive-lag', '1h')
     await caughtUp(client)
     const first = await put('brief')
@@ -183,7 +186,7 @@ describe("archiving on a single node", () => {
     assert.deepEqual(keysIn(await archived(client, first + 1, revision)), ['waiting', 'waiting'])
   })
 
-  it("reports a hung target, even though no call fails", async () => {
+  it('reports a hung target, even though no call fails', async () => {
     await run('log-level', 'error')
     let release = (): void => {}
     const hanging = runQueued(target.path, () => new Promise<void>((resolve) => (release = resolve)))
@@ -198,7 +201,7 @@ describe("archiving on a single node", () => {
     await caughtUp(client)
   })
 
-  it("reports the revisions compacted for lack of space, and resumes from a new base", async () => {
+  it('reports the revisions compacted for lack of space, and resumes from a new base', async () => {
     await stop()
     target.become('away')
     await start({ maxHistoryBytes: '1MiB', autoCompaction: 'off' })
@@ -213,7 +216,7 @@ describe("archiving on a single node", () => {
     assert.match(await run('archive', 'status'), new RegExp(`Revisions ${lost} to ${kept - 1} are missing`))
   })
 
-  it("starts over when the target is emptied", async () => {
+  it('starts over when the target is emptied', async () => {
     const archive = await caughtUp(client)
     target.become('away')
     const revision = await put('c')
@@ -240,7 +243,7 @@ describe("archiving on a single node", () => {
     rmSync(aged.at(-1)!)
   })
 
-  it("records users and permissions, and can be stopped only by root", async () => {
+  it('records users and permissions, and can be stopped only by root', async () => {
     const from = await put('d')
     for (const line of ['user add root long-password', 'user add web long-password', 'auth enable'])
       assert.match(await run(...line.split(' ')), /^0/)
@@ -255,8 +258,8 @@ describe("archiving on a single node", () => {
   })
 })
 
-describe("archiving in a cluster", () => {
-  it("can be started through a follower but not from a web page, and survives a leader failure", async () => {
+describe('archiving in a cluster', () => {
+  it('can be started through a follower but not from a web page, and survives a leader failure', async () => {
     await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'archived')
     const { client, nodes, addresses } = cluster
     await allFeatures(nodes)
@@ -283,7 +286,7 @@ describe("archiving in a cluster", () => {
     assert.deepEqual(keysIn(await archived(client, first.revision - 1, last.revision)), ['old', 'new'])
   })
 
-  it("treats only callers on the same machine as local", () => {
+  it('treats only callers on the same machine as local', () => {
     const isLocal = (remoteAddress: string, header = 'te') =>
       isLocalCall({ remoteAddress, localAddress: '192.0.2.1' }, new Map([[header, 'x']]))
     for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.2', '192.0.2.1'])

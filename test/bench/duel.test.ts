@@ -9,7 +9,7 @@ import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
 import type { System } from '../../bench/etcd/system.ts'
 import { Target } from '../../bench/etcd/target.ts'
 
-describe("duel contestants", () => {
+describe('duel contestants', () => {
   const checkout = mkdtempSync(join(tmpdir(), 'balsa-contestant-'))
   const cli = join(checkout, 'dist', 'cli', 'main.js')
   mkdirSync(join(cli, '..'), { recursive: true })
@@ -23,21 +23,21 @@ describe("duel contestants", () => {
     ])
   })
 
-  it("are rejected for a duplicate label, a stray argument or a missing build", () => {
+  it('are rejected for a duplicate label, a stray argument or a missing build', () => {
     assert.throws(() => addContestant(`etcd=${checkout}`), /"etcd" is taken/)
     assert.throws(() => addContestant(checkout, addContestant(checkout)), /is taken/)
     assert.throws(() => addContestant(`${checkout} fast`), /"fast" is neither/)
     assert.throws(() => addContestant(join(checkout, 'dist')), /npm run build/)
   })
 
-  it("take turns going first", () => {
+  it('take turns going first', () => {
     const orders = [0, 1, 2, 3].map((round) => rotated(['a', 'b', 'c'], round).join(''))
     assert.deepEqual(orders, ['abc', 'bca', 'cab', 'abc'])
   })
 })
 
-describe("a duel target", () => {
-  it("detects every election and keeps its role", async () => {
+describe('a duel target', () => {
+  it('detects every election and keeps its role', async () => {
     const members = ['a', 'b', 'c'].map((id) => ({ id, address: id, pid: 0 }))
     const state = { term: 1, leader: 0 }
     const system = {
@@ -57,7 +57,7 @@ describe("a duel target", () => {
   })
 })
 
-describe("the duel scoreboard", () => {
+describe('the duel scoreboard', () => {
   it('shows medians, ratios, missing figures and warnings', () => {
     const scores = new Scoreboard(['etcd', 'new'])
     scores.add('put', 'new', 3, 90)

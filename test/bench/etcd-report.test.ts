@@ -32,7 +32,7 @@ describe('the ratio to etcd', () => {
     ])
   })
 
-  it("omits anything not measured on both systems", () => {
+  it('omits anything not measured on both systems', () => {
     assert.deepEqual(ratiosOf(RUNS.filter(({ system }) => system === 'balsa')), [])
     assert.equal(ratiosOf(RUNS.filter(({ load }) => load === 'unary')).length, 1)
   })
@@ -44,7 +44,7 @@ describe('the ratio to etcd', () => {
 })
 
 describe('the table of runs', () => {
-  it("shows medians and marks unknown values", () => {
+  it('shows medians and marks unknown values', () => {
     const rows = runTable(RUNS).split('\n')
     assert.ok(rows.some((row) => /etcd.*unary.*put.*16.*1,000.*1\.00.*2\.00.*0.*\?.*5\.00/.test(row)))
   })
@@ -62,22 +62,22 @@ describe('the plot', () => {
   })
 })
 
-describe("downtime", () => {
+describe('downtime', () => {
   const ack = (ended: number) => ({ began: ended - 1, ended })
 
-  it("is the longest gap in responses that ended after the kill", () => {
+  it('is the longest gap in responses that ended after the kill', () => {
     assert.equal(longestGap([ack(10), ack(400), ack(420), ack(1700), ack(1710)], 425), 1280)
   })
 
-  it("is not shortened by responses in flight at the kill", () => {
+  it('is not shortened by responses in flight at the kill', () => {
     assert.equal(longestGap([ack(420), ack(426), ack(1700)], 425), 1274)
   })
 
-  it("does not depend on the order in which responses are recorded", () => {
+  it('does not depend on the order in which responses are recorded', () => {
     assert.equal(longestGap([ack(1700), ack(420)], 425), 1280)
   })
 
-  it("requires responses before and after the kill", () => {
+  it('requires responses before and after the kill', () => {
     assert.throws(() => longestGap([], 425), RangeError)
     assert.throws(() => longestGap([ack(500)], 425), RangeError)
     assert.throws(() => longestGap([ack(400)], 425), RangeError)

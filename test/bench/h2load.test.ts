@@ -18,15 +18,15 @@ function printed(requests: string, codes: string): string {
 }
 
 describe('the body of a unary call', () => {
-  it("is the length-prefixed, uncompressed message", () => {
+  it('is the length-prefixed, uncompressed message', () => {
     assert.deepEqual(grpcFrame(Uint8Array.of(7, 8)), Buffer.from([0, 0, 0, 0, 2, 7, 8]))
     assert.deepEqual(grpcFrame(new Uint8Array(258)).subarray(0, 5), Buffer.from([0, 0, 0, 1, 2]))
     assert.deepEqual(grpcFrame(new Uint8Array(0)), Buffer.alloc(5))
   })
 })
 
-describe("h2load output", () => {
-  it("is parsed for a successful run", () => {
+describe('h2load output', () => {
+  it('is parsed for a successful run', () => {
     const text = printed(
       '16325 total, 16341 started, 16325 done, 16325 succeeded, 0 failed, 0 errored, 0 timeout',
       '16325 2xx, 0 3xx, 0 4xx, 0 5xx',
@@ -34,7 +34,7 @@ describe("h2load output", () => {
     assert.deepEqual(parseSummary(text), { succeeded: 16325, errors: 0, dataBytes: 522274 })
   })
 
-  it("does not count error responses", () => {
+  it('does not count error responses', () => {
     const failed = printed(
       '100 total, 100 started, 100 done, 90 succeeded, 10 failed, 6 errored, 4 timeout',
       '90 2xx, 0 3xx, 0 4xx, 0 5xx',
@@ -47,13 +47,13 @@ describe("h2load output", () => {
     assert.deepEqual(parseSummary(refused), { succeeded: 97, errors: 3, dataBytes: 522274 })
   })
 
-  it("is rejected if unrecognized", () => {
+  it('is rejected if unrecognized', () => {
     assert.throws(() => parseSummary('h2load: could not connect'), /unexpected output from h2load/)
   })
 })
 
-describe("multiple h2load runs", () => {
-  it("merge into one result: sums, and percentiles over all successful responses", () => {
+describe('multiple h2load runs', () => {
+  it('merge into one result: sums, and percentiles over all successful responses', () => {
     const log = Array.from({ length: 1000 }, (_, i) => `179587452913${i}\t200\t${(i + 1) * 1000}\n`).join('')
     const answers = parseLog(`${log}1795874529134\t503\t99000000\n`)
     assert.equal(answers.length, 1001)
@@ -73,7 +73,7 @@ describe("multiple h2load runs", () => {
     })
   })
 
-  it("do not crash when there are no responses", () => {
+  it('do not crash when there are no responses', () => {
     assert.equal(merge([{ succeeded: 0, errors: 8, dataBytes: 0 }], parseLog(''), 1).p99, 0)
   })
 })

@@ -10,7 +10,7 @@ function ticking(): () => number {
 }
 
 describe('a closed loop', () => {
-  it("counts responses and errors separately, and sums multiple results", async () => {
+  it('counts responses and errors separately, and sums multiple results', async () => {
     let turn = 0
     const run = () => (turn++ % 2 === 0 ? Promise.resolve() : Promise.reject(new Error('no')))
     const options = { op: 'put', inFlight: 1, warmUpMs: 0, measureMs: 20, run, now: ticking() }
@@ -24,7 +24,7 @@ describe('a closed loop', () => {
     })
   })
 
-  it("counts the calls within an operation separately", async () => {
+  it('counts the calls within an operation separately', async () => {
     const run = (timed: CallTimer) => timed('read', () => timed('write', () => Promise.resolve()))
     const options = { op: 'both', inFlight: 1, warmUpMs: 0, measureMs: 20, run, now: ticking() }
     const counted = await count(options)
@@ -33,7 +33,7 @@ describe('a closed loop', () => {
     assert.deepEqual([p50, calls!.read!.p50, calls!.write!.p50].map(Math.round), [5, 3, 1])
   })
 
-  it("ignores operations that start during warm-up or finish after the deadline", async () => {
+  it('ignores operations that start during warm-up or finish after the deadline', async () => {
     let turn = 0
     const run = () => Promise.resolve(turn++)
     const counted = await count({ op: 'get', inFlight: 2, warmUpMs: 10, measureMs: 10, run, now: ticking() })
@@ -42,8 +42,8 @@ describe('a closed loop', () => {
   })
 })
 
-describe("the timeline", () => {
-  it("counts per second and records events", () => {
+describe('the timeline', () => {
+  it('counts per second and records events', () => {
     const timeline = new Timeline(2)
     timeline.count(0, true)
     timeline.count(999.9, true)

@@ -8,7 +8,7 @@ function node(id: number, functionName: string, url = '', lineNumber = 0) {
 }
 
 describe('self times', () => {
-  it("are summed by function, excluding idle time", () => {
+  it('are summed by function, excluding idle time', () => {
     const nodes = [
       node(1, '(idle)'),
       node(2, 'encode', 'file:///somewhere/dist/wire/message.js', 41),
@@ -27,14 +27,17 @@ describe('self times', () => {
     ])
   })
 
-  it("are empty without samples", () => {
+  it('are empty without samples', () => {
     assert.deepEqual(selfTimes({ nodes: [], samples: [], timeDeltas: [] }), [])
   })
 })
 
-describe("a missing tool", () => {
-  it("is reported with the command that installs it", () => {
-    assert.match(installInstructions(['etcd', 'h2load']), /^ {2}sudo apt-get install etcd-server nghttp2-client$/m)
+describe('a missing tool', () => {
+  it('is reported with the command that installs it', () => {
+    assert.match(
+      installInstructions(['etcd', 'h2load']),
+      /^ {2}sudo apt-get install etcd-server nghttp2-client$/m,
+    )
     assert.match(installInstructions(['h2load']), /^ {2}sudo apt-get install nghttp2-client$/m)
     assert.doesNotMatch(installInstructions(['h2load']), /service/)
   })

@@ -21,7 +21,7 @@ function row(inFlight: number, opsPerSecond: number): Row {
 }
 
 describe('the table', () => {
-  it("has a line for each row, with its resource usage", () => {
+  it('has a line for each row, with its resource usage', () => {
     const rows = tableOf([row(16, 12_345)]).split('\n')
     const found = /mixed 30 %.*256.*16.*12,345.*1\.00.*2\.00.*3\.00.*4\.50.*6.*50\.0.*35\.0.*│ +│.*200.*12 /
     assert.ok(rows.some((line) => found.test(line)))
@@ -45,7 +45,7 @@ describe('rounds', () => {
 })
 
 describe('the comparison with TLS', () => {
-  it("compares the medians of matching loads", () => {
+  it('compares the medians of matching loads', () => {
     const plain = [row(1, 100), row(16, 2000), row(1, 300), row(16, 2000), row(1, 200)]
     const results = resultsOf(plain, [row(1, 150), row(16, 3000)])
     assert.deepEqual(
@@ -66,7 +66,7 @@ describe('a plot', () => {
     [1024, 100],
   ] as const
 
-  it("positions points according to the axes", () => {
+  it('positions points according to the axes', () => {
     const svg = linePlot([{ name: 'put', points }], { title: 'T', x: 'X', y: 'Y', logarithmicX: true })
     const circles = [...svg.matchAll(/<circle cx="([\d.]+)" cy="([\d.]+)"/g)].map(([, x, y]) => [
       Number(x),
@@ -81,7 +81,7 @@ describe('a plot', () => {
     assert.match(svg, />1,024<\/text>/)
   })
 
-  it("marks events", () => {
+  it('marks events', () => {
     const marks = [{ x: 16, text: 'killed' }]
     assert.match(
       linePlot([{ name: 'put', points }], { title: 'T', x: 'X', y: 'Y', marks }),
@@ -89,7 +89,7 @@ describe('a plot', () => {
     )
   })
 
-  it("has no NaN for a single point or all zeros", () => {
+  it('has no NaN for a single point or all zeros', () => {
     const options = { title: 'T', x: 'X', y: 'Y' }
     assert.doesNotMatch(linePlot([{ name: 'a', points: [[3, 0]] }], options), /NaN|Infinity/)
     const logarithmic = { ...options, logarithmicX: true }
@@ -97,7 +97,7 @@ describe('a plot', () => {
     assert.throws(() => linePlot([], options), RangeError)
   })
 
-  it("escapes text", () => {
+  it('escapes text', () => {
     assert.equal(escapeHtml('<a href="x">&'), '&#60;a href=&#34;x&#34;&#62;&#38;')
     const svg = linePlot([{ name: '<script>', points }], { title: 'T', x: 'X', y: 'Y' })
     assert.doesNotMatch(svg, /<script>/)
@@ -116,7 +116,7 @@ describe('the report', () => {
     assert.match(html, /<td>mixed 30 %<\/td><td>256<\/td><td>16<\/td><td>12,345<\/td>/)
   })
 
-  it("includes the timeline", () => {
+  it('includes the timeline', () => {
     const html = htmlReport('3 nodes', [], { inFlight: 64, seconds, withoutServiceMs: 1234 })
     assert.equal(html.match(/<svg /g)?.length, 1)
     assert.match(html, /leader killed/)

@@ -56,7 +56,7 @@ function workload(op: Op, store: Store, chances: number[]) {
 }
 
 describe('a workload', () => {
-  it("performs puts, gets and stale reads", async () => {
+  it('performs puts, gets and stale reads', async () => {
     const store = new FakeStore()
     const put = workload('put', store, [0.6])
     await put.run()
@@ -67,7 +67,7 @@ describe('a workload', () => {
     assert.deepEqual(put.writes, { begun: 1, acknowledged: 1 })
   })
 
-  it("mixes operations according to the write percentage", async () => {
+  it('mixes operations according to the write percentage', async () => {
     const store = new FakeStore()
     const mixed = workload('mixed', store, [0.29, 0.6, 0.3, 0.4])
     await mixed.run()
@@ -76,7 +76,7 @@ describe('a workload', () => {
     assert.deepEqual(mixed.writes, { begun: 1, acknowledged: 1 })
   })
 
-  it("reads the key it just wrote at the given percentage, and any key otherwise", async () => {
+  it('reads the key it just wrote at the given percentage, and any key otherwise', async () => {
     const store = new FakeStore()
     const recent = workload('recent', store, [0.29, 0.6, 0.3, 0.4])
     await recent.run()
@@ -84,7 +84,7 @@ describe('a workload', () => {
     assert.deepEqual(store.calls, ['put key-1', 'get key-1', 'get key-0'])
   })
 
-  it("uses fast writes, and times the calls separately", async () => {
+  it('uses fast writes, and times the calls separately', async () => {
     const store = new FakeStore()
     const timed: string[] = []
     const time: CallTimer = (name, call) => (timed.push(name), call())
@@ -97,7 +97,7 @@ describe('a workload', () => {
     assert.deepEqual(recent.writes, { begun: 1, acknowledged: 1 })
   })
 
-  it("performs range reads, full scans and counts, and detects missing keys", async () => {
+  it('performs range reads, full scans and counts, and detects missing keys', async () => {
     const store = new FakeStore()
     await workload('put', store, [0.6]).run()
     await workload('range', store, [0.6]).run()
@@ -112,7 +112,7 @@ describe('a workload', () => {
     ])
   })
 
-  it("detects a read that misses the preceding write", async () => {
+  it('detects a read that misses the preceding write', async () => {
     const store = new FakeStore()
     store.stale = true
     await assert.rejects(workload('recent', store, [0, 0]).run(), /did not see it/)

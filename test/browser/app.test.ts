@@ -9,7 +9,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
 import { until } from '../support/until.ts'
 
-describe("the console layout", { skip: NO_BROWSER }, () => {
+describe('the console layout', { skip: NO_BROWSER }, () => {
   let browser: Browser
   let node: LiveNode
   before(async () => {
@@ -18,7 +18,7 @@ describe("the console layout", { skip: NO_BROWSER }, () => {
   })
   after(() => Promise.all([browser.close(), node.stop()]))
 
-  it("supports keyboard navigation, and remembers the theme", async () => {
+  it('supports keyboard navigation, and remembers the theme', async () => {
     await using tab = await openConsole(browser, node.clientAddress, 'nowhere')
     const { page } = tab
     await page.getByRole('heading', { name: 'Page not found' }).waitFor()
@@ -36,7 +36,7 @@ describe("the console layout", { skip: NO_BROWSER }, () => {
     assert.equal(await page.evaluate('getComputedStyle(document.body).colorScheme'), 'dark')
   })
 
-  it("reports a lost connection, and recovers automatically", async () => {
+  it('reports a lost connection, and recovers automatically', async () => {
     await using tab = await openConsole(browser, node.clientAddress, '', { expectedErrors: /net::ERR_/ })
     const notice = tab.page.getByRole('alert').getByText('Reconnecting')
     await tab.page.context().setOffline(true)
@@ -45,7 +45,7 @@ describe("the console layout", { skip: NO_BROWSER }, () => {
     await notice.waitFor({ state: 'hidden' })
   })
 
-  it("explains what to do when opened under a hostname the node does not know", async () => {
+  it('explains what to do when opened under a hostname the node does not know', async () => {
     const address = node.clientAddress.replace('127.0.0.1', 'other.test')
     await using tab = await openConsole(browser, address, '', { expectedErrors: /403/ })
     await tab.page.getByRole('alert').getByText('--cors').waitFor()
@@ -71,7 +71,7 @@ describe("the console layout", { skip: NO_BROWSER }, () => {
     await page.getByRole('heading', { name: 'Log in' }).waitFor()
   })
 
-  it("does not prompt for a password over an insecure connection", async () => {
+  it('does not prompt for a password over an insecure connection', async () => {
     await using plain = await startLiveNode({ advertise: 'node.test:7001' })
     await using client = new BalsaClient({ endpoints: [plain.clientAddress] })
     await requireLogin(client)

@@ -11,7 +11,7 @@ function shows(page: Page, id: string, text: string | RegExp): Promise<void> {
     .waitFor()
 }
 
-describe("the Cluster page", { skip: NO_BROWSER }, () => {
+describe('the Cluster page', { skip: NO_BROWSER }, () => {
   let browser: Browser
   let cluster: TestCluster
   before(async () => {
@@ -20,7 +20,7 @@ describe("the Cluster page", { skip: NO_BROWSER }, () => {
   })
   after(() => Promise.all([browser.close(), cluster[Symbol.asyncDispose]()]))
 
-  it("plots the load, and tracks a leader that is killed and restarted", async () => {
+  it('plots the load, and tracks a leader that is killed and restarted', async () => {
     const leader = await cluster.leader()
     await using tab = await openConsole(browser, cluster.othersThan(leader.id)[0]!.clientAddress, 'cluster')
     const { page } = tab
@@ -48,7 +48,7 @@ describe("the Cluster page", { skip: NO_BROWSER }, () => {
     await shows(page, leader.id, '0 entries')
   })
 
-  it("links to another node when its own dies, including on a narrow screen", async () => {
+  it('links to another node when its own dies, including on a narrow screen', async () => {
     const options = { expectedErrors: /net::ERR_/, viewport: { width: 320, height: 640 } }
     await using tab = await openConsole(browser, cluster.node('n1').clientAddress, 'cluster', options)
     const { page } = tab

@@ -13,7 +13,7 @@ const follow = (page: Page, name: string) => page.getByRole('link', { name }).cl
 const see = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
 const region = (page: Page, name: string) => page.getByRole('region', { name }).textContent()
 
-describe("the Keys page", { skip: NO_BROWSER }, () => {
+describe('the Keys page', { skip: NO_BROWSER }, () => {
   let browser: Browser
   let node: LiveNode
   let client: BalsaClient
@@ -61,7 +61,7 @@ describe("the Keys page", { skip: NO_BROWSER }, () => {
     await see(page, 'No keys here.')
   })
 
-  it("shows live changes, and both versions in a conflict", async () => {
+  it('shows live changes, and both versions in a conflict', async () => {
     await using tab = await open('key=motto')
     const { page } = tab
     await see(page, 'Key not found')
@@ -80,7 +80,7 @@ describe("the Keys page", { skip: NO_BROWSER }, () => {
     assert.equal((await client.get('motto'))?.text(), 'mine\r\n')
   })
 
-  it("shows diffs in the history, and restores a deleted key", async () => {
+  it('shows diffs in the history, and restores a deleted key', async () => {
     const { revision } = await client.put('pool', '{"size":1,"idle":5}')
     await client.put('pool', '{"size":2,"idle":5}')
     await using tab = await open('key=pool')
@@ -99,7 +99,7 @@ describe("the Keys page", { skip: NO_BROWSER }, () => {
     assert.equal((await client.get('pool'))?.text(), '{"size":1,"idle":5}')
   })
 
-  it("shows markup as text, and a large value in chunks", async () => {
+  it('shows markup as text, and a large value in chunks', async () => {
     const markup = '<img src=x onerror=alert(1)><script>alert(1)'
     await client.putMany([
       [markup, markup],
@@ -116,7 +116,7 @@ describe("the Keys page", { skip: NO_BROWSER }, () => {
     assert.equal((await region(page, 'Value'))?.length, 32 * 1024)
   })
 
-  it("shows commands that run unmodified in a shell, including for binary keys and leases", async () => {
+  it('shows commands that run unmodified in a shell, including for binary keys and leases', async () => {
     await client.put('leased', '', { ttlMs: 3600_000 })
     await using tab = await open('key=leased')
     const { page } = tab

@@ -10,7 +10,7 @@ import { until } from '../support/until.ts'
 
 const PROXY = 'https://proxy.test'
 
-describe("the Raft page", { skip: NO_BROWSER }, () => {
+describe('the Raft page', { skip: NO_BROWSER }, () => {
   let browser: Browser
   let cluster: StartedCluster
   before(async () => {
@@ -64,7 +64,7 @@ describe("the Raft page", { skip: NO_BROWSER }, () => {
     assert.doesNotMatch(JSON.stringify(await callConsole(at(a), 'raft', {})), /secret/)
   })
 
-  it("refuses to stop a node from behind a proxy, or outside a local cluster", async (t) => {
+  it('refuses to stop a node from behind a proxy, or outside a local cluster', async (t) => {
     const request = { id: 'n1', action: 'crash' } as const
     const answer = await fetch(`http://${at('n2')}/console/api/controlNode`, {
       method: 'POST',
@@ -80,7 +80,7 @@ describe("the Raft page", { skip: NO_BROWSER }, () => {
     })
   })
 
-  it("switches to another node when its own is stopped", async () => {
+  it('switches to another node when its own is stopped', async () => {
     await settled()
     await using tab = await openConsole(browser, at('n1'), 'raft', { expectedErrors: /net::ERR_/ })
     await tab.page.getByRole('button', { name: 'Stop n1' }).click()

@@ -87,8 +87,8 @@ class FakeEngine {
 
 const open = (engine: FakeEngine) => openComposeTarget({ files: ['a.yaml'], run: engine.run })
 
-describe("a Compose project as a target", () => {
-  it("discovers its nodes and their published ports", async () => {
+describe('a Compose project as a target', () => {
+  it('discovers its nodes and their published ports', async () => {
     const target = await open(new FakeEngine())
     assert.deepEqual(target.nodes, ['n1', 'n2', 'n3'])
     assert.deepEqual(
@@ -119,7 +119,7 @@ describe("a Compose project as a target", () => {
     assert.deepEqual(engine.rulesOf('n2'), [])
   })
 
-  it("reapplies cuts in the new network of a restarted node", async () => {
+  it('reapplies cuts in the new network of a restarted node', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     await target.cut('n1', 'n2')
@@ -131,7 +131,7 @@ describe("a Compose project as a target", () => {
     assert.deepEqual(engine.rulesOf('n2'), ['-A BALSA-CHAOS -s 10.0.0.9 -j DROP'])
   })
 
-  it("batches concurrent requests into one write", async () => {
+  it('batches concurrent requests into one write', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     await Promise.all([target.cut('n1', 'n2'), target.cut('n3', 'n2'), target.cut('n2', 'n1')])
@@ -140,7 +140,7 @@ describe("a Compose project as a target", () => {
     assert.ok(written.length <= 5, `${written.length} times`)
   })
 
-  it("drops and delays packets in both directions", async () => {
+  it('drops and delays packets in both directions', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     await target.slow('n1', { delayMs: 20, lossRate: 0.25 })
@@ -161,7 +161,7 @@ describe("a Compose project as a target", () => {
     assert.equal(engine.queues.size, 0)
   })
 
-  it("does not offer faults that the machine does not support", async () => {
+  it('does not offer faults that the machine does not support', async () => {
     const engine = new FakeEngine()
     engine.missing.add('tc')
     engine.services = ['n1', 'n2', 'n3']
@@ -171,7 +171,7 @@ describe("a Compose project as a target", () => {
     await assert.rejects(target.fillDisk('n1'), FaultsError)
   })
 
-  it("fills only small disks", async () => {
+  it('fills only small disks', async () => {
     const engine = new FakeEngine()
     engine.freeKib = String(50 * 1024 * 1024)
     const target = await open(engine)
@@ -179,7 +179,7 @@ describe("a Compose project as a target", () => {
     assert.ok(!engine.commands.some((command) => command.includes('/dev/zero')))
   })
 
-  it("frees the space again", async () => {
+  it('frees the space again', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     await target.fillDisk('n2')
@@ -189,7 +189,7 @@ describe("a Compose project as a target", () => {
     assert.match(engine.commands[0]!, /rm -f.*\/disks\/n2$/)
   })
 
-  it("treats an action that is already done as a success", async () => {
+  it('treats an action that is already done as a success', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     await target.start('n1')
@@ -200,7 +200,7 @@ describe("a Compose project as a target", () => {
     assert.ok(!engine.commands.some((command) => /^docker kill/.test(command)))
   })
 
-  it("retries a pause that did not freeze every thread", async () => {
+  it('retries a pause that did not freeze every thread', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     engine.unfreezable = 3
@@ -210,7 +210,7 @@ describe("a Compose project as a target", () => {
     await assert.rejects(target.pause('n2'), /unable to freeze/)
   })
 
-  it("does not wait for the engine when a node exited on its own", async () => {
+  it('does not wait for the engine when a node exited on its own', async () => {
     const engine = new FakeEngine()
     const target = await open(engine)
     Object.assign(engine.containers.get('c-n1')!, { state: 'restarting', pid: 0 })

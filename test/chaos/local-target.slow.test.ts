@@ -48,8 +48,8 @@ async function cluster(control?: string, pid = process.pid): Promise<string> {
 /** The status response of a node with the expected identity. */
 const status = (address: string) => Promise.resolve({ id: address, pid: process.pid } as StatusResponse)
 
-describe("local cluster processes as a target", () => {
-  it("keeps every link fault when several are requested concurrently", async () => {
+describe('local cluster processes as a target', () => {
+  it('keeps every link fault when several are requested concurrently', async () => {
     await using fake = await relay()
     const dir = await cluster(fake.control)
     const target = await LocalTarget.open(dir, status)
@@ -64,7 +64,7 @@ describe("local cluster processes as a target", () => {
     assert.deepEqual(fake.told.at(-1), { cuts: [], slow: {} })
   })
 
-  it("finds a node that restarted after the file was written, and does not start a duplicate", async () => {
+  it('finds a node that restarted after the file was written, and does not start a duplicate', async () => {
     const ended = spawn('true')
     await once(ended, 'exit')
     const dir = await cluster(undefined, ended.pid)
@@ -79,7 +79,7 @@ describe("local cluster processes as a target", () => {
     assert.deepEqual(await readdir(dir), ['cluster.json'], 'there is no log of another process')
   })
 
-  it("leaves a process alone if it is not the expected node, since its PID may have been reused", async () => {
+  it('leaves a process alone if it is not the expected node, since its PID may have been reused', async () => {
     const dir = await cluster()
     const other = (address: string) =>
       Promise.resolve({ id: address, pid: process.pid + 1 } as StatusResponse)

@@ -37,7 +37,7 @@ const SCENARIO = {
   ],
 }
 
-describe("balsa chaos on local processes", () => {
+describe('balsa chaos on local processes', () => {
   let dir: string
   let cluster: ChildProcess
   let said = ''
@@ -74,7 +74,7 @@ describe("balsa chaos on local processes", () => {
     return { code, out: world.stdout.text, errors: world.stderr.text }
   }
 
-  it("runs a scenario, finds that all guarantees hold, and writes a report and a history", async () => {
+  it('runs a scenario, finds that all guarantees hold, and writes a report and a history', async () => {
     const [scenario, report, history] = ['scenario.json', 'report.html', 'history.jsonl'].map((name) =>
       join(dir, name),
     ) as [string, string, string]
@@ -121,7 +121,7 @@ describe("balsa chaos on local processes", () => {
     )
   })
 
-  it("exits with 2 on a usage error, before doing anything", async () => {
+  it('exits with 2 on a usage error, before doing anything', async () => {
     const none = join(dir, 'none')
     const wrong: readonly [words: RegExp, ...args: string[]][] = [
       [/does not support "disk", only kill/, '--faults', 'disk'],
@@ -141,7 +141,7 @@ describe("balsa chaos on local processes", () => {
     assert.ok(!existsSync(join(dir, 'never.html')), 'nothing is left of a run that never began')
   })
 
-  it("also works as a library, with a target that kills, starts, cuts and heals", async () => {
+  it('also works as a library, with a target that kills, starts, cuts and heals', async () => {
     await using target: ChaosTarget = await LocalTarget.open(join(dir, 'cluster'))
     assert.deepEqual(target.nodes, ['n1', 'n2', 'n3'])
     await target.kill('n3')

@@ -87,7 +87,7 @@ async function arrived({ dial }: Lab): Promise<void> {
 const cut = (...cuts: [string, string][]): LinkFaults => ({ cuts, slow: {} })
 
 describe('the relay', () => {
-  it("forwards data in both directions, and the end of the stream", () =>
+  it('forwards data in both directions, and the end of the stream', () =>
     withRelay(async ({ dial }) => {
       const { near, far } = await dial()
       near.socket.write('ping')
@@ -99,7 +99,7 @@ describe('the relay', () => {
       if (!(await far).socket.readableEnded) await once((await far).socket, 'end')
     }))
 
-  it("blocks one direction but not the other, and delivers everything in order after healing", () =>
+  it('blocks one direction but not the other, and delivers everything in order after healing', () =>
     withRelay(async ({ relay, dial }) => {
       const { near, far } = await dial()
       near.socket.write('a')
@@ -116,7 +116,7 @@ describe('the relay', () => {
       await (await far).has('abc')
     }))
 
-  it("blocks only responses when that direction is cut", () =>
+  it('blocks only responses when that direction is cut', () =>
     withRelay(async ({ relay, dial }) => {
       const { near, far } = await dial()
       near.socket.write('a')
@@ -132,7 +132,7 @@ describe('the relay', () => {
       await near.has('1')
     }))
 
-  it("allows no connection across a cut in either direction until it heals", () =>
+  it('allows no connection across a cut in either direction until it heals', () =>
     withRelay(async ({ relay, dial }) => {
       for (const pair of [
         ['n1', 'n2'],
@@ -151,7 +151,7 @@ describe('the relay', () => {
       }
     }))
 
-  it("delays by the configured time, and preserves order", () =>
+  it('delays by the configured time, and preserves order', () =>
     withRelay(async (lab) => {
       const { relay, clock, dial } = lab
       const { near, far } = await dial()
@@ -168,7 +168,7 @@ describe('the relay', () => {
       await (await far).has('ab')
     }))
 
-  it("turns packet loss into delay, as TCP does", () =>
+  it('turns packet loss into delay, as TCP does', () =>
     withRelay(async ({ relay, clock, dial }) => {
       const { near, far } = await dial()
       relay.setFaults({ cuts: [], slow: { n1: { delayMs: 0, lossRate: 0.5 } } })
@@ -180,7 +180,7 @@ describe('the relay', () => {
       await (await far).has('a')
     }))
 
-  it("closes a connection whose destination is unreachable", async () => {
+  it('closes a connection whose destination is unreachable', async () => {
     const relay = await Relay.listen({
       nodes: new Map([
         ['n1', 1],
@@ -196,7 +196,7 @@ describe('the relay', () => {
     }
   })
 
-  it("combines the effects of two slow ends", () => {
+  it('combines the effects of two slow ends', () => {
     const slow = { n1: { delayMs: 10, lossRate: 0.5 }, n2: { delayMs: 5, lossRate: 0.5 } }
     const faults: LinkFaults = { cuts: [['n1', 'n2']], slow }
     const mbitPerSecond = Infinity
@@ -204,14 +204,14 @@ describe('the relay', () => {
     assert.deepEqual(linkState(faults, 'n3', 'n1'), { cut: false, delayMs: 10, lossRate: 0.5, mbitPerSecond })
   })
 
-  it("uses the lower bandwidth of the two ends", () => {
+  it('uses the lower bandwidth of the two ends', () => {
     const end = { delayMs: 0, lossRate: 0 }
     const slow = { n1: { ...end, mbitPerSecond: 10 }, n2: { ...end, mbitPerSecond: 2 }, n3: end }
     assert.equal(linkState({ cuts: [], slow }, 'n1', 'n2').mbitPerSecond, 2)
     assert.equal(linkState({ cuts: [], slow }, 'n1', 'n3').mbitPerSecond, 10)
   })
 
-  it("passes what the bandwidth allows, and delays the rest", () =>
+  it('passes what the bandwidth allows, and delays the rest', () =>
     withRelay(async ({ relay, clock, dial }) => {
       const { near, far } = await dial()
       // 1000 bytes per millisecond.
@@ -228,8 +228,8 @@ describe('the relay', () => {
     }))
 })
 
-describe("a one-way link between two nodes", () => {
-  it("is shared round-robin by its connections, and buffers no more than its queue size", () => {
+describe('a one-way link between two nodes', () => {
+  it('is shared round-robin by its connections, and buffers no more than its queue size', () => {
     const clock = new ManualClock({ realTurns: true })
     const line = new Link(clock, () => 8) // 1000 bytes per millisecond
     const sender = (left: number) => {
@@ -260,7 +260,7 @@ describe("a one-way link between two nodes", () => {
 })
 
 describe("the relay's control interface", () => {
-  it("accepts faults and starts from another process, and rejects invalid requests", async () => {
+  it('accepts faults and starts from another process, and rejects invalid requests', async () => {
     const relay = await Relay.listen({
       nodes: new Map([
         ['n1', 1],

@@ -20,19 +20,19 @@ function waits(steps: readonly Step[]): number {
 }
 
 describe('a random schedule', () => {
-  it("is the same for the same seed, and differs between seeds", () => {
+  it('is the same for the same seed, and differs between seeds', () => {
     assert.deepEqual(draw(7), draw(7))
     assert.notDeepEqual(draw(7), draw(8))
   })
 
-  it("takes about the requested time", () => {
+  it('takes about the requested time', () => {
     for (let seed = 0; seed < 50; seed++) {
       const total = waits(draw(seed))
       assert.ok(total >= 120_000 && total < 120_000 + 20_000, `${total}`)
     }
   })
 
-  it("includes every requested kind of fault, and no others", () => {
+  it('includes every requested kind of fault, and no others', () => {
     const doing = (steps: readonly Step[]) =>
       new Set(steps.flatMap((step) => ('do' in step ? [step.do] : [])))
     const all = new Set(Array.from({ length: 20 }, (_, seed) => [...doing(draw(seed))]).flat())
@@ -52,7 +52,7 @@ describe('a random schedule', () => {
     assert.deepEqual([...doing(draw(1, ['pause']))].sort(), ['pause', 'resume'])
   })
 
-  it("reverts its faults", () => {
+  it('reverts its faults', () => {
     for (let seed = 0; seed < 50; seed++) {
       const open = new Set<string>()
       for (const step of draw(seed, ['kill', 'stop', 'pause'])) {
@@ -69,7 +69,7 @@ describe('a random schedule', () => {
 describe('a scenario file', () => {
   const of = (...steps: unknown[]) => parseScenario(JSON.stringify({ name: 'test', nodes: 3, steps }))
 
-  it("is parsed into steps", () => {
+  it('is parsed into steps', () => {
     const { steps } = of(
       { wait: '1.5s' },
       { do: 'kill', node: 'leader', as: 'first', note: 'for people' },
@@ -121,15 +121,15 @@ describe('a scenario file', () => {
     })
   }
 
-  it("is rejected if it is not a scenario", () => {
+  it('is rejected if it is not a scenario', () => {
     assert.throws(() => parseScenario('kill: n1'), /invalid JSON/)
     assert.throws(() => parseScenario('null'), /"name"/)
     assert.throws(() => parseScenario('{"name": "x", "steps": []}'), /"steps"/)
   })
 })
 
-describe("a step description", () => {
-  it("resolves a name assigned by an earlier step, and describes other selectors by their meaning", () => {
+describe('a step description', () => {
+  it('resolves a name assigned by an earlier step, and describes other selectors by their meaning', () => {
     const nodeOf = (name: string): string => (name === 'a1' ? 'n2' : name)
     assert.equal(describeStep({ do: 'start', node: 'a1' }, nodeOf), 'start n2')
     assert.equal(describeStep({ do: 'start', node: 'a1' }), 'start a1')

@@ -52,7 +52,7 @@ const versions = (changes: Readonly<Record<string, number | undefined>>) => {
 }
 
 describe('the verdict', () => {
-  it("accepts a good run, however the unknown outcomes turned out", () => {
+  it('accepts a good run, however the unknown outcomes turned out', () => {
     assert.deepEqual(kindsOf({}), [])
     assert.deepEqual(kindsOf(versions({ 'u/3': undefined })), [])
     assert.equal(judge(GOOD).check?.verdict, 'linearizable')
@@ -66,7 +66,7 @@ describe('the verdict', () => {
     )
   })
 
-  it("catches a lost acknowledged write", () => {
+  it('catches a lost acknowledged write', () => {
     assert.deepEqual(kindsOf(versions({ 'u/2': undefined })), ['lost'])
   })
 
@@ -75,7 +75,7 @@ describe('the verdict', () => {
     assert.deepEqual(kindsOf(versions({ 'u/3': 2 })), ['applied-twice'])
   })
 
-  it("catches a write that definitely failed but was applied", () => {
+  it('catches a write that definitely failed but was applied', () => {
     assert.deepEqual(kindsOf(versions({ 'u/4': 1 })), ['undead'])
   })
 
@@ -92,7 +92,7 @@ describe('the verdict', () => {
     assert.deepEqual(kindsOf({ replicas: [replica('n1', 9, 'aa'), replica('n2', 8, 'ab')] }), [])
   })
 
-  it("does not pass an undecided history", () => {
+  it('does not pass an undecided history', () => {
     const { problems } = judge(GOOD, { maxSteps: 1 })
     assert.deepEqual(
       problems.map(({ kind }) => kind),
@@ -100,7 +100,7 @@ describe('the verdict', () => {
     )
   })
 
-  it("does not pass a malformed history", () => {
+  it('does not pass a malformed history', () => {
     const ok = { process: 'a', type: 'ok' } as const
     assert.deepEqual(kindsOf({ history: [ok] }), ['undecided'])
   })

@@ -33,7 +33,7 @@ const bad: Register[] = [
 ]
 
 describe('check', () => {
-  it("is undecided when it runs out of steps, and reports the key", () => {
+  it('is undecided when it runs out of steps, and reports the key', () => {
     const result = check(hard('x', 12), registerModel, { maxSteps: 50 })
     assert.equal(result.verdict, 'undecided')
     assert.deepEqual(result.undecided, ['x'])
@@ -41,7 +41,7 @@ describe('check', () => {
     assert.ok(result.steps <= 50, `${result.steps} steps`)
   })
 
-  it("does not let a hard key use up the steps of other keys", () => {
+  it('does not let a hard key use up the steps of other keys', () => {
     const keys = Array.from({ length: 5 }, (_, index) => hard(`hard ${index}`, 14)).flat()
     const result = check([...keys, ...bad], registerModel, { maxSteps: 150_000 })
     assert.equal(result.verdict, 'violation')
@@ -51,7 +51,7 @@ describe('check', () => {
     )
   })
 
-  it("reports each failing key separately", () => {
+  it('reports each failing key separately', () => {
     const other = bad.map((operation) => ({ ...operation, key: 'other' }))
     const result = check([...bad, ...other], registerModel)
     assert.deepEqual(result.violations.map(({ key }) => key).sort(), ['bad', 'other'])
@@ -59,11 +59,11 @@ describe('check', () => {
     assert.equal(result.keys, 2)
   })
 
-  it("accepts operations in any order", () => {
+  it('accepts operations in any order', () => {
     assert.equal(check([...bad].reverse(), registerModel).verdict, 'violation')
   })
 
-  it("shows a stale read together with the write it missed", () => {
+  it('shows a stale read together with the write it missed', () => {
     const before = Array.from({ length: 40 }, (_, index) =>
       op(3, [index - 100, index - 99.5], { op: 'write', value: 7 } as const, {}, 'bad'),
     )
@@ -86,7 +86,7 @@ describe('check', () => {
     assert.match(explanation, /after which the key holds 2\. But read → 1 \(client 2\) cannot be linearized/)
   })
 
-  it("shows only the read when its value was never written", () => {
+  it('shows only the read when its value was never written', () => {
     const never = op(2, [4, 5], { op: 'read' } as const, { value: 9 }, 'x')
     const [violation] = check(
       [op(1, [0, 1], { op: 'write', value: 1 } as const, {}, 'x'), never],
@@ -96,7 +96,7 @@ describe('check', () => {
     assert.match(violation!.explanation, /No other operation can account for its result/)
   })
 
-  it("finds a window when the full search is too expensive", () => {
+  it('finds a window when the full search is too expensive', () => {
     const chance = new Rng(301)
     const workload = registerWorkload(registerMachine)
     const history = linearizableHistory(workload, chance, 300, 5)
@@ -109,7 +109,7 @@ describe('check', () => {
     assert.equal(violations[0]!.window.operations.length, 2)
   })
 
-  it("checks long store histories quickly", () => {
+  it('checks long store histories quickly', () => {
     const machine = kvMachine(3) as Machine<unknown, never, never>
     const history = linearizableHistory(kvWorkload(machine), new Rng(7), 3000, 8, 0.01)
     const result = check(history, kvModel)

@@ -51,7 +51,7 @@ describe('a recorded history', () => {
     ])
   })
 
-  it("keeps unknown outcomes open, drops failures, and lets a process continue after either", () => {
+  it('keeps unknown outcomes open, drops failures, and lets a process continue after either', () => {
     const history = recorder()
     history.invoke(1, { op: 'put', key: 'x', value: '1' })
     history.info(1, 'timed out')
@@ -68,7 +68,7 @@ describe('a recorded history', () => {
     )
   })
 
-  it("splits a multi-key request, and tracks the parts as one request", () => {
+  it('splits a multi-key request, and tracks the parts as one request', () => {
     const history = recorder()
     history.invoke(1, {
       op: 'put',
@@ -91,7 +91,7 @@ describe('a recorded history', () => {
     assert.equal(check(operations, kvModel).verdict, 'linearizable')
   })
 
-  it("round-trips through serialization", () => {
+  it('round-trips through serialization', () => {
     const history = recorder()
     history.invoke(1, { op: 'cas', key: 'x', expected: { absent: true }, value: 'a' })
     history.ok(1, { succeeded: true, revision: 1 })
@@ -102,7 +102,7 @@ describe('a recorded history', () => {
     assert.equal(formatHistory(parseHistory(`\n${text}\n`)), text)
   })
 
-  it("identifies its model", () => {
+  it('identifies its model', () => {
     const asked = (...ops: string[]): HistoryEvent[] =>
       ops.map((op, process) => ({ process, type: 'invoke', op, key: 'x' }))
     assert.equal(modelFor(asked('get', 'put', 'cas')), 'kv')
@@ -111,7 +111,7 @@ describe('a recorded history', () => {
     assert.equal(modelFor(asked('read', 'append')), undefined)
   })
 
-  it("is checked with the matching model for registers and for text", () => {
+  it('is checked with the matching model for registers and for text', () => {
     const register = recorder()
     register.invoke(1, { op: 'write', value: 1 })
     register.ok(1)
@@ -127,7 +127,7 @@ describe('a recorded history', () => {
   })
 })
 
-describe("an invalid history", () => {
+describe('an invalid history', () => {
   const lines: readonly (readonly [RegExp, string])[] = [
     [/^line 2: invalid JSON/, '{"process":1,"type":"invoke","op":"get","key":"x"}\nnonsense'],
     [/^line 1: expected a JSON object/, '7'],

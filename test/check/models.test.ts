@@ -18,7 +18,8 @@ type Span = readonly [number, number]
 
 const read = (client: number, span: Span, value: number | null): Register =>
   op(client, span, { op: 'read' }, { value })
-const write = (client: number, span: Span, value: number): Register => op(client, span, { op: 'write', value }, {})
+const write = (client: number, span: Span, value: number): Register =>
+  op(client, span, { op: 'write', value }, {})
 const lost = (client: number, call: number, value: number): Register =>
   op<RegisterInput, RegisterOutput>(client, [call, Infinity], { op: 'write', value }, undefined)
 const swap = (client: number, span: Span, expected: number, value: number, succeeded: boolean): Register =>
@@ -281,7 +282,7 @@ const APPEND: Table<Append> = [
   ],
 ]
 
-describe("the register model", () => {
+describe('the register model', () => {
   for (const [name, legal, history] of REGISTER) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, registerModel).verdict, legal ? 'linearizable' : 'violation')
@@ -289,7 +290,7 @@ describe("the register model", () => {
   }
 })
 
-describe("the model of a store with revisions", () => {
+describe('the model of a store with revisions', () => {
   for (const [name, legal, history] of KV) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, kvModel).verdict, legal ? 'linearizable' : 'violation')
@@ -297,7 +298,7 @@ describe("the model of a store with revisions", () => {
   }
 })
 
-describe("the text model", () => {
+describe('the text model', () => {
   for (const [name, legal, history] of APPEND) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, appendModel).verdict, legal ? 'linearizable' : 'violation')

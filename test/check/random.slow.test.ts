@@ -36,14 +36,14 @@ interface Case<State, Input, Output> {
 
 function testModel<State, Input, Output>({ model, workload }: Case<State, Input, Output>): void {
   describe(`random histories for model ${model.name}`, () => {
-    it("are linearizable if they come from a real execution", () => {
+    it('are linearizable if they come from a real execution', () => {
       for (let seed = 1; seed <= 60; seed++) {
         const history = linearizableHistory(workload, new Rng(seed), 150, 5)
         assert.equal(check(history, model).verdict, 'linearizable', `seed ${seed}`)
       }
     })
 
-    it("get the same verdict as brute force", () => {
+    it('get the same verdict as brute force', () => {
       const verdicts = { linearizable: 0, violation: 0, undecided: 0 }
       for (let seed = 1; seed <= SMALL_HISTORIES; seed++) {
         const chance = new Rng(seed)
@@ -59,7 +59,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
       assert.ok(verdicts.linearizable > SMALL_HISTORIES / 4, JSON.stringify(verdicts))
     })
 
-    it("yield minimal windows: illegal, but legal if any one operation had not happened", () => {
+    it('yield minimal windows: illegal, but legal if any one operation had not happened', () => {
       let windows = 0
       for (let seed = 1; seed <= 300; seed++) {
         const chance = new Rng(seed)

@@ -8,8 +8,8 @@ import { absent, parseAppend, parseJepsen, readRecorded, recorded } from './supp
 /** The time limit for the whole set, including windows. It normally takes well under a second. */
 const MAX_SECONDS = 20
 
-describe("third-party histories", { skip: absent }, () => {
-  it("get the known verdicts and small windows for a register", () => {
+describe('third-party histories', { skip: absent }, () => {
+  it('get the known verdicts and small windows for a register', () => {
     const verdicts = JSON.parse(readRecorded('jepsen-etcd', 'verdicts.json')) as Record<string, boolean>
     const names = recorded('jepsen-etcd', '.log')
     assert.equal(names.length, 60)
@@ -25,7 +25,7 @@ describe("third-party histories", { skip: absent }, () => {
     assert.ok(performance.now() - started < MAX_SECONDS * 1000)
   })
 
-  it("get the known verdicts for text values under keys", () => {
+  it('get the known verdicts for text values under keys', () => {
     const names = recorded('kv', '.txt')
     assert.equal(names.length, 4)
     for (const name of names) {

@@ -21,7 +21,7 @@ const stale: Register[] = [
 ]
 
 describe('a result as text', () => {
-  it("shows the window as a timeline with one column per client", () => {
+  it('shows the window as a timeline with one column per client', () => {
     const lines = renderText(check(stale, registerModel)).split('\n')
     assert.match(lines[0]!, /^NOT linearizable: 1 violation \(3 operations, 1 key, \d+ steps\)$/)
     assert.equal(lines[2], 'key "k&y": 2 operations of 3')
@@ -37,11 +37,11 @@ describe('a result as text', () => {
     )
   })
 
-  it("is a single line when there is nothing to show", () => {
+  it('is a single line when there is nothing to show', () => {
     assert.match(renderText(check(stale.slice(0, 2), registerModel)), /^linearizable \(2 operations.*\)\n$/)
   })
 
-  it("lists the undecided keys", () => {
+  it('lists the undecided keys', () => {
     assert.match(renderText(check(stale, registerModel, { maxSteps: 1 })), /undecided.*"k&y"/s)
   })
 })
@@ -49,7 +49,7 @@ describe('a result as text', () => {
 describe('a result as a page', () => {
   const page = renderHtml(check(stale, registerModel), { title: 'Run <7>' })
 
-  it("is self-contained, and escapes content from the history", () => {
+  it('is self-contained, and escapes content from the history', () => {
     assert.match(page, /^<!doctype html>/)
     assert.doesNotMatch(page, /(?:src|href)=|@import|url\(/)
     assert.doesNotMatch(page, /<7>|<1>|"<2>"/)
@@ -57,7 +57,7 @@ describe('a result as a page', () => {
     assert.match(page, /k&#38;y/)
   })
 
-  it("draws a bar for each operation, points for the order, and where no order is possible", () => {
+  it('draws a bar for each operation, points for the order, and where no order is possible', () => {
     const [window, around] = page.split('<details')
     assert.equal(window!.match(/class="bar /g)!.length, 2)
     assert.equal(around!.match(/class="bar /g)!.length, 3)
@@ -66,7 +66,7 @@ describe('a result as a page', () => {
     assert.match(window!, /no legal order/)
   })
 
-  it("states the result in its title", () => {
+  it('states the result in its title', () => {
     assert.match(page, /<title>[^<]*: not linearizable<\/title>/)
     const good = renderHtml(check(stale.slice(0, 2), registerModel))
     assert.match(good, /<title>History: linearizable<\/title>/)
@@ -74,7 +74,7 @@ describe('a result as a page', () => {
   })
 })
 
-describe("the timeline layout", () => {
+describe('the timeline layout', () => {
   const operations = [
     op('a', [0, 9], { op: 'read' }, {}),
     op('b', [1, 2], { op: 'read' }, {}),
@@ -83,7 +83,7 @@ describe("the timeline layout", () => {
   ]
   const layout = layOut(operations, () => 100)
 
-  it("makes every bar wide enough for its label, and preserves event order", () => {
+  it('makes every bar wide enough for its label, and preserves event order', () => {
     const [long, first, open, second] = operations.map((each) =>
       layout.bars.find((bar) => bar.operation === each)!,
     )
@@ -103,7 +103,7 @@ describe("the timeline layout", () => {
     )
   })
 
-  it("places points within their bars, never left of the previous point", () => {
+  it('places points within their bars, never left of the previous point', () => {
     const bars = [operations[1]!, operations[0]!, operations[3]!].map((each) =>
       layout.bars.find((bar) => bar.operation === each)!,
     )

@@ -13,8 +13,8 @@ async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
   return errors.trimEnd().split('\n').at(-1)!
 }
 
-describe("the hint for a denied connection", () => {
-  it("identifies TLS problems", async () => {
+describe('the hint for a denied connection', () => {
+  it('identifies TLS problems', async () => {
     const [own, other] = [temporaryFolder(), temporaryFolder()]
     for (const dir of [own, other]) {
       const names = ['--node', 'n1=127.0.0.1', '--client', 'ann']
@@ -32,18 +32,24 @@ describe("the hint for a denied connection", () => {
     const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
     assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
     assert.match(await adviceOf(`https://${at}`, 'health'), /^Specify the CA.*--tls-ca/)
-    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa), /^Provide a client certificate with --tls-cert/)
+    assert.match(
+      await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa),
+      /^Provide a client certificate with --tls-cert/,
+    )
     assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
   })
 
-  it("distinguishes a missing user, a wrong password, a wrong token and unnecessary TLS", async () => {
+  it('distinguishes a missing user, a wrong password, a wrong token and unnecessary TLS', async () => {
     await using node = await startLiveNode()
     const at = node.clientAddress
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
       assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
     assert.match(await adviceOf(at, 'get', 'k'), /^Set BALSA_USER/)
     assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
-    assert.match(await adviceOf(at, 'get', 'k', '--token', 'a.1.b'), /^Get a new token with `balsa user token/)
+    assert.match(
+      await adviceOf(at, 'get', 'k', '--token', 'a.1.b'),
+      /^Get a new token with `balsa user token/,
+    )
     assert.match(await adviceOf(`https://${at}`, 'health'), /^Remove https:/)
   })
 

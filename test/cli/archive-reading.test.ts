@@ -141,14 +141,14 @@ async function assertRefused(place: string, flags: string[], code: string, messa
 }
 
 describe('a restore from an archive', () => {
-  it("applies each change once if the base and the first changes overlap by a revision", async () => {
+  it('applies each change once if the base and the first changes overlap by a revision', async () => {
     const { location } = await archiveOf([3], [counting(3, 4), counting(4, 5)])
     const { modRevision, version } = await restored(location)
     assert.deepEqual([modRevision, version], [5, 4])
     assert.equal((await restored(location, '--revision', '3')).version, 2)
   })
 
-  it("expires leases only where the archive records it, and shifts no revisions", async () => {
+  it('expires leases only where the archive records it, and shifts no revisions', async () => {
     const lock = { key: bytes('lock'), value: bytes('me'), createRevision: 3, version: 1, lease: 7n }
     const { location } = await archiveOf(
       [2],
@@ -168,7 +168,7 @@ describe('a restore from an archive', () => {
     assert.deepEqual([after.modRevision, after.isLocked, after.leases], [6, false, []])
   })
 
-  it("rejects restore points that the archive does not cover", async () => {
+  it('rejects restore points that the archive does not cover', async () => {
     const { location } = await archiveOf(
       [3, 8],
       [counting(4, 5), [record(9, { timeMs: undefined }), record(10)]],
@@ -196,7 +196,7 @@ describe('a restore from an archive', () => {
     assert.match(text, /is missing revisions 6 to 7/)
   })
 
-  it("reports corruption, and works around a damaged base", async () => {
+  it('reports corruption, and works around a damaged base', async () => {
     const archive = await archiveOf([2, 3], [counting(3), counting(4), counting(5)])
     const { location } = archive
     const { bases, segments } = await archive.catalog()
@@ -232,7 +232,7 @@ describe('a restore from an archive', () => {
 })
 
 describe('balsa archive log and get', () => {
-  it("use the time of each change, and need no cluster", async () => {
+  it('use the time of each change, and need no cluster', async () => {
     const { location } = await archiveOf(
       [2],
       [counting(3, 4), [record(5, { changes: [deletion('count')], user: 'bob\n' })]],
@@ -251,7 +251,7 @@ describe('balsa archive log and get', () => {
     assert.match(await read('get', '', '--at', at(3.99)), /"value":"3"/)
   })
 
-  it("help undo a deletion in a running cluster, or restore a new cluster from before it", async () => {
+  it('help undo a deletion in a running cluster, or restore a new cluster from before it', async () => {
     const [place, dir] = [temporaryFolder(), temporaryFolder()]
     await using node = await startLiveNode()
     await allFeatures([node])

@@ -62,8 +62,8 @@ async function assertComplete(file: string, nodeId: string): Promise<void> {
   assert.match(world.stdout.text, new RegExp(`created by ${nodeId} on`))
 }
 
-describe("a backup file", () => {
-  it("is readable only by its owner and by the group of the file it replaces", async () => {
+describe('a backup file', () => {
+  it('is readable only by its owner and by the group of the file it replaces', async () => {
     const file = join(dir, 'nightly')
     const write = async (...more: string[]): Promise<number> => {
       const { world, send } = await sender('n1')
@@ -76,7 +76,7 @@ describe("a backup file", () => {
     assert.equal(await write('--force'), 0o640)
   })
 
-  it("is the complete output of the last run to finish when two write to the same path", async () => {
+  it('is the complete output of the last run to finish when two write to the same path', async () => {
     const file = join(dir, 'backup')
     const [one, other] = [await sender('n1'), await sender('n2')]
     const first = one.world.run('backup', file, '--force')
@@ -91,7 +91,7 @@ describe("a backup file", () => {
     assert.deepEqual(await readdir(dir), ['backup'])
   })
 
-  it("is not silently replaced by a run that started before it existed", async () => {
+  it('is not silently replaced by a run that started before it existed', async () => {
     const file = join(dir, 'backup')
     const [one, other] = [await sender('n1'), await sender('n2')]
     const first = one.world.run('backup', file)
@@ -105,7 +105,7 @@ describe("a backup file", () => {
     assert.deepEqual(await readdir(dir), ['backup'])
   })
 
-  it("leaves nothing behind after a signal, and removes old leftovers from a killed run", async () => {
+  it('leaves nothing behind after a signal, and removes old leftovers from a killed run', async () => {
     const [old, fresh] = [join(dir, 'backup.0123abcd.partial'), join(dir, 'backup.4567abcd.partial')]
     const others = ['backup.2.partial', 'other.0123abcd.partial'].map((name) => join(dir, name))
     for (const name of [old, fresh, ...others]) await writeFile(name, '')
@@ -122,7 +122,7 @@ describe("a backup file", () => {
     )
   })
 
-  it("replaces the target of a symlink, not the link", async () => {
+  it('replaces the target of a symlink, not the link', async () => {
     await writeFile(join(dir, 'real'), 'old')
     await symlink('real', join(dir, 'latest'))
     const { world, send } = await sender('n1')
@@ -131,7 +131,7 @@ describe("a backup file", () => {
     await assertComplete(join(dir, 'real'), 'n1')
   })
 
-  it("may be a pipe, or standard output given by path", async () => {
+  it('may be a pipe, or standard output given by path', async () => {
     const pipe = join(dir, 'pipe')
     execFileSync('mkfifo', [pipe])
     const { world, send } = await sender('n1')
@@ -151,14 +151,14 @@ describe("a backup file", () => {
     assert.deepEqual((await readdir(dir)).sort(), ['copy', 'pipe'])
   })
 
-  it("is not requested if the path is a directory", async () => {
+  it('is not requested if the path is a directory', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('backup', dir, '--force'), 2)
     assert.match(world.stderr.text, /is a directory: specify a file name/)
   })
 })
 
-describe("a restore directory", () => {
+describe('a restore directory', () => {
   /** A backup file next to the test's directories. */
   async function backupFile(): Promise<string> {
     const { world, send } = await sender('n1')
@@ -167,7 +167,7 @@ describe("a restore directory", () => {
     return join(dir, 'backup')
   }
 
-  it("is filled in place if it already exists, like a mount point, or is a symlink", async () => {
+  it('is filled in place if it already exists, like a mount point, or is a symlink', async () => {
     const file = await backupFile()
     const there = join(dir, 'mount')
     await mkdir(join(there, 'lost+found'), { recursive: true })
@@ -189,7 +189,7 @@ describe("a restore directory", () => {
     assert.deepEqual((await readdir(dir)).sort(), ['backup', 'link', 'mount', 'new', 'to-nowhere'])
   })
 
-  it("is locked while being filled, and left unchanged if a signal interrupts the restore", async () => {
+  it('is locked while being filled, and left unchanged if a signal interrupts the restore', async () => {
     const file = await backupFile()
     const content = await readFile(file)
     const target = join(dir, 'outer', 'new')
@@ -220,7 +220,7 @@ describe("a restore directory", () => {
   })
 })
 
-describe("requesting a backup from nodes", () => {
+describe('requesting a backup from nodes', () => {
   type Call = ServerWritableStream<object, BackupResponse>
   // A closed grpc-js client keeps its connection to a peer that never responded, so close it from this side.
   const sockets: Socket[] = []
@@ -249,7 +249,7 @@ describe("requesting a backup from nodes", () => {
     silent.close()
   })
 
-  it("quickly skips an unresponsive node, but waits for one that accepted the call", async () => {
+  it('quickly skips an unresponsive node, but waits for one that accepted the call', async () => {
     const clock = new ManualClock()
     const { head } = await smallCopy()
     const first = new Promise<void>((resolve) => (asked = resolve))
@@ -271,7 +271,7 @@ describe("requesting a backup from nodes", () => {
     calls[0]!.end()
   })
 
-  it("times out if no node responds", async () => {
+  it('times out if no node responds', async () => {
     const clock = new ManualClock()
     const failed = assert.rejects(openBackup([nowhere!, nowhere!], { clock, timeoutMs: 2000 }), (error) => {
       return error instanceof UnavailableError && /no data received for 2 s/.test(error.message)
@@ -280,7 +280,7 @@ describe("requesting a backup from nodes", () => {
     await failed
   })
 
-  it("uses the timeout from the command line, if given", async () => {
+  it('uses the timeout from the command line, if given', async () => {
     const given: (number | undefined)[] = []
     const world = fakeWorld({
       openBackup: (_, { timeoutMs }) => {

@@ -52,7 +52,7 @@ async function fill(client: BalsaClient, count: number): Promise<string[]> {
 }
 
 describe('a backup of a running cluster', () => {
-  it("restores into clusters of other sizes, preserving keys, revisions and history but not sessions", async () => {
+  it('restores into clusters of other sizes, preserving keys, revisions and history but not sessions', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     let keys: string[]
@@ -104,7 +104,7 @@ describe('a backup of a running cluster', () => {
     }
   })
 
-  it("contains every write acknowledged before it started, from any node and under write load", async () => {
+  it('contains every write acknowledged before it started, from any node and under write load', async () => {
     const dir = temporaryFolder()
     await using cluster = await LiveCluster.start(join(dir, 'old'), 3, 'old')
     const acknowledged: string[] = []
@@ -136,7 +136,7 @@ describe('a backup of a running cluster', () => {
     }
   })
 
-  it("uses a temporary file, never silently overwrites, and goes to standard output for -", async () => {
+  it('uses a temporary file, never silently overwrites, and goes to standard output for -', async () => {
     const dir = temporaryFolder()
     await using cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
     await cluster.client.put('a', '1')
@@ -161,7 +161,7 @@ describe('a backup of a running cluster', () => {
     assert.deepEqual((await readdir(dir)).sort(), ['backup', 'old', 'streamed'])
   })
 
-  it("fails with a clear error if the node creating it stops", async () => {
+  it('fails with a clear error if the node creating it stops', async () => {
     const dir = temporaryFolder()
     const cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
     const value = Buffer.alloc(200_000, 'v')
@@ -174,7 +174,7 @@ describe('a backup of a running cluster', () => {
     }, UnavailableError)
   })
 
-  it("is accepted by a node before it starts work, so that no other node is tried", async () => {
+  it('is accepted by a node before it starts work, so that no other node is tried', async () => {
     const dir = temporaryFolder()
     const place = { id: 'n1', dir: join(dir, 'n1'), peers: await peersOf(2), clusterName: 'old' }
     const alone = await startMember(place)
@@ -194,7 +194,7 @@ describe('a backup of a running cluster', () => {
     assert.deepEqual(taken, [alone.clientAddress])
   })
 
-  it("leaves no file if the cluster does not respond", async () => {
+  it('leaves no file if the cluster does not respond', async () => {
     const dir = temporaryFolder()
     const [peer] = (await peersOf(1)).split('=').slice(1)
     const { exitCode } = await balsa('backup', join(dir, 'backup'), '--endpoints', peer!)
@@ -204,7 +204,7 @@ describe('a backup of a running cluster', () => {
 })
 
 describe('a restored cluster', () => {
-  it("does not mix with the old one, even on the same addresses", async () => {
+  it('does not mix with the old one, even on the same addresses', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     {
@@ -243,7 +243,7 @@ describe('a restored cluster', () => {
     }
   })
 
-  it("keeps its identity when started by `cluster start`", async () => {
+  it('keeps its identity when started by `cluster start`', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     {
@@ -275,7 +275,7 @@ describe('a restored cluster', () => {
     assert.deepEqual((await readdir(join(dir, 'new'))).sort(), ['cluster.json', 'n1', 'n2'])
   })
 
-  it("can be restored node by node, including into existing empty directories", async () => {
+  it('can be restored node by node, including into existing empty directories', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     {
@@ -296,7 +296,7 @@ describe('a restored cluster', () => {
     assert.equal((await cluster.client.get('a'))?.text(), '1')
   })
 
-  it("cannot reuse the old identity or overwrite data, and a damaged file leaves nothing behind", async () => {
+  it('cannot reuse the old identity or overwrite data, and a damaged file leaves nothing behind', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     {

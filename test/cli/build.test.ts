@@ -12,8 +12,8 @@ import { startLiveNode } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
-describe("the build commit", () => {
-  it("comes only from the source repository", () => {
+describe('the build commit', () => {
+  it('comes only from the source repository', () => {
     const root = temporaryFolder()
     const git = (...args: string[]) =>
       execFileSync('git', ['-c', 'user.name=a', '-c', 'user.email=a@a.test', ...args], {

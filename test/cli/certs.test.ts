@@ -64,7 +64,7 @@ async function handshake(server: Pair, client: Pair, host = 'localhost'): Promis
 }
 
 describe('balsa certs', () => {
-  it("creates certificates that TLS accepts only for their intended use", async () => {
+  it('creates certificates that TLS accepts only for their intended use', async () => {
     const certs = new Certs()
     const others = new Certs()
     await certs.make('init', '--node', 'n1=db1.example.org', '--node', 'n2', '--client', 'app')
@@ -79,7 +79,7 @@ describe('balsa certs', () => {
     assert.match(await handshake(n2, foreign), /^(UNABLE_TO_|SELF_SIGNED)/)
   })
 
-  it("makes keys readable only by their owner, and changes no existing file", async () => {
+  it('makes keys readable only by their owner, and changes no existing file', async () => {
     const certs = new Certs()
     await certs.make('init')
     const names = readdirSync(certs.dir)
@@ -97,10 +97,13 @@ describe('balsa certs', () => {
       names.map((name) => certs.read(name)),
       before,
     )
-    assert.match(await certs.refusal('new-node', 'n4=db4'), /n4\.crt already exists, but is not valid for db4\. Delete it/)
+    assert.match(
+      await certs.refusal('new-node', 'n4=db4'),
+      /n4\.crt already exists, but is not valid for db4\. Delete it/,
+    )
   })
 
-  it("renews certificates that expire soon, with the same key and names", async () => {
+  it('renews certificates that expire soon, with the same key and names', async () => {
     const certs = new Certs()
     await certs.make('init', '--node', 'n1')
     await certs.make('new-node', 'n2=db2,::1', '--days', '20')
@@ -116,7 +119,7 @@ describe('balsa certs', () => {
     assert.equal((await certs.make('renew', '--all')).length, 2)
   })
 
-  it("revokes a certificate and all those it replaced", async () => {
+  it('revokes a certificate and all those it replaced', async () => {
     const certs = new Certs()
     await certs.make('init', '--node', 'n1', '--client', 'n1', '--client', 'app')
     const server = () => ({ ...certs.pair('n1'), crl: certs.read('ca.crl') })
@@ -143,12 +146,9 @@ describe('balsa certs', () => {
       )
   })
 
-  it("reports what is missing or invalid", async () => {
+  it('reports what is missing or invalid', async () => {
     const certs = new Certs()
-    assert.match(
-      await certs.refusal('new-client', 'app'),
-      /has no CA: create one with `balsa certs init`/,
-    )
+    assert.match(await certs.refusal('new-client', 'app'), /has no CA: create one with `balsa certs init`/)
     await certs.make('init', '--client', 'app')
     assert.match(await certs.refusal('new-node', 'n1=db1:7001'), /"db1:7001" is not a valid host/)
     assert.match(await certs.refusal('new-node', 'ca'), /choose another id/)

@@ -33,7 +33,7 @@ async function write(name: string, text: string): Promise<string> {
 }
 
 describe('balsa check', () => {
-  it("exits with 0 if the history is linearizable", async () => {
+  it('exits with 0 if the history is linearizable', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('check', await history('2')), 0)
     assert.match(world.stdout.text, /^linearizable \(3 operations, 1 key/)
@@ -41,20 +41,20 @@ describe('balsa check', () => {
     assert.deepEqual(world.connections, [])
   })
 
-  it("exits with 1 if it is not, and shows why", async () => {
+  it('exits with 1 if it is not, and shows why', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('check', await history('1')), 1)
     assert.match(world.stdout.text, /^NOT linearizable: 1 violation/)
     assert.match(world.stdout.text, /get → "1" ✗/)
   })
 
-  it("exits with 1 if the result is undecided", async () => {
+  it('exits with 1 if the result is undecided', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('check', await history('2'), '--max-steps', '1'), 1)
     assert.match(world.stdout.text, /^undecided/)
   })
 
-  it("writes an HTML page", async () => {
+  it('writes an HTML page', async () => {
     const page = join(dir, 'page.html')
     assert.equal(await fakeWorld().run('check', await history('1'), '--html', page), 1)
     assert.match(await readFile(page, 'utf8'), /<svg/)
@@ -75,7 +75,7 @@ describe('balsa check', () => {
     assert.equal(violations[0]!.blocked, violations[0]!.window.length - 1)
   })
 
-  it("accepts numbers encoded as strings, as protobuf writes them", async () => {
+  it('accepts numbers encoded as strings, as protobuf writes them', async () => {
     const recorder = new HistoryRecorder({ now: () => 0 })
     for (const revision of [8, 9, 10, 11]) {
       recorder.invoke('a', { op: 'put', key: 'x', value: `${revision}` })
@@ -104,7 +104,7 @@ describe('balsa check', () => {
     assert.match(odd.stderr.text, /event 8: "revision" must be an integer, not "nine"/)
   })
 
-  it("accepts values that are themselves JSON", async () => {
+  it('accepts values that are themselves JSON', async () => {
     const recorder = new HistoryRecorder({ now: () => 0 })
     recorder.invoke('a', { op: 'put', pairs: [['x', { a: [1] }]] })
     recorder.ok('a')
@@ -116,7 +116,7 @@ describe('balsa check', () => {
     assert.equal(await fakeWorld().run('check', await write('json', history + read([3]))), 1)
   })
 
-  it("accepts a history in any encoding, from a file or standard input", async () => {
+  it('accepts a history in any encoding, from a file or standard input', async () => {
     const text = await readFile(await history('2'), 'utf8')
     const list = JSON.stringify(
       text
@@ -134,7 +134,7 @@ describe('balsa check', () => {
     assert.match(world.stderr.text, /standard input: line 3 is not UTF-8/)
   })
 
-  it("exits with 2 on read, write and parse errors", async () => {
+  it('exits with 2 on read, write and parse errors', async () => {
     const good = await history('2')
     const cases: readonly (readonly [RegExp, readonly string[]])[] = [
       [/missing required argument/, []],

@@ -38,7 +38,7 @@ async function stop({ world, exit }: ReturnType<LocalWorld['start']>): Promise<v
 }
 
 describe('balsa cluster add', () => {
-  it("starts joining nodes with unique IDs and ports, even if two are added concurrently", () =>
+  it('starts joining nodes with unique IDs and ports, even if two are added concurrently', () =>
     withLocalWorld(async ({ dir, start }) => {
       await start().world.stdout.waitFor(ready)
       const added = await Promise.all([cluster(dir, ['add']), cluster(dir, ['add'])])
@@ -52,7 +52,7 @@ describe('balsa cluster add', () => {
       await connected(nodes[4]!.clientAddress)
     }))
 
-  it("reports why a joining node exited", () =>
+  it('reports why a joining node exited', () =>
     withLocalWorld(async ({ dir, start }) => {
       await start([], { FAKE_FAIL: 'n4' }).world.stdout.waitFor(ready)
       const { exit, stderr } = await cluster(dir, ['add'], { members: async () => [] })
@@ -63,7 +63,7 @@ describe('balsa cluster add', () => {
       )
     }))
 
-  it("requires a running cluster without a relay", () =>
+  it('requires a running cluster without a relay', () =>
     withLocalWorld(async ({ dir, start }) => {
       assert.match((await cluster(dir, ['add'])).stderr.text, /no cluster is running in/)
       const run = start(['--relay'])
@@ -77,7 +77,7 @@ describe('balsa cluster add', () => {
 })
 
 describe('balsa cluster remove', () => {
-  it("removes the member, then stops its process and keeps its data, which later starts ignore", () =>
+  it('removes the member, then stops its process and keeps its data, which later starts ignore', () =>
     withLocalWorld(async ({ dir, start }) => {
       const run = start()
       await run.world.stdout.waitFor(ready)
@@ -120,7 +120,7 @@ describe('balsa cluster remove', () => {
       assert.ok(!existsSync(join(dir, 'n2.log')))
     }))
 
-  it("changes nothing if the cluster refuses or has no such node", () =>
+  it('changes nothing if the cluster refuses or has no such node', () =>
     withLocalWorld(async ({ dir, start }) => {
       await start().world.stdout.waitFor(ready)
       const socket = await connected(clusterFile(dir)[1]!.clientAddress)

@@ -16,7 +16,7 @@ function balsa(args: readonly string[], env: Record<string, string | undefined> 
 }
 
 describe('balsa cluster start --tls', () => {
-  it("prints how to connect, rejects other clients, and issues a certificate to a new node", async () => {
+  it('prints how to connect, rejects other clients, and issues a certificate to a new node', async () => {
     const dir = temporaryFolder()
     const start = ['cluster', 'start', '--tls', '--nodes', '1', '--base-port', '0', '--dir', dir]
     const cluster = balsa(start, TIMES)
@@ -40,7 +40,7 @@ describe('balsa cluster start --tls', () => {
     }
   })
 
-  it("keeps TLS on later starts, regardless of the client certificates in the environment", () =>
+  it('keeps TLS on later starts, regardless of the client certificates in the environment', () =>
     withLocalWorld(async (local) => {
       const commands: string[] = []
       for (const args of [['--tls'], []]) {

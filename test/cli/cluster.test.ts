@@ -24,7 +24,7 @@ import {
 const ready = /The cluster is ready: n1 is the leader \(term 1\)\./
 
 describe('balsa cluster start', () => {
-  it("starts three nodes, reports the leader and example commands, and stops them all on a signal", () =>
+  it('starts three nodes, reports the leader and example commands, and stops them all on a signal', () =>
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world, exit } = local.start()
@@ -74,7 +74,9 @@ describe('balsa cluster start', () => {
       await world.stdout.waitFor(/n1 \(pid \d+\) was killed by SIGKILL\.\nThe cluster continues with 2 of 3/)
       await world.stdout.waitFor(/n3 is now the leader \(term 2\)/)
       process.kill(n2.pid, 'SIGKILL')
-      await world.stdout.waitFor(/n2 .* was killed by SIGKILL\.\nOnly 1 of 3 nodes are running.* until 2 are up/)
+      await world.stdout.waitFor(
+        /n2 .* was killed by SIGKILL\.\nOnly 1 of 3 nodes are running.* until 2 are up/,
+      )
       assert.ok(world.stdout.text.includes(`\n  ${n2.restartCommand}\n`))
       // Neither was restarted.
       assert.deepEqual(
@@ -97,7 +99,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it("tracks a node that is repeatedly restarted by hand, even after its own exit", () =>
+  it('tracks a node that is repeatedly restarted by hand, even after its own exit', () =>
     withLocalWorld(async (local) => {
       const { world, exit } = local.start()
       await world.stdout.waitFor(ready)
@@ -151,7 +153,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it("continues if one node cannot start", () =>
+  it('continues if one node cannot start', () =>
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world } = local.start([], { FAKE_FAIL: 'n2' })
@@ -173,7 +175,7 @@ describe('balsa cluster start', () => {
       await assert.rejects(connectOnce(clusterFile(local.dir)[0]!.clientAddress), { code: 'ECONNREFUSED' })
     }))
 
-  it("resumes a directory with its existing number of nodes, and reports that", () =>
+  it('resumes a directory with its existing number of nodes, and reports that', () =>
     withLocalWorld(async (local) => {
       const first = local.start(['--nodes', '2'])
       await first.world.stdout.waitFor(ready)
@@ -191,7 +193,7 @@ describe('balsa cluster start', () => {
       assert.match(other.world.stderr.text, /holds a cluster of 2 nodes, not 3\. .*without --nodes.*--dir/)
     }))
 
-  it("explains how to use a cluster that is already running from the directory", () =>
+  it('explains how to use a cluster that is already running from the directory', () =>
     withLocalWorld(async (local) => {
       const first = local.start()
       await first.world.stdout.waitFor(ready)
@@ -204,7 +206,7 @@ describe('balsa cluster start', () => {
       assert.equal(clusterFile(local.dir)[0]!.pid, n1!.pid)
     }))
 
-  it("reports a port in use and how to fix it before starting anything", () =>
+  it('reports a port in use and how to fix it before starting anything', () =>
     withLocalWorld(async (local) => {
       const server = createServer()
       server.listen(0, '127.0.0.1')
@@ -226,7 +228,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it("detects invalid settings before starting anything, and passes valid ones to the nodes", () =>
+  it('detects invalid settings before starting anything, and passes valid ones to the nodes', () =>
     withLocalWorld(async (local) => {
       const wrong = local.start([], { BALSA_HEARTBEAT_MS: '900', BALSA_ELECTION_MS: '1000' })
       assert.equal(await wrong.exit, 2)
@@ -248,7 +250,7 @@ describe('balsa cluster start', () => {
       assert.deepEqual(log.args.slice(-3), ['--heartbeat-ms', '50', '--with-parent'])
     }))
 
-  it("rejects a cluster.json that it did not create", () =>
+  it('rejects a cluster.json that it did not create', () =>
     withLocalWorld(async (local) => {
       writeFileSync(join(local.dir, 'cluster.json'), '{"nodes": 3}')
       const { world, exit } = local.start()
@@ -269,7 +271,7 @@ describe('balsa cluster start', () => {
       }))
   }
 
-  it("stops its nodes when it is killed", () =>
+  it('stops its nodes when it is killed', () =>
     withLocalWorld(async (local) => {
       const script = fileURLToPath(new URL('support/supervise.ts', import.meta.url))
       const supervisor = spawn(process.execPath, [...RUN_TYPESCRIPT, script, local.dir], {
@@ -305,7 +307,7 @@ function connectOnce(address: string): Promise<unknown> {
 }
 
 describe('the supervisor', () => {
-  it("kills a node that does not stop within the grace period, without reporting a crash", () =>
+  it('kills a node that does not stop within the grace period, without reporting a crash', () =>
     withLocalWorld(async (local) => {
       const [port] = (await reservePorts(1)) as [number]
       const env = { PATH: process.env.PATH, FAKE_STUBBORN: 'n1' }
@@ -327,7 +329,7 @@ describe('the supervisor', () => {
       assert.deepEqual(deaths, [])
     }))
 
-  it("reports a program that cannot be started", () =>
+  it('reports a program that cannot be started', () =>
     withLocalWorld(async (local) => {
       const self = [join(local.dir, 'no-such-node')] as const
       const nodes = layoutCluster({ nodes: 1, dir: local.dir, basePort: 1, self, env: {} })
@@ -339,8 +341,8 @@ describe('the supervisor', () => {
     }))
 })
 
-describe("a shell command line", () => {
-  it("quotes arguments that a shell would split", () => {
+describe('a shell command line', () => {
+  it('quotes arguments that a shell would split', () => {
     assert.equal(quote('/a/b-c_1.js'), '/a/b-c_1.js')
     assert.equal(quote("it's $HOME"), `'it'\\''s $HOME'`)
     assert.equal(quote(''), "''")
@@ -348,7 +350,7 @@ describe("a shell command line", () => {
 })
 
 describe("the tail of a node's log", () => {
-  it("is the last error, or else the non-JSON output, from the current run only", () =>
+  it('is the last error, or else the non-JSON output, from the current run only', () =>
     withLocalWorld(async (local) => {
       const path = join(local.dir, 'n1.log')
       const info = '{"level":30,"msg":"up"}\n'
@@ -362,7 +364,7 @@ describe("the tail of a node's log", () => {
       return Promise.resolve()
     }))
 
-  it("reports startup progress as long as that is the latest message", () =>
+  it('reports startup progress as long as that is the latest message', () =>
     withLocalWorld(async (local) => {
       const path = join(local.dir, 'n1.log')
       const line = JSON.stringify({ level: 30, pid: 7, starting: 'reading the log', percent: 45 })

@@ -54,7 +54,7 @@ describe('a command line', () => {
     })
   }
 
-  it("reports an option with a missing value", async () => {
+  it('reports an option with a missing value', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('get', 'a', '--consistency'), 2)
     assert.match(world.stderr.text, /--consistency requires a value.*balsa get -- KEY/)
@@ -66,13 +66,13 @@ describe('a command line', () => {
     assert.match(world.stdout.text, /Usage: balsa delete/)
   })
 
-  it("shows the help for a subcommand", async () => {
+  it('shows the help for a subcommand', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('help', 'cluster', 'start'), 0)
     assert.match(world.stdout.text, /--base-port/)
   })
 
-  it("accepts a value that starts with a dash but cannot be an option", async () => {
+  it('accepts a value that starts with a dash but cannot be an option', async () => {
     const world = fakeWorld(putting)
     assert.equal(await world.run('put', '--json', 'a', '-5', 'b', '-----BEGIN KEY', '--timeout', '1s'), 0)
     assert.deepEqual(world.calls, [
@@ -87,7 +87,7 @@ describe('a command line', () => {
     ])
   })
 
-  it("refuses to read a value without standard input, and explains how to end input on a terminal", async () => {
+  it('refuses to read a value without standard input, and explains how to end input on a terminal', async () => {
     const nowhere = openSync(devNull, 'r')
     try {
       for (const fd of [nowhere, 2 ** 20]) {

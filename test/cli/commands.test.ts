@@ -31,21 +31,21 @@ describe('balsa get', () => {
     assert.equal(world.open, 0)
   })
 
-  it("reports a missing key on standard error, prints the others with their keys, and exits with 1", async () => {
+  it('reports a missing key on standard error, prints the others with their keys, and exits with 1', async () => {
     const world = fakeWorld(reading(entry('a', '1'), undefined, entry('c', '3')))
     assert.equal(await world.run('get', 'a', 'b', 'c'), 1)
     assert.equal(world.stdout.text, 'a\t1\nc\t3\n')
     assert.equal(world.stderr.text, 'balsa: key not found: b\n')
   })
 
-  it("prints nothing on standard output for a single missing key", async () => {
+  it('prints nothing on standard output for a single missing key', async () => {
     const world = fakeWorld(reading(undefined))
     assert.equal(await world.run('get', '--hex', 'ff00'), 1)
     assert.equal(world.stdout.text, '')
     assert.equal(world.stderr.text, 'balsa: key not found: ff00\n')
   })
 
-  it("fails if its output is lost, but not if the reader closed the pipe", async () => {
+  it('fails if its output is lost, but not if the reader closed the pipe', async () => {
     for (const [code, exitCode] of [
       ['ENOSPC', 6],
       ['EPIPE', 0],
@@ -57,7 +57,7 @@ describe('balsa get', () => {
     }
   })
 
-  it("reads at an older revision, and shows that revision", async () => {
+  it('reads at an older revision, and shows that revision', async () => {
     const world = fakeWorld(reading(entry('a', '1')))
     assert.equal(await world.run('get', 'a', '--revision', '9', '--json'), 0)
     assert.deepEqual(world.calls, [['read', ['a'], { ...DEFAULTS, revision: 9 }]])
@@ -67,7 +67,7 @@ describe('balsa get', () => {
     }
   })
 
-  it("reports the oldest readable revision if the requested one is compacted", async () => {
+  it('reports the oldest readable revision if the requested one is compacted', async () => {
     const error = new CompactedError('the oldest that can be read is 5', { oldestRevision: 5 })
     const world = fakeWorld({ methods: { read: () => Promise.reject(error) } })
     assert.equal(await world.run('get', 'a', '--revision', '2', '--json'), 3)
@@ -76,19 +76,19 @@ describe('balsa get', () => {
     assert.equal(shown.message, 'the oldest that can be read is 5')
   })
 
-  it("omits the newline with --raw", async () => {
+  it('omits the newline with --raw', async () => {
     const world = fakeWorld(reading(entry('a', '1'), entry('b', '')))
     assert.equal(await world.run('get', 'a', 'b', '--raw'), 0)
     assert.equal(world.stdout.text, '1')
   })
 
-  it("prints binary data unchanged", async () => {
+  it('prints binary data unchanged', async () => {
     const world = fakeWorld(reading(entry('a', new Uint8Array([0xff, 0, 0x80]))))
     await world.run('get', 'a', '--raw')
     assert.deepEqual([...world.stdout.bytes], [0xff, 0, 0x80])
   })
 
-  it("accepts keys and prints values in hexadecimal and base64", async () => {
+  it('accepts keys and prints values in hexadecimal and base64', async () => {
     const hex = fakeWorld(reading(entry('a', new Uint8Array([0xff, 0]))))
     await hex.run('get', '--hex', 'FF61')
     assert.equal(hex.stdout.text, 'ff00\n')
@@ -99,7 +99,7 @@ describe('balsa get', () => {
     assert.deepEqual(base64.calls[0]![1], ['\u00ffa'])
   })
 
-  it("prints JSON in the documented format", async () => {
+  it('prints JSON in the documented format', async () => {
     const world = fakeWorld(reading(entry('é', 'ü', 4), undefined, entry('b', new Uint8Array([0xff]), 5)))
     assert.equal(await world.run('get', 'é', 'x', 'b', '--json'), 1)
     assert.deepEqual(JSON.parse(world.stdout.text), {
@@ -114,7 +114,7 @@ describe('balsa get', () => {
 })
 
 describe('balsa put', () => {
-  it("puts one pair and prints the revision", async () => {
+  it('puts one pair and prints the revision', async () => {
     const world = fakeWorld(putting)
     assert.equal(await world.run('put', 'greeting', 'hello'), 0)
     assert.equal(world.stdout.text, 'OK (revision 7)\n')
@@ -131,19 +131,19 @@ describe('balsa put', () => {
     ])
   })
 
-  it("puts one pair with a TTL", async () => {
+  it('puts one pair with a TTL', async () => {
     const world = fakeWorld({ methods: { put: () => Promise.resolve({ revision: 7 }) } })
     assert.equal(await world.run('put', 'a', '1', '--ttl', '30s'), 0)
     assert.deepEqual(world.calls, [['put', 'a', '1', { ...DEFAULTS, ttlMs: 30_000 }]])
   })
 
-  it("puts several pairs with a TTL", async () => {
+  it('puts several pairs with a TTL', async () => {
     const world = fakeWorld(putting)
     assert.equal(await world.run('put', 'a', '1', 'b', '2', '--ttl', '30s'), 0)
     assert.deepEqual(world.calls[0]!.at(-1), { ...DEFAULTS, ttlMs: 30_000 })
   })
 
-  it("reads a value from standard input, byte for byte", async () => {
+  it('reads a value from standard input, byte for byte', async () => {
     const world = fakeWorld({ ...putting, stdin: new Uint8Array([0xff, 0, 10]) })
     assert.equal(await world.run('put', 'a', '-'), 0)
     assert.deepEqual(world.calls[0]![1], [['a', '\u00ff\u0000\n']])
@@ -155,7 +155,7 @@ describe('balsa put', () => {
     assert.deepEqual(world.calls[0]![1], [['a', '\u00ff\u0000']])
   })
 
-  it("accepts arguments that start with a dash after --", async () => {
+  it('accepts arguments that start with a dash after --', async () => {
     const world = fakeWorld(putting)
     assert.equal(await world.run('put', '--', '-k', '--json'), 0)
     assert.deepEqual(world.calls[0]![1], [['-k', '--json']])
@@ -189,7 +189,7 @@ describe('balsa put', () => {
 })
 
 describe('balsa delete', () => {
-  it("exits with 0 if the key was deleted, and supports common aliases", async () => {
+  it('exits with 0 if the key was deleted, and supports common aliases', async () => {
     for (const name of ['delete', 'del', 'rm']) {
       const world = fakeWorld({
         methods: { delete: () => Promise.resolve({ deleted: true, revision: 3 }) },
@@ -199,7 +199,7 @@ describe('balsa delete', () => {
     }
   })
 
-  it("exits with 1 if there was no such key", async () => {
+  it('exits with 1 if there was no such key', async () => {
     const methods = { delete: () => Promise.resolve({ deleted: false, revision: 3 }) }
     const world = fakeWorld({ methods })
     assert.equal(await world.run('delete', 'a'), 1)
@@ -234,7 +234,7 @@ describe('balsa cas', () => {
     })
   }
 
-  it("sets a key with a TTL", async () => {
+  it('sets a key with a TTL', async () => {
     const world = fakeWorld(succeeding)
     assert.equal(await world.run('cas', 'k', '--absent', 'new', '--ttl', '1m'), 0)
     assert.deepEqual(world.calls, [['cas', 'k', { absent: true }, 'new', { ...DEFAULTS, ttlMs: 60_000 }]])
@@ -249,7 +249,7 @@ describe('balsa cas', () => {
     assert.deepEqual(fresh.calls[0]!.slice(1, 4), ['k', { value: 'old' }, 'x'])
   })
 
-  it("exits with 1 and shows the current state if the condition fails", async () => {
+  it('exits with 1 and shows the current state if the condition fails', async () => {
     const current = entry('k', 'other', 5)
     const methods = { cas: () => Promise.resolve({ succeeded: false, revision: 8, current }) }
     const world = fakeWorld({ methods })
@@ -297,7 +297,7 @@ describe('global options', () => {
     })
   }
 
-  it("take the endpoints from BALSA_ENDPOINTS, or else use the default", async () => {
+  it('take the endpoints from BALSA_ENDPOINTS, or else use the default', async () => {
     const fromEnv = fakeWorld({ ...reading(entry('k', 'v')), env: { BALSA_ENDPOINTS: '[::1]:7, b:2' } })
     await fromEnv.run('get', 'k')
     assert.deepEqual(fromEnv.connections[0]!.endpoints, ['[::1]:7', 'b:2'])
@@ -306,7 +306,7 @@ describe('global options', () => {
     assert.deepEqual(plain.connections[0]!.endpoints, ['127.0.0.1:7001', '127.0.0.1:7002', '127.0.0.1:7003'])
   })
 
-  it("reject an invalid BALSA_ENDPOINTS and name the variable", async () => {
+  it('reject an invalid BALSA_ENDPOINTS and name the variable', async () => {
     const world = fakeWorld({ env: { BALSA_ENDPOINTS: 'nowhere' } })
     assert.equal(await world.run('get', 'k'), 2)
     assert.match(world.stderr.text, /BALSA_ENDPOINTS: "nowhere" is not host:port/)
@@ -340,14 +340,14 @@ describe('errors', () => {
     })
   }
 
-  it("name the command, not the library method", async () => {
+  it('name the command, not the library method', async () => {
     const error = new InvalidArgumentError('putMany "a": too large')
     const world = fakeWorld({ methods: { putMany: () => Promise.reject(error) } })
     await world.run('put', 'a', 'b')
     assert.equal(world.stderr.text, 'balsa: put "a": too large\n')
   })
 
-  it("are JSON for usage errors too", async () => {
+  it('are JSON for usage errors too', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('put', 'a', '--json'), 2)
     const { error } = JSON.parse(world.stderr.text) as { error: { code: string; outcomeUnknown: boolean } }
@@ -357,7 +357,7 @@ describe('errors', () => {
 })
 
 describe('help', () => {
-  it("is printed on standard output when requested", async () => {
+  it('is printed on standard output when requested', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('--help'), 0)
     for (const name of ['serve', 'cluster', 'get', 'put', 'delete', 'cas', 'status', 'shell']) {
@@ -382,14 +382,14 @@ describe('help', () => {
     )
   })
 
-  it("is printed on standard error, as a usage error, if the command is missing", async () => {
+  it('is printed on standard error, as a usage error, if the command is missing', async () => {
     const world = fakeWorld()
     assert.equal(await world.run(), 2)
     assert.match(world.stderr.text, /Usage: balsa/)
     assert.equal(world.stdout.text, '')
   })
 
-  it("prints the version", async () => {
+  it('prints the version', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('--version'), 0)
     assert.equal(world.stdout.text, '1.2.3\n')
@@ -409,15 +409,15 @@ describe('balsa compact', () => {
     assert.deepEqual(JSON.parse(json.stdout.text), { revision: 12 })
   })
 
-  it("requires a single positive integer", async () => {
+  it('requires a single positive integer', async () => {
     for (const wrong of [[], ['0'], ['x'], ['7', '8']]) {
       assert.equal(await fakeWorld(compacting).run('compact', ...wrong), 2, wrong.join(' '))
     }
   })
 })
 
-describe("unexpanded shell syntax", () => {
-  it("is rejected in the path of a new directory or a missing file", async () => {
+describe('unexpanded shell syntax', () => {
+  it('is rejected in the path of a new directory or a missing file', async () => {
     for (const args of [
       ['certs', 'init', '--dir=~/certs'],
       ['cluster', 'start', '--dir=~/balsa'],
@@ -434,10 +434,10 @@ describe("unexpanded shell syntax", () => {
   })
 })
 
-describe("a misspelled environment variable", () => {
+describe('a misspelled environment variable', () => {
   const read = () => Promise.resolve({ revision: 9, entries: [entry('k', 'v')] })
 
-  it("is reported if the command would contact the wrong cluster", async () => {
+  it('is reported if the command would contact the wrong cluster', async () => {
     const env = { BALSA_ENDPOINT: '10.0.0.1:7001', BALSA_LOCK_TOKEN: '7' }
     const world = fakeWorld({ methods: { read }, env })
     assert.equal(await world.run('get', 'k'), 0)

@@ -5,7 +5,7 @@ import type { SettingKey } from '../../src/config/settings.ts'
 
 const MIB = 1024 * 1024
 
-it("adjusts a default to fit the one setting that was given", () => {
+it('adjusts a default to fit the one setting that was given', () => {
   const alone: [SettingKey, string, Partial<NodeConfig>][] = [
     ['maxRequestBytes', '1028KiB', { maxKeyBytes: 4096, maxValueBytes: MIB, maxWaitingBytes: 64 * MIB }],
     ['maxRequestBytes', '1539KiB', { maxKeyBytes: 4096, maxValueBytes: 1535 * 1024 }],
@@ -26,7 +26,7 @@ it("adjusts a default to fit the one setting that was given", () => {
   }
 })
 
-it("rejects two conflicting settings", () => {
+it('rejects two conflicting settings', () => {
   const cases: [Partial<Record<SettingKey, string>>, RegExp][] = [
     [
       { heartbeatMs: '400', electionMs: '1000' },

@@ -81,7 +81,7 @@ describe('balsa completion', () => {
     }
   })
 
-  it("waits half a second for the cluster, and prints nothing if it does not respond", async () => {
+  it('waits half a second for the cluster, and prints nothing if it does not respond', async () => {
     const list = () => {
       throw new UnavailableError('no node answers')
     }
@@ -91,7 +91,7 @@ describe('balsa completion', () => {
     assert.deepEqual(world.calls, [['list', 'a', { timeoutMs: 500, consistency: 'stale', limit: 500 }]])
   })
 
-  it("has scripts for three shells, and lists them for any other shell", async () => {
+  it('has scripts for three shells, and lists them for any other shell', async () => {
     for (const shell of ['bash', 'zsh', 'fish'])
       assert.ok((await balsa('completion', shell)).text.includes(`balsa completion ${shell} --line=`))
     const { exitCode, errors } = await balsa('completion', 'csh')

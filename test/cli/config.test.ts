@@ -23,8 +23,8 @@ function problemsOf(sources: ConfigSources): string {
   return assert.fail('the configuration was taken')
 }
 
-describe("node configuration", () => {
-  it("defaults to a single-node cluster on this machine", () => {
+describe('node configuration', () => {
+  it('defaults to a single-node cluster on this machine', () => {
     const { config, warnings } = resolveConfig({})
     const {
       id,
@@ -54,7 +54,7 @@ describe("node configuration", () => {
     assert.ok(Object.isFrozen(config))
   })
 
-  it("reads its certificate from server variables, and warns about those that clients also read", () => {
+  it('reads its certificate from server variables, and warns about those that clients also read', () => {
     const own = { BALSA_SERVER_TLS_CERT: 'n1.crt', BALSA_SERVER_TLS_KEY: 'n1.key' }
     const older = { BALSA_TLS_CERT: 'ann.crt', BALSA_TLS_KEY: 'ann.key', BALSA_TLS_CA: 'ca.crt' }
     const tlsOf = (env: Record<string, string>, file?: object) => {
@@ -78,7 +78,7 @@ describe("node configuration", () => {
     assert.equal(resolveConfig({ env: crl }).config.tlsCrl, 'ca.crl')
   })
 
-  it("requires all TLS files for a port, or none", () => {
+  it('requires all TLS files for a port, or none', () => {
     const nodes = { peerTlsCert: 'n.pem', peerTlsKey: 'n-key.pem', peerTlsCa: 'ca.pem' }
     const clients = { tlsCert: 'c.pem', tlsKey: 'c-key.pem' }
     assert.deepEqual(resolveConfig({ flags: { ...nodes, ...clients } }).warnings, [])
@@ -94,7 +94,7 @@ describe("node configuration", () => {
     for (const [flags, message] of cases) assert.match(problemsOf({ flags }), message)
   })
 
-  it("prefers flags, then the environment, then the file, then the default", () => {
+  it('prefers flags, then the environment, then the file, then the default', () => {
     const content = { heartbeatMs: 1, electionMs: 2000, clusterName: 'from-file', logLevel: 'warn' }
     const env = { BALSA_HEARTBEAT_MS: '2', BALSA_CLUSTER_NAME: 'from-env', BALSA_DATA: '' }
     const flags = { heartbeatMs: '3' }
@@ -106,7 +106,7 @@ describe("node configuration", () => {
     assert.equal(config.dataDir, 'balsa-data/n1', 'an empty variable counts as none')
   })
 
-  it("accepts peers as a string, and in a file also as an object", () => {
+  it('accepts peers as a string, and in a file also as an object', () => {
     const members = { n1: '10.0.0.1:8001', n2: '10.0.0.2:8001' }
     const wanted = Object.entries(members)
     const asText = resolveConfig({ flags: { id: 'n2', peers: ' n1=10.0.0.1:8001, n2=10.0.0.2:8001 ' } })
@@ -150,7 +150,7 @@ describe("node configuration", () => {
     assert.equal(config.logTailBytes, 1024 * MIB)
   })
 
-  it("advertises the host of its peer address when listening on all addresses", () => {
+  it('advertises the host of its peer address when listening on all addresses', () => {
     const flags = { id: 'n2', peers: THREE, listen: '0.0.0.0:7001', peerListen: '[::]:8001' }
     const { config } = resolveConfig({ flags })
     assert.equal(config.advertise, '10.0.0.2:7001')
@@ -211,11 +211,7 @@ describe("node configuration", () => {
       { flags: { listen: 'a:1', peerListen: 'a:1' } },
       /both a:1.*need different addresses/,
     ],
-    [
-      'an id twice among the peers',
-      { flags: { id: 'a', peers: 'a=h:1,a=h:2' } },
-      /--peers: duplicate id a;/,
-    ],
+    ['an id twice among the peers', { flags: { id: 'a', peers: 'a=h:1,a=h:2' } }, /--peers: duplicate id a;/],
     [
       'an address twice among the peers',
       { flags: { id: 'a', peers: 'a=h:1,b=h:1' } },
@@ -230,7 +226,11 @@ describe("node configuration", () => {
       /--heartbeat-ms: "1e2" is not a whole number/,
     ],
     ['a time out of range', { env: { BALSA_ELECTION_MS: '0' } }, /BALSA_ELECTION_MS: 0 is out of range/],
-    ['neither on nor off', { flags: { autoCompaction: 'yes' } }, /--auto-compaction: "yes".*expected on or off/],
+    [
+      'neither on nor off',
+      { flags: { autoCompaction: 'yes' } },
+      /--auto-compaction: "yes".*expected on or off/,
+    ],
     ['a size in unknown units', { flags: { cacheBytes: '1M' } }, /--cache-bytes: "1M".*1MiB/],
     ['an unknown log level', { flags: { logLevel: 'loud' } }, /--log-level: "loud".*trace, silent/],
     ['an empty name', { flags: { clusterName: ' ' } }, /--cluster-name: must not be empty/],
@@ -282,9 +282,21 @@ describe("node configuration", () => {
       /the environment variable name BALSA_ID contains an invisible byte order mark/,
     ],
     ['a file that is no object', file([]), /balsa\.json must be a JSON object/],
-    ['an unknown key', file({ electionMS: 1000 }), /unknown key "electionMS" in balsa\.json: did you mean "electionMs"\?/],
-    ['a flag as a key', file({ 'peer-listen': 'a:1' }), /"peer-listen" in balsa\.json: did you mean "peerListen"\?/],
-    ['a key like no other', file({ colour: 1 }), /unknown key "colour" in balsa\.json\. Valid keys are id, data, /],
+    [
+      'an unknown key',
+      file({ electionMS: 1000 }),
+      /unknown key "electionMS" in balsa\.json: did you mean "electionMs"\?/,
+    ],
+    [
+      'a flag as a key',
+      file({ 'peer-listen': 'a:1' }),
+      /"peer-listen" in balsa\.json: did you mean "peerListen"\?/,
+    ],
+    [
+      'a key like no other',
+      file({ colour: 1 }),
+      /unknown key "colour" in balsa\.json\. Valid keys are id, data, /,
+    ],
     [
       'a value of the wrong type',
       file({ listen: null }),
@@ -302,7 +314,7 @@ describe("node configuration", () => {
     })
   }
 
-  it("reports all problems together", () => {
+  it('reports all problems together', () => {
     const flags = { id: 'n9', peers: 'n1=h:1,n1=h:2,n2', listen: 'nowhere', electionMs: 'soon' }
     const lines = problemsOf({ ...file({ lisen: 1 }), flags }).split('\n')
     assert.equal(lines[0], 'The configuration has 4 problems:')
@@ -313,7 +325,7 @@ describe("node configuration", () => {
     assert.equal(lines.length, 5)
   })
 
-  it("warns only about environment variables that resemble a setting", () => {
+  it('warns only about environment variables that resemble a setting', () => {
     const env = {
       BALSA_HARTBEAT_MS: '5',
       BALSA_SHARED: 'x',
@@ -328,7 +340,7 @@ describe("node configuration", () => {
     assert.equal(config.heartbeatMs, 100)
   })
 
-  it("recognizes other names for a setting, unless that setting is also set", () => {
+  it('recognizes other names for a setting, unless that setting is also set', () => {
     const meant = (name: string, more = {}): string[] =>
       resolveConfig({ env: { [name]: 'x' }, ...more }).warnings.map((text) => text.replace(/.* mean /, ''))
     for (const [name, setting] of Object.entries({
@@ -349,12 +361,15 @@ describe("node configuration", () => {
     assert.match(missing, /--id is missing[^]*BALSA_NODE_ID .* did you mean BALSA_ID\?/)
   })
 
-  it("treats quotes as part of a value, and points that out", () => {
+  it('treats quotes as part of a value, and points that out', () => {
     for (const [name, value] of Object.entries({
       ...{ BALSA_ID: '"n1"', BALSA_LISTEN: "'127.0.0.1:7001'", BALSA_CACHE_BYTES: '"1MiB"' },
       ...{ BALSA_AUDIT: '"on"', BALSA_PEERS: `"${THREE}"`, BALSA_HEARTBEAT_MS: '"5"' },
     })) {
-      assert.match(problemsOf({ env: { [name]: value } }), new RegExp(`${name}: .*The quotes are treated as part`))
+      assert.match(
+        problemsOf({ env: { [name]: value } }),
+        new RegExp(`${name}: .*The quotes are treated as part`),
+      )
     }
     assert.doesNotMatch(problemsOf({ env: { BALSA_ID: 'n"1' } }), /quotes/)
     const { config, warnings } = resolveConfig({ env: { BALSA_CLUSTER_NAME: '"prod"' } })
@@ -362,17 +377,17 @@ describe("node configuration", () => {
     assert.deepEqual(warnings, ['--cluster-name "prod" includes literal quotes'])
   })
 
-  it("warns if the node advertises a different address than the others dial", () => {
+  it('warns if the node advertises a different address than the others dial', () => {
     const { warnings } = resolveConfig({ flags: { id: 'n1', peers: THREE, peerAdvertise: '10.9.9.9:8001' } })
     assert.match(warnings.join(), /--peer-advertise is 10\.9\.9\.9:8001, but --peers has n1=10\.0\.0\.1:8001/)
   })
 
-  describe("and the process heap", () => {
+  describe('and the process heap', () => {
     const GIB = 1024 * MIB
     // The heap limits of Node 20 on machines with 512 MiB, 2 GiB and 4 GiB.
     const [small, medium, large] = [259 * MIB, 1048 * MIB, 2096 * MIB]
 
-    it("is accepted if everything that may be kept on the heap fits", () => {
+    it('is accepted if everything that may be kept on the heap fits', () => {
       // The cache is not in the heap.
       const flags = { cacheBytes: '8GiB', maxUnwrittenBytes: '2GiB' }
       for (const sources of [{ heapBytes: medium }, { flags, heapBytes: medium }, { flags }]) {
@@ -380,7 +395,7 @@ describe("node configuration", () => {
       }
     })
 
-    it("rejects limits that do not fit, and reports the required heap size", () => {
+    it('rejects limits that do not fit, and reports the required heap size', () => {
       const flags = { maxUnwrittenBytes: '8GiB' }
       const text = problemsOf({ flags, heapBytes: large })
       assert.match(text, /^Invalid configuration: [^\n]*$/)
@@ -392,7 +407,7 @@ describe("node configuration", () => {
       assert.match(problemsOf({ env, heapBytes: medium }), /may grow to 1408 MiB/)
     })
 
-    it("warns if the heap is too small for the defaults, but starts anyway", () => {
+    it('warns if the heap is too small for the defaults, but starts anyway', () => {
       for (const flags of [{}, { maxUnwrittenBytes: '64MiB' }, { maxUnwrittenBytes: '256MiB' }]) {
         const { warnings } = resolveConfig({ flags, heapBytes: small })
         assert.match(
@@ -404,12 +419,12 @@ describe("node configuration", () => {
       assert.match(more, /may grow to 449 MiB/)
     })
 
-    it("does not mention the heap if the limit itself is invalid", () => {
+    it('does not mention the heap if the limit itself is invalid', () => {
       assert.doesNotMatch(problemsOf({ flags: { maxUnwrittenBytes: 'x' }, heapBytes: GIB / 4 }), /may grow/)
     })
   })
 
-  it("suggests the closest name only if it is close", () => {
+  it('suggests the closest name only if it is close', () => {
     assert.equal(nearest('perrs', ['peers', 'listen']), 'peers')
     assert.equal(nearest('x', ['id', 'data']), undefined)
   })

@@ -62,7 +62,7 @@ async function withDirectory(test: (dir: string, started: Program[]) => Promise<
 }
 
 describe('the command line on a real node', () => {
-  it("puts, gets, swaps and deletes, including binary data, and keeps it across a restart", () =>
+  it('puts, gets, swaps and deletes, including binary data, and keeps it across a restart', () =>
     withDirectory(async (dir, started) => {
       const serve = () => {
         const addresses = ['--listen', '127.0.0.1:0', '--peer-listen', '127.0.0.1:0']
@@ -110,7 +110,7 @@ describe('the command line on a real node', () => {
       assert.equal(kept.text, 'bytes\tx\nfresh\tz\n')
     }))
 
-  it("rejects invalid settings and another node’s directory with the right exit codes", () =>
+  it('rejects invalid settings and another node’s directory with the right exit codes', () =>
     withDirectory(async (dir, started) => {
       const wrong = new Program(process.execPath, [MAIN, 'serve', '--listen', 'here'])
       assert.equal(await wrong.exited, 2)

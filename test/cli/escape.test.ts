@@ -35,7 +35,7 @@ describe('control characters', () => {
     return text + errors.replace(/^.*?(?=balsa: )/s, '')
   }
 
-  it("are escaped on a terminal in lists, tables and messages", async () => {
+  it('are escaped on a terminal in lists, tables and messages', async () => {
     for (const args of [
       ['get', KEY, KEY],
       ['get', '--prefix', 'a/'],
@@ -56,7 +56,7 @@ describe('control characters', () => {
     }
   })
 
-  it("keep the line breaks in a single value and in an error", async () => {
+  it('keep the line breaks in a single value and in an error', async () => {
     const lines = ESCAPED.replace('\\n\\t', '\n\t')
     assert.equal(await onScreen('get', KEY), `${lines}\n`)
     assert.equal(await onScreen('get', '--raw', KEY), lines)
@@ -64,13 +64,13 @@ describe('control characters', () => {
     assert.equal(await onScreen('get', 'binary'), '0x9bff\n')
   })
 
-  it("are escaped in JSON without changing its meaning", async () => {
+  it('are escaped in JSON without changing its meaning', async () => {
     const shown = await onScreen('get', KEY, '--json')
     assert.ok(shown.includes(ESCAPED))
     assert.deepEqual(JSON.parse(shown), JSON.parse((await balsa(...at, 'get', KEY, '--json')).text))
   })
 
-  it("are written to a pipe unchanged", async () => {
+  it('are written to a pipe unchanged', async () => {
     assert.equal((await balsa(...at, 'get', '--prefix', 'a/')).text, `${KEY}\t${TEXT}\n`)
     assert.equal((await balsa(...at, 'ls', 'a/')).text, `${KEY}\n`)
     assert.deepEqual((await balsa(...at, 'get', '--raw', 'binary')).bytes, Buffer.of(0x9b, 0xff))

@@ -19,7 +19,7 @@ describe('balsa health', () => {
   })
   after(() => server.forceShutdown())
 
-  it("exits with 3 while a node has no leader, and with 0 once it does", async () => {
+  it('exits with 3 while a node has no leader, and with 0 once it does', async () => {
     const before = fakeWorld({})
     assert.equal(await before.run('health', '--endpoints', endpoint), 3)
     assert.equal(before.stdout.text, `${endpoint} NOT_SERVING\n`)
@@ -30,12 +30,12 @@ describe('balsa health', () => {
     health.setStatus('balsa.v1.Kv', 'NOT_SERVING')
   })
 
-  it("--live checks only the process", async () => {
+  it('--live checks only the process', async () => {
     const world = fakeWorld({})
     assert.equal(await world.run('health', '--live', '--endpoints', endpoint), 0)
   })
 
-  it("exits with 3 if one of several nodes does not respond, and names it", async () => {
+  it('exits with 3 if one of several nodes does not respond, and names it', async () => {
     const world = fakeWorld({})
     const code = await world.run(
       'health',

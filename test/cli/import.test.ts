@@ -59,7 +59,7 @@ describe('balsa import of records', () => {
     })
   }
 
-  it("detects records regardless of the file name", async () => {
+  it('detects records regardless of the file name', async () => {
     for (const name of ['a.json', 'a.yaml', '.env'])
       assert.deepEqual((await run(name, '{"key":"a","value":"MQ==","entries":[{}]}')).keys, { a: 'MQ==' })
   })
@@ -114,7 +114,7 @@ describe('balsa import of records', () => {
     }
   })
 
-  it("reports the line of a bad record, and the number of keys written", async () => {
+  it('reports the line of a bad record, and the number of keys written', async () => {
     for (const bad of [{ key: '' }, { value: 1 }, { encoding: 'base64' }, { ttlMs: '5s' }, { flags: 0 }]) {
       const { code, errors } = await run('a', lines(...numbered(1001), { key: 'a', value: '!', ...bad }))
       assert.equal(code, 2)
@@ -133,7 +133,7 @@ describe('balsa import of records', () => {
     assert.match(errors, /line 7: too large \(6 keys were already written\)/)
   })
 
-  it("reports which lines have an unknown outcome", async () => {
+  it('reports which lines have an unknown outcome', async () => {
     const putMany = () => Promise.reject(new OutcomeUnknownError('no response'))
     const { code, errors, world } = await run('a', lines(...numbered(9)), [], { putMany })
     assert.deepEqual([code, world.calls.length], [3, 1])
@@ -182,7 +182,7 @@ describe('balsa import of settings', () => {
     })
   }
 
-  it("writes nothing if a line is invalid or ambiguous", async () => {
+  it('writes nothing if a line is invalid or ambiguous', async () => {
     for (const [format, text, message] of [
       ['json', '{"a": {"x": 1},\n"a": {"y": 2}}', 'duplicate key "a", first defined on line 1'],
       ['json', '{"a": {"b": 1},\n"a/b": 2}', 'duplicate key "a/b"'],

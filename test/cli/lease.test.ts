@@ -43,7 +43,7 @@ describe('leases on the command line', () => {
     }
   })
 
-  it("are shown for a range that spans several batches", async () => {
+  it('are shown for a range that spans several batches', async () => {
     await using lease = await cluster.client.lease({ ttlMs: HOUR_MS })
     const keys = Array.from({ length: 1001 }, (_, i) => `many/${1000 + i}`)
     await cluster.client.putMany(
@@ -72,7 +72,7 @@ describe('leases on the command line', () => {
     }
   })
 
-  it("are listed in order of expiry, and shown with their keys", async () => {
+  it('are listed in order of expiry, and shown with their keys', async () => {
     assert.match((await run('lease', 'ls')).text, /^\d+\t\w+ of 1h left\n\d+\t\w+ of 1d left\n$/)
     const { text } = await run('lease', 'show', `0x${BigInt(id).toString(16)}`)
     assert.match(text, new RegExp(`^lease ${id}, \\w+ of 1h left, 1 key\na/held\n$`))
@@ -94,7 +94,7 @@ describe('leases on the command line', () => {
     for (const verb of ['show', 'revoke']) assert.equal((await run('lease', verb, lease.id)).exitCode, 1)
   })
 
-  it("list the keys that a revocation deletes", async () => {
+  it('list the keys that a revocation deletes', async () => {
     const revoke = async (count: number, ...flags: string[]) => {
       const { id } = await cluster.client.lease({ ttlMs: HOUR_MS })
       const pairs = Array.from({ length: count }, (_, i) => [`k${10 + i}`, ''] as const)
@@ -106,7 +106,7 @@ describe('leases on the command line', () => {
     assert.match((await revoke(1, '--json')).text, /"keys":\[{"key":"k10","encoding":"utf8"}]/)
   })
 
-  it("can be revoked by a user who cannot read their keys", async () => {
+  it('can be revoked by a user who cannot read their keys', async () => {
     const leases = () => Promise.reject(new PermissionDeniedError('no'))
     const revokeLease = () => Promise.resolve({ revoked: true, revision: 2 })
     assert.equal(await fakeWorld({ methods: { leases, revokeLease } }).run('lease', 'revoke', '133'), 0)
@@ -123,7 +123,7 @@ describe('leases on the command line', () => {
       assert.match((await run('lease', 'revoke', word)).errors, /use 0x1[f3]3/)
   })
 
-  it("require a valid ID", async () => {
+  it('require a valid ID', async () => {
     for (const word of ['', '0', '1.5', 'abc', `${2n ** 63n}`])
       assert.equal((await run('lease', 'revoke', word)).exitCode, 2)
     for (const options of [{ ids: ['x'] }, { keys: true }])

@@ -85,7 +85,7 @@ describe('balsa lock and balsa elect', () => {
   }
 
   it(
-    "terminate processes left behind by a killed command",
+    'terminate processes left behind by a killed command',
     { skip: process.platform !== 'linux' },
     async () => {
       const running = balsa('lock', 'job', ...to, ...inShell('sh worker & read go <go; kill -KILL $$'))
@@ -96,14 +96,14 @@ describe('balsa lock and balsa elect', () => {
     },
   )
 
-  it("leave child processes running if the command exits on its own", async () => {
+  it('leave child processes running if the command exits on its own', async () => {
     const running = balsa('lock', 'job', ...to, ...inShell('sh worker & exit 4'))
     const worker = await ready()
     assert.equal((await running).exitCode, 4)
     process.kill(worker, 'SIGKILL')
   })
 
-  it("leave Ctrl-C to a command that reads from the terminal", async () => {
+  it('leave Ctrl-C to a command that reads from the terminal', async () => {
     const world = realWorld({ stdin: Object.assign(Readable.from([]), { isTTY: true }) })
     const running = balsaIn(
       world,
@@ -118,7 +118,7 @@ describe('balsa lock and balsa elect', () => {
     assert.equal((await running).exitCode, 5)
   })
 
-  it("kill everything immediately if the lock is lost", async () => {
+  it('kill everything immediately if the lock is lost', async () => {
     const script = `trap '' TERM; sh -c 'echo >&3; while :; do sleep 0.01; done' 3>ready; :`
     const running = balsa('lock', 'job', ...to, ...inShell(script))
     const held = createReadStream(join(dir, 'ready'))
@@ -132,7 +132,7 @@ describe('balsa lock and balsa elect', () => {
     await worker
   })
 
-  it("kill processes that do not exit in time if the cluster is unreachable", async () => {
+  it('kill processes that do not exit in time if the cluster is unreachable', async () => {
     const lonely = await LiveCluster.start(join(dir, 'lonely'), 1, 'lonely')
     const times = ['--ttl', '1s', '--timeout', '200ms']
     const script = `trap '' TERM; echo >ready; while :; do sleep 0.01; done`
@@ -145,7 +145,7 @@ describe('balsa lock and balsa elect', () => {
     assert.match(errors, /lost the lock or leadership/)
   })
 
-  it("give up after --wait, with a dedicated exit code", async () => {
+  it('give up after --wait, with a dedicated exit code', async () => {
     const held = await cluster.client.lock('job')
     for (const [command, wait] of [
       ['lock', '0s'],

@@ -27,7 +27,7 @@ async function balsa({ clientAddress }: { clientAddress: string }, line: string,
 }
 
 describe('balsa log-level', () => {
-  it("changes what a running node logs, but never silences the audit log", async (t) => {
+  it('changes what a running node logs, but never silences the audit log', async (t) => {
     let log = ''
     const addresses = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
     const flags = { ...addresses, id: 'n1', data: temporaryFolder(), warmUp: 'off', audit: 'on', slowMs: '0' }
@@ -46,7 +46,7 @@ describe('balsa log-level', () => {
     assert.doesNotMatch(log, /handled a request/)
   })
 
-  it("rejects unknown levels and nodes, and all users but root", async () => {
+  it('rejects unknown levels and nodes, and all users but root', async () => {
     await using node = await startLiveNode({}, { write() {} })
     await allFeatures([node])
     assert.match(await balsa(node, 'log-level loud'), /^2 .*debug/s)

@@ -16,7 +16,7 @@ describe('the user of a command', () => {
       assert.deepEqual(connections[0]!.login, { user: 'ann', password: 'a:b' })
   })
 
-  it("can also come from --token or BALSA_TOKEN", async () => {
+  it('can also come from --token or BALSA_TOKEN', async () => {
     const given = fakeWorld({ methods, env: { BALSA_USER: 'ann:b' } })
     await given.run('get', 'k', '--token', 'a.1.b')
     const fromEnv = fakeWorld({ methods, env: { BALSA_TOKEN: 'a.1.b' } })
@@ -25,7 +25,7 @@ describe('the user of a command', () => {
       assert.deepEqual(connections[0]!.login, { token: 'a.1.b' })
   })
 
-  it("cannot be given in two ways", async () => {
+  it('cannot be given in two ways', async () => {
     const given = fakeWorld({ methods })
     assert.equal(await given.run('--user', 'ann:b', '--token', 'a.1.b', 'get', 'k'), 2)
     const fromEnv = fakeWorld({ env: { BALSA_USER: 'ann:b', BALSA_TOKEN: 'a.1.b' } })
@@ -33,7 +33,7 @@ describe('the user of a command', () => {
     assert.match(fromEnv.stderr.text, /are both set/)
   })
 
-  it("can request a token, and only the token is printed", async () => {
+  it('can request a token, and only the token is printed', async () => {
     const issueToken = () => Promise.resolve({ token: 'a.1.b', expiresAtMs: 1000 })
     const world = fakeWorld({ methods: { ...methods, issueToken } })
     assert.equal(await world.run('user', 'token', '--ttl', '30d'), 0, world.stderr.text)
@@ -42,7 +42,7 @@ describe('the user of a command', () => {
     assert.equal(await world.run('user', 'token', '--ttl', '31d'), 2)
   })
 
-  it("is passed to a node started by `cluster add`", async () => {
+  it('is passed to a node started by `cluster add`', async () => {
     const logins: object[] = []
     await using manager = await startManager({
       add: (login) => Promise.resolve(logins.push(login)).then(() => ({}) as NodeLayout),
@@ -60,7 +60,7 @@ describe('the user of a command', () => {
     assert.match(world.stderr.text, /BALSA_USER: expected name:password/)
   })
 
-  it("must not have quotes left over from an env file", async () => {
+  it('must not have quotes left over from an env file', async () => {
     const quoted = { BALSA_USER: '"ann:secret"', BALSA_TOKEN: "'a.1.b'", BALSA_ENDPOINTS: '"127.0.0.1:1"' }
     for (const [name, value] of Object.entries(quoted)) {
       const world = fakeWorld({ methods, env: { [name]: value } })

@@ -36,7 +36,7 @@ function hanging(reachable: number, outcomeUnknown = false, endAfterMs = 1e6): F
 }
 
 describe('a command that cannot reach a majority', () => {
-  it("quickly reports how many nodes are reachable, and honors an explicit timeout", async () => {
+  it('quickly reports how many nodes are reachable, and honors an explicit timeout', async () => {
     const get = fakeWorld({ methods: hanging(2) })
     const put = fakeWorld({ methods: hanging(0, true) })
     const patient = fakeWorld({ methods: hanging(2, false, 2000) })

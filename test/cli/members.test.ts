@@ -11,7 +11,7 @@ const MEMBERS = ['n1', 'n2'].map((id, i) => ({
 const members = (): Promise<typeof MEMBERS> => Promise.resolve(MEMBERS)
 
 describe('balsa members', () => {
-  it("lists the members, as text and as JSON", async () => {
+  it('lists the members, as text and as JSON', async () => {
     const world = fakeWorld({ methods: { members } })
     assert.equal(await world.run('members'), 0)
     assert.match(world.stdout.text, /n1 +│ leader +│ n1:7001 +│ n1:8001 +│ up to date/)
@@ -21,7 +21,7 @@ describe('balsa members', () => {
     assert.deepEqual(JSON.parse(json.stdout.text), MEMBERS)
   })
 
-  it("removes a member, and exits with 1 if there is no such member", async () => {
+  it('removes a member, and exits with 1 if there is no such member', async () => {
     const world = fakeWorld({ methods: { members, changeMembers: members } })
     assert.equal(await world.run('members', 'remove', 'n2'), 0)
     assert.equal(await world.run('members', 'remove', 'n3'), 1)

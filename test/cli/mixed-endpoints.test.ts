@@ -6,7 +6,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
 
-it("commands whose endpoints span two clusters report it, or use the cluster with the most endpoints", async () => {
+it('commands whose endpoints span two clusters report it, or use the cluster with the most endpoints', async () => {
   const dir = temporaryFolder()
   await using staging = await LiveCluster.start(join(dir, 'staging'), 1, 'staging')
   await using production = await LiveCluster.start(join(dir, 'production'), 2, 'production')

@@ -30,7 +30,7 @@ describe('balsa recover --force-new-cluster', () => {
     assert.deepEqual(after, before)
   })
 
-  it("does not repair damage implicitly, since that is a separate decision", async () => {
+  it('does not repair damage implicitly, since that is a separate decision', async () => {
     const { exitCode, text, before, after } = await force(
       (directory) => rmSync(join(directory, 'state-1'), { recursive: true }),
       '--yes',
@@ -40,7 +40,7 @@ describe('balsa recover --force-new-cluster', () => {
     assert.deepEqual(after, before)
   })
 
-  it("rejects an unfinished restore", async () => {
+  it('rejects an unfinished restore', async () => {
     const unfinished = async (directory: string) => writeUnfinished(await NodeDisk.open(directory))
     const { exitCode, errors } = await force(unfinished, '--yes')
     assert.equal(exitCode, 7)

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/cli/node-flags.ts'
 
-describe("the Node.js flags for a node", () => {
-  it("keep the young generation small", () => {
+describe('the Node.js flags for a node', () => {
+  it('keep the young generation small', () => {
     assert.deepEqual(nodeFlags([]), ['--max-semi-space-size=8'])
   })
 
@@ -15,20 +15,20 @@ describe("the Node.js flags for a node", () => {
     assert.deepEqual(nodeFlags(own), expected)
   })
 
-  it("omit the setting if the environment has it, in either spelling", () => {
+  it('omit the setting if the environment has it, in either spelling', () => {
     assert.deepEqual(nodeFlags([], '--no-warnings --max-semi-space-size=64'), [])
     assert.deepEqual(nodeFlags([], '--max_semi_space_size=64'), [])
     assert.deepEqual(nodeFlags([], '--no-warnings'), ['--max-semi-space-size=8'])
   })
 
-  it("are accepted by Node, including in NODE_OPTIONS as the image and the systemd unit use them", () => {
+  it('are accepted by Node, including in NODE_OPTIONS as the image and the systemd unit use them', () => {
     const [flag] = nodeFlags([]) as [string]
     assert.equal(spawnSync(process.execPath, [flag, '-e', '']).status, 0)
     const env = { ...process.env, NODE_OPTIONS: flag }
     assert.equal(spawnSync(process.execPath, ['-e', ''], { env }).status, 0)
   })
 
-  it("are the same in a local cluster, the image, the systemd unit and the manual", () => {
+  it('are the same in a local cluster, the image, the systemd unit and the manual', () => {
     const variables = Object.entries({ NODE_OPTIONS: nodeFlags([])[0], ...ALLOCATOR_SETTINGS })
     for (const file of ['Dockerfile', 'deploy/systemd/balsa.service', 'docs/configuration.md']) {
       const words = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8').split(/\s|Environment=/)

@@ -10,8 +10,8 @@ import { balsa } from './support/balsa.ts'
 const HINT =
   /has format version 2; .* reads version 3\. Start the node once with this version to migrate it\./
 
-describe("data from the version that stored current state and history separately", () => {
-  it("is read by `recover` and `backup --data` once its node has started, and left unchanged until then", async () => {
+describe('data from the version that stored current state and history separately', () => {
+  it('is read by `recover` and `backup --data` once its node has started, and left unchanged until then', async () => {
     const dir = temporaryFolder()
     const data = join(dir, 'n1')
     unpackDirectory(2, data)
@@ -34,7 +34,7 @@ describe("data from the version that stored current state and history separately
     }
   })
 
-  it("can be migrated by restoring a backup into a new cluster", async () => {
+  it('can be migrated by restoring a backup into a new cluster', async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     await writeFile(file, recorded(2, 'backup'))

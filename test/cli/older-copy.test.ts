@@ -102,7 +102,7 @@ async function endOf(node: RunningNode): Promise<OlderCopyError> {
 }
 
 describe('a node that is started on an older copy of its data directory', () => {
-  it("stops permanently if a peer knows of newer state, and can rejoin with the newest copy", async () => {
+  it('stops permanently if a peer knows of newer state, and can rejoin with the newest copy', async () => {
     const dir = temporaryFolder()
     await using nodes = await cluster(dir)
     const data = nodes.dataOf('n1')
@@ -134,7 +134,7 @@ describe('a node that is started on an older copy of its data directory', () => 
     assert.ok(await nodes.has('beside a copy'))
   })
 
-  it("is detected after the cluster continued with it, as soon as a peer that knows of newer state returns", async () => {
+  it('is detected after the cluster continued with it, as soon as a peer that knows of newer state returns', async () => {
     const dir = temporaryFolder()
     await using nodes = await cluster(dir)
     const data = nodes.dataOf('n1')

@@ -13,8 +13,8 @@ const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 /** Runs a program as PID 1, as Docker does. */
 const AS_PID_1 = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
 
-describe("PID 1 in a container", () => {
-  it("exits on a signal unless the command also handles it", () => {
+describe('PID 1 in a container', () => {
+  it('exits on a signal unless the command also handles it', () => {
     const signals = new EventEmitter()
     const codes: number[] = []
     handleSignalsAsPid1(signals, (code) => codes.push(code))

@@ -4,7 +4,7 @@ import { showProgress } from '../../src/cli/progress.ts'
 import { Collector } from './support/fake-context.ts'
 
 describe('progress', () => {
-  it("is a bar on a terminal, cleared at the end", () => {
+  it('is a bar on a terminal, cleared at the end', () => {
     const terminal = new Collector()
     terminal.isTTY = true
     const progress = showProgress(terminal, 'Restoring', 10_000_000)
@@ -20,7 +20,7 @@ describe('progress', () => {
     )
   })
 
-  it("prints nothing elsewhere for a quick operation", () => {
+  it('prints nothing elsewhere for a quick operation', () => {
     const log = new Collector()
     const progress = showProgress(log, 'Restoring', 10_000_000)
     progress.update(5_000_000)

@@ -8,7 +8,7 @@ import { balsa } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 describe('ranges on the command line', () => {
-  it("get a longer timeout for deletion, unless the user sets one", async () => {
+  it('get a longer timeout for deletion, unless the user sets one', async () => {
     const waits: unknown[] = []
     for (const more of [[], ['--timeout', '1s']]) {
       const world = fakeWorld({

@@ -70,7 +70,7 @@ describe('balsa serve', () => {
     })
   }
 
-  it("stops a draining node immediately on a second signal", async () => {
+  it('stops a draining node immediately on a second signal', async () => {
     const { startNode } = fakeNode()
     let told = 0
     const world = fakeWorld({
@@ -92,7 +92,7 @@ describe('balsa serve', () => {
     assert.equal(told, 2)
   })
 
-  it("stops when its parent exits, if configured to", async () => {
+  it('stops when its parent exits, if configured to', async () => {
     const node = fakeNode()
     const world = fakeWorld({ startNode: node.startNode })
     const exit = world.run('serve', '--with-parent')
@@ -107,7 +107,7 @@ describe('balsa serve', () => {
     await exitAlone
   })
 
-  it("handles a signal that arrives during startup", async () => {
+  it('handles a signal that arrives during startup', async () => {
     const node = fakeNode()
     const world = fakeWorld({
       startNode(config, options) {
@@ -118,7 +118,7 @@ describe('balsa serve', () => {
     assert.equal(await world.run('serve'), 0)
   })
 
-  it("does not wait for a slow startup to finish", async () => {
+  it('does not wait for a slow startup to finish', async () => {
     const world = fakeWorld({
       startNode() {
         world.signals.emit('SIGINT')
@@ -129,7 +129,7 @@ describe('balsa serve', () => {
     assert.match(world.stdout.text, /startup was interrupted/)
   })
 
-  it("exits with the code of the error that stopped the node, and reports it in the log and on standard error", async () => {
+  it('exits with the code of the error that stopped the node, and reports it in the log and on standard error', async () => {
     const node = fakeNode()
     const world = fakeWorld({ startNode: node.startNode })
     const exit = world.run('serve')
@@ -142,7 +142,7 @@ describe('balsa serve', () => {
     assert.equal(last.err.message, 'no space is left in /data')
   })
 
-  it("exits with the code of the error that prevented startup", async () => {
+  it('exits with the code of the error that prevented startup', async () => {
     const startNode = () => Promise.reject(new DamagedDataError('the log ends below its mark'))
     const world = fakeWorld({ startNode })
     assert.equal(await world.run('serve', '--json'), 4)
@@ -151,14 +151,17 @@ describe('balsa serve', () => {
     })
   })
 
-  it("exits with 2 on an invalid configuration, listing all problems", async () => {
+  it('exits with 2 on an invalid configuration, listing all problems', async () => {
     const world = fakeWorld()
     const args = ['serve', '--listen', 'x', '--peers', 'a=h:1', '--peers', 'b=h:1', '--election-ms', 'y']
     assert.equal(await world.run(...args), 2)
-    assert.match(world.stderr.text, /3 problems:\n.*--listen: [^]*--peers was specified 2 times[^]*--election-ms/)
+    assert.match(
+      world.stderr.text,
+      /3 problems:\n.*--listen: [^]*--peers was specified 2 times[^]*--election-ms/,
+    )
   })
 
-  it("does not create a new node n1 if BALSA_NODE_ID gives another name, but resumes an existing one", async () => {
+  it('does not create a new node n1 if BALSA_NODE_ID gives another name, but resumes an existing one', async () => {
     const data = temporaryFolder()
     const env = { BALSA_NODE_ID: 'n2', BALSA_DATA: data }
     const fresh = fakeWorld({ env })
@@ -173,13 +176,13 @@ describe('balsa serve', () => {
     assert.equal(await exit, 0)
   })
 
-  it("does not start with limits that exceed the process heap", async () => {
+  it('does not start with limits that exceed the process heap', async () => {
     const world = fakeWorld({ heapBytes: 1024 ** 3 })
     assert.equal(await world.run('serve', '--max-unwritten-bytes', '32GiB'), 2)
     assert.match(world.stderr.text, /grow to 8576 MiB .* exceeds 1024 MiB.*--max-old-space-size=8576/)
   })
 
-  it("reads the file given by --config or BALSA_CONFIG", async () => {
+  it('reads the file given by --config or BALSA_CONFIG', async () => {
     const dir = temporaryFolder()
     const path = join(dir, 'balsa.json')
     // Saved as Windows editors do. The BOM and CRLFs are not part of any value.
@@ -209,7 +212,7 @@ describe('balsa serve', () => {
     assert.match(missing.stderr.text, /cannot be read: no such file or directory.*Check --config/)
   })
 
-  it("logs configuration warnings", async () => {
+  it('logs configuration warnings', async () => {
     const node = fakeNode()
     const world = fakeWorld({ startNode: node.startNode, env: { BALSA_PERS: 'a' } })
     const exit = world.run('serve')

@@ -35,7 +35,7 @@ describe('the words of a line', () => {
     })
   }
 
-  it("are rejected for an unclosed quote or a trailing backslash", () => {
+  it('are rejected for an unclosed quote or a trailing backslash', () => {
     assert.throws(() => splitWords('put a "b'), new UsageError('unterminated " in column 7'))
     assert.throws(() => splitWords("put 'a"), /unterminated ' in column 5/)
     assert.throws(() => splitWords('put a\\'), /ends in a backslash/)
@@ -63,7 +63,7 @@ describe('balsa shell', () => {
     }
   }
 
-  it("runs the lines of standard input with a single client", async () => {
+  it('runs the lines of standard input with a single client', async () => {
     const stdin = 'put a "1 2"\nget a\n\n# a comment\ndelete a\n'
     const world = fakeWorld({ methods: store(), stdin })
     assert.equal(await world.run('shell'), 0)
@@ -73,7 +73,7 @@ describe('balsa shell', () => {
     assert.equal(world.open, 0)
   })
 
-  it("continues after errors and exits with the code of the last one", async () => {
+  it('continues after errors and exits with the code of the last one', async () => {
     const methods = { ...store(), delete: () => Promise.reject(new UnavailableError('no leader')) }
     const stdin = 'git a\nput a\nput a -\nput "a\ndelete a\nget missing\nput a 1\n'
     const world = fakeWorld({ methods, stdin })
@@ -85,14 +85,14 @@ describe('balsa shell', () => {
     assert.equal(world.stdout.text, 'OK (revision 1)\n')
   })
 
-  it("supports exit and help", async () => {
+  it('supports exit and help', async () => {
     const world = fakeWorld({ methods: store(), stdin: 'help\nexit\nput a 1\n' })
     assert.equal(await world.run('shell'), 0)
     assert.match(world.stdout.text, /keys:\n +put +set one or more keys[^]*members[^]*Ctrl-D/)
     assert.equal(world.calls.length, 0)
   })
 
-  it("passes its options to every line, which may override them", async () => {
+  it('passes its options to every line, which may override them', async () => {
     const stdin = 'get a\nget a --consistency linearizable\n'
     const world = fakeWorld({ methods: store(), stdin })
     await world.run('shell', '--json', '--timeout', '2s', '--consistency', 'stale', '--endpoints', 'h:1')
@@ -117,13 +117,13 @@ describe('balsa shell', () => {
     assert.equal(world.calls.length, 1)
   })
 
-  it("supports neither serve nor a nested shell", async () => {
+  it('supports neither serve nor a nested shell', async () => {
     const world = fakeWorld({ methods: store(), stdin: 'serve\nshell\n' })
     assert.equal(await world.run('shell'), 2)
     assert.match(world.stderr.text, /unknown command 'serve'[^]*unknown command 'shell'/)
   })
 
-  it("keeps no history if standard input is not a terminal", async () => {
+  it('keeps no history if standard input is not a terminal', async () => {
     const home = temporaryFolder()
     const world = fakeWorld({ methods: store(), stdin: 'put a 1\n', env: { HOME: home } })
     await world.run('shell')
@@ -141,7 +141,7 @@ describe('balsa shell with a cluster', () => {
   after(() => cluster[Symbol.asyncDispose]())
   const shell = () => ['shell', '--endpoints', cluster.addresses.join(), '--timeout', '30s']
 
-  it("runs admin commands, including those that open their own connections", async () => {
+  it('runs admin commands, including those that open their own connections', async () => {
     const file = join(temporaryFolder(), 'backup')
     const world = realWorld({ stdin: `health\nmembers\nrole add readers\nrole\nbackup '${file}'\n` })
     assert.equal(await world.run(...shell()), 0, world.stderr.text)
@@ -149,7 +149,7 @@ describe('balsa shell with a cluster', () => {
     assert.ok((await stat(file)).size > 0)
   })
 
-  it("supports completion on a terminal, and survives a command interrupted by Ctrl-C", async () => {
+  it('supports completion on a terminal, and survives a command interrupted by Ctrl-C', async () => {
     const stdin = Object.assign(new PassThrough(), { isTTY: true })
     const world = realWorld({ stdin, env: { HOME: temporaryFolder() } })
     world.stdout.isTTY = true
@@ -177,7 +177,7 @@ describe('balsa shell with a cluster', () => {
     assert.equal(world.stderr.text, '')
   })
 
-  it("stops a script on a signal, after its command has cleaned up", async () => {
+  it('stops a script on a signal, after its command has cleaned up', async () => {
     const world = realWorld({ stdin: 'elect boss\nput boss/late 1\n' })
     const ended = world.run(...shell())
     await world.stdout.waitFor(/elected/)
@@ -187,8 +187,8 @@ describe('balsa shell with a cluster', () => {
   })
 })
 
-describe("the shell history", () => {
-  it("omits passwords and tokens", () => {
+describe('the shell history', () => {
+  it('omits passwords and tokens', () => {
     const path = historyFile({ HOME: temporaryFolder() })
     saveHistory(path, [
       'user add ada x',
@@ -199,7 +199,7 @@ describe("the shell history", () => {
     assert.deepEqual(loadHistory(path), ['user grant ada root'])
   })
 
-  it("is stored oldest first, readable only by its owner, and loaded newest first", async () => {
+  it('is stored oldest first, readable only by its owner, and loaded newest first', async () => {
     const home = temporaryFolder()
     const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })
     assert.deepEqual(loadHistory(path), [])

@@ -75,8 +75,8 @@ describe("a standby's incomplete copy", () => {
   })
 })
 
-describe("settings that a new cluster does not inherit", () => {
-  it("reports that a standby becomes writable", async () => {
+describe('settings that a new cluster does not inherit', () => {
+  it('reports that a standby becomes writable', async () => {
     const [{ data }, file] = [directoryOf('standby'), newPath()]
     assert.equal((await balsa('backup', file, '--data', data)).errors, '')
     const restore = await balsa('restore', file, '--dir', newPath(), '--nodes', '1')
@@ -85,7 +85,7 @@ describe("settings that a new cluster does not inherit", () => {
     assert.match(recover.text, /standby of 127.*accepts writes/)
   })
 
-  it("reports that archiving is off", async () => {
+  it('reports that archiving is off', async () => {
     const { errors } = await balsa('restore', fileOf('backup'), '--dir', newPath(), '--nodes', '1')
     assert.match(errors, /^balsa: .*archive in s3:\/\/bucket\/archive.*balsa archive start`\.\n$/)
   })

@@ -13,8 +13,8 @@ import { fakeWorld } from './support/fake-context.ts'
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const BUNDLE = 'dist/cli/store-commands.cjs'
 
-describe("startup of put and get", () => {
-  it("needs three build files and one package", async () => {
+describe('startup of put and get', () => {
+  it('needs three build files and one package', async () => {
     const place = temporaryFolder()
     const needed = [
       'dist/cli/main.js',
@@ -41,7 +41,7 @@ describe("startup of put and get", () => {
     assert.equal(stdout, 'false\n')
   })
 
-  it("loads the other commands if an invalid option obscures the command name", async () => {
+  it('loads the other commands if an invalid option obscures the command name', async () => {
     const args = ['dist/cli/main.js', '--endpoint', 'somewhere:1', 'get', 'city']
     await assert.rejects(promisify(execFile)(process.execPath, args, { cwd: ROOT }), {
       code: 2,
@@ -49,7 +49,7 @@ describe("startup of put and get", () => {
     })
   })
 
-  it("loads no server code", () => {
+  it('loads no server code', () => {
     const bundle = readFileSync(join(ROOT, BUNDLE), 'utf8')
     const modules = Array.from(bundle.matchAll(/^\/\/ (\S+\.js)$/gm), ([, path]) => path!)
     assert.ok(modules.includes('client/client.js'))

@@ -88,7 +88,7 @@ describe('balsa status', () => {
     assert.match(world.stdout.text, /n2 is the leader in term 4; 2 of 3 nodes reachable\.\n$/)
   })
 
-  it("shows used and free space with --disk", async () => {
+  it('shows used and free space with --disk', async () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--disk', '--wide'), 0)
     const rows = world.stdout.text.split('\n').filter((line) => /n\d/.test(line) && line.includes('│'))
@@ -107,7 +107,7 @@ describe('balsa status', () => {
     ])
   })
 
-  it("fits 80 columns, and lists problems and fixes below the table", async () => {
+  it('fits 80 columns, and lists problems and fixes below the table', async () => {
     const cure = '`balsa recover --data DIR --rebuild --yes`'
     const large = {
       lastApplied: 123_456_789_012,
@@ -147,14 +147,17 @@ describe('balsa status', () => {
     await same.run('status')
     assert.doesNotMatch(same.stdout.text, /version/)
     const mixed = fakeWorld(
-      withStatus({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0', buildCommit: 'c0' }) }),
+      withStatus({
+        ...led,
+        nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0', buildCommit: 'c0' }),
+      }),
     )
     await mixed.run('status')
     assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0\+c0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
     assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
   })
 
-  it("exits with 3 if there is no leader, as text and as JSON", async () => {
+  it('exits with 3 if there is no leader, as text and as JSON', async () => {
     const world = fakeWorld(withStatus(leaderless))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /There is no leader; 1 of 1 nodes reachable\./)
@@ -163,20 +166,20 @@ describe('balsa status', () => {
     assert.equal((JSON.parse(json.stdout.text) as ClusterStatus).leader, null)
   })
 
-  it("prints JSON with the documented fields", async () => {
+  it('prints JSON with the documented fields', async () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('--json', 'status'), 0)
     assert.deepEqual(JSON.parse(world.stdout.text), led)
   })
 
-  it("shows the endpoints if no node responds", async () => {
+  it('shows the endpoints if no node responds', async () => {
     const world = fakeWorld(withStatus({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /│ \? .*127\.0\.0\.1:7001 .*unreachable/)
     assert.match(world.stdout.text, /0 of 1 nodes reachable/)
   })
 
-  it("waits at most two seconds for an unresponsive node, or --timeout if that is less", async () => {
+  it('waits at most two seconds for an unresponsive node, or --timeout if that is less', async () => {
     const patient = fakeWorld(withStatus(led))
     await patient.run('status', '--timeout', '1m')
     const hasty = fakeWorld(withStatus(led))
@@ -184,7 +187,7 @@ describe('balsa status', () => {
     assert.deepEqual([patient.calls[0]![1], hasty.calls[0]![1]], [{ timeoutMs: 2000 }, { timeoutMs: 300 }])
   })
 
-  it("uses color only on a terminal, and not with NO_COLOR", async () => {
+  it('uses color only on a terminal, and not with NO_COLOR', async () => {
     const escape = '\u001b['
     const outputs = []
     for (const [isTTY, env] of [

@@ -52,7 +52,7 @@ describe('copy and move', () => {
   /** Three values, two of which fit into one batch. */
   const putLarge = () => putAll(Object.fromEntries(['1', '2', '3'].map((i) => [`a/${i}`, i.repeat(800_000)])))
 
-  it("write 2,500 keys atomically, keep them when interrupted, and finish when rerun", async () => {
+  it('write 2,500 keys atomically, keep them when interrupted, and finish when rerun', async () => {
     const names = Array.from({ length: 2501 }, (_, i) => `a/${i}`)
     const { revision } = await client.putMany([...names, 'ab'].map((name) => [name, name]))
     const stopped = await balsa('move a/ b/', (_, signals) => signals.emit('SIGINT'))
@@ -68,7 +68,7 @@ describe('copy and move', () => {
     assert.equal((await client.get('b/2500'))?.text(), 'a/2500')
   })
 
-  it("overwrite different values only when requested", async () => {
+  it('overwrite different values only when requested', async () => {
     const entries = { 'a/1': 'one', 'a/2': 'two', 'b/1': 'one', 'b/2': 'old', 'b/3': 'own' }
     const { revision } = await putAll(entries)
     for (const command of ['copy', 'move']) {
@@ -85,7 +85,7 @@ describe('copy and move', () => {
     assert.match(again.errors, /no keys with the prefix a\//)
   })
 
-  it("strip a prefix, unless a key would be renamed twice", async () => {
+  it('strip a prefix, unless a key would be renamed twice', async () => {
     await putAll({ 'a/b/1': 'one', 'a/b/b/2': 'two' })
     const refused = await balsa('move a/b/ a/')
     assert.equal(refused.exitCode, 2)
@@ -95,7 +95,7 @@ describe('copy and move', () => {
     assert.deepEqual(await stored(), { 'a/1': 'one', 'a/2': 'two' })
   })
 
-  it("handle binary keys and the end of the keyspace", async () => {
+  it('handle binary keys and the end of the keyspace', async () => {
     await client.put(Buffer.from('ffff01', 'hex'), 'one')
     assert.equal((await balsa('move --hex ffff 00')).exitCode, 0)
     assert.equal((await client.get(Buffer.from('0001', 'hex')))?.text(), 'one')
@@ -110,7 +110,7 @@ describe('copy and move', () => {
     assert.equal(refused.transactions, 0)
   })
 
-  it("copy a single point in time, and never overwrite concurrent writes", async () => {
+  it('copy a single point in time, and never overwrite concurrent writes', async () => {
     await putLarge()
     const copied = await balsa('copy a/ b/', async (transaction) => {
       if (transaction === 1) await client.put('a/3', 'new')
@@ -130,7 +130,7 @@ describe('copy and move', () => {
     })
   })
 
-  it("move concurrently changed keys, atomically if the subtree is small", async () => {
+  it('move concurrently changed keys, atomically if the subtree is small', async () => {
     await putAll({ 'a/1': 'one', 'a/2': 'two', 'a/3': 'thr' })
     const moved = await balsa('move a/ b/', async (transaction) => {
       if (transaction === 1) await client.put('a/1', 'new')
@@ -143,7 +143,7 @@ describe('copy and move', () => {
     assert.deepEqual(await stored(), { 'a/4': 'fou', 'b/1': 'new', 'b/3': 'thr' })
   })
 
-  it("move smaller batches under concurrent writes, and leave newly created keys alone", async () => {
+  it('move smaller batches under concurrent writes, and leave newly created keys alone', async () => {
     await putLarge()
     const moved = await balsa('move --json a/ b/', async (transaction) => {
       if (transaction === 1) await client.put('a/2', 'new')
@@ -153,11 +153,14 @@ describe('copy and move', () => {
     assert.deepEqual(await stored('b/'), { 'b/1': '111', 'b/2': 'new', 'b/3': '333' })
   })
 
-  it("give up if a small subtree keeps changing", async () => {
+  it('give up if a small subtree keeps changing', async () => {
     await putAll({ 'a/1': 'one' })
     const busy = await balsa('move a/ b/ --timeout 100ms', () => client.put('a/1', 'new'))
     assert.equal(busy.exitCode, 3)
-    assert.match(busy.errors, /the keys starting at a\/1 are being modified faster than .*\nNothing was changed/)
+    assert.match(
+      busy.errors,
+      /the keys starting at a\/1 are being modified faster than .*\nNothing was changed/,
+    )
     assert.deepEqual(await stored(), { 'a/1': 'new' })
   })
 

@@ -77,14 +77,14 @@ describe('balsa import', () => {
     })
   }
 
-  it("reads jq output: multiline objects, or a single array", async () => {
+  it('reads jq output: multiline objects, or a single array', async () => {
     const spread = entries.map((entry) => JSON.stringify(entry, undefined, 2)).join('\n')
     for (const text of [spread, JSON.stringify(entries, undefined, 2), JSON.stringify(entries)]) {
       for (const [calls] of await both(text, 'import')) assert.deepEqual(calls, [['putMany', pairs]])
     }
   })
 
-  it("writes nothing if the text is ambiguous, and reports the line", async () => {
+  it('writes nothing if the text is ambiguous, and reports the line', async () => {
     const bad: [string | Uint8Array, RegExp][] = [
       [latin1(lines.replace('cafè', 'caf\u00e8')), /^2 balsa: standard input: line 1 is not UTF-8/],
       [latin1('{"key":"a","value":"1"}\n{"key":"caf\u00e8","value":"2"}'), /line 2 is not UTF-8/],
@@ -105,7 +105,7 @@ describe('balsa import', () => {
 })
 
 describe('standard input and files', () => {
-  it("are read as a transaction, in any encoding", async () => {
+  it('are read as a transaction, in any encoding', async () => {
     const text = '{"then":[{"put":"café","value":"1"}]}\n'
     for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save(text) })
@@ -123,7 +123,7 @@ describe('standard input and files', () => {
     }
   })
 
-  it("are read as a password, without the BOM and trailing newline", async () => {
+  it('are read as a password, without the BOM and trailing newline', async () => {
     for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save('schlüssel\n') })
       assert.equal(await world.run('user', 'password', 'ann', '-'), 0, world.stderr.text)
@@ -134,7 +134,7 @@ describe('standard input and files', () => {
     assert.match(world.stderr.text, /line 1 is not UTF-8/)
   })
 
-  it("are read as a value byte for byte, but as text for hexadecimal and base64", async () => {
+  it('are read as a value byte for byte, but as text for hexadecimal and base64', async () => {
     const value = Buffer.from('\ufeffcaf\u00e9', 'latin1')
     const plain = fakeWorld({ methods, stdin: value })
     assert.equal(await plain.run('put', 'a', '-'), 0)
@@ -146,7 +146,7 @@ describe('standard input and files', () => {
     }
   })
 
-  it("are read as shell lines", async () => {
+  it('are read as shell lines', async () => {
     for (const save of Object.values(ENCODINGS)) {
       const world = fakeWorld({ methods, stdin: save('put café 1\nput b 2\n') })
       assert.equal(await world.run('shell'), 0, world.stderr.text)
@@ -159,7 +159,7 @@ describe('standard input and files', () => {
     assert.deepEqual(world.calls, [])
   })
 
-  it("are read as node settings", async () => {
+  it('are read as node settings', async () => {
     for (const save of Object.values(ENCODINGS)) {
       let started: NodeConfig | undefined
       const world = fakeWorld({

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { formatTime, parseTime } from '../../src/cli/times.ts'
 
-describe("human-readable times, in the Berlin time zone", () => {
+describe('human-readable times, in the Berlin time zone', () => {
   const now = Date.parse('2026-12-24T11:00Z')
   const zone = process.env['TZ']
   before(() => (process.env['TZ'] = 'Europe/Berlin'))
@@ -24,7 +24,7 @@ describe("human-readable times, in the Berlin time zone", () => {
     it(`reads ${text}`, () => assert.equal(parseTime(text, now), Date.parse(meant)))
   }
 
-  it("rejects anything that is not exactly one instant", () => {
+  it('rejects anything that is not exactly one instant', () => {
     for (const text of ['', '5', '25:00', '12/24/2026', 'utc'])
       assert.throws(() => parseTime(text, now), /Expected an age/)
     for (const text of ['3M', '1w 3M ago']) assert.throws(() => parseTime(text, now), /minutes or months/)

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { entry, fakeWorld } from './support/fake-context.ts'
 
-describe("the certificate options", () => {
-  it("turn TLS on, as https:// does, and can be set in the environment", async () => {
+describe('the certificate options', () => {
+  it('turn TLS on, as https:// does, and can be set in the environment', async () => {
     const methods = { read: () => Promise.resolve({ revision: 9, entries: [entry('k', 'v')] }) }
     const file = fileURLToPath(new URL('../support/tls/cert.pem', import.meta.url))
     const connected = async (env: Record<string, string>, ...args: string[]) => {
@@ -38,6 +38,9 @@ describe("the certificate options", () => {
     )
     const wrong = fakeWorld()
     assert.equal(await wrong.run('health', '--tls-ca', fileURLToPath(import.meta.url)), 2)
-    assert.match(wrong.stderr.text, /^balsa: --tls-ca .*tls-options\.test\.ts cannot be used: it has no -----BEGIN/)
+    assert.match(
+      wrong.stderr.text,
+      /^balsa: --tls-ca .*tls-options\.test\.ts cannot be used: it has no -----BEGIN/,
+    )
   })
 })

@@ -18,7 +18,7 @@ const status = { leader: 'n1', term: 4, nodes } as ClusterStatus
 const methods = { status: () => Promise.resolve(status) }
 
 describe('balsa top', () => {
-  it("prints a row for each node, with dashes for unreported values", async () => {
+  it('prints a row for each node, with dashes for unreported values', async () => {
     const world = fakeWorld({ methods })
     assert.equal(await world.run('top', '--once'), 0)
     const text = world.stdout.text.replace(/ +/g, ' ')
@@ -26,12 +26,12 @@ describe('balsa top', () => {
     assert.match(text, /^old follower serving 2( -){9} 9 7$/m)
   })
 
-  it("exits with 3 if a single poll finds no leader", async () => {
+  it('exits with 3 if a single poll finds no leader', async () => {
     const world = fakeWorld({ methods: { status: () => Promise.resolve({ ...status, leader: null }) } })
     assert.equal(await world.run('top', '--once'), 3)
   })
 
-  it("continues with the other members when its endpoint dies", async () => {
+  it('continues with the other members when its endpoint dies', async () => {
     const nobody = { ...status, nodes: status.nodes.slice(2) }
     const answer = (): ClusterStatus => (world.stdout.text === '' || world.open > 1 ? status : nobody)
     const world = fakeWorld({ methods: { status: () => Promise.resolve(answer()) } })

@@ -6,7 +6,7 @@ import { fakeWorld } from './support/fake-context.ts'
 describe('balsa transfer-leader', () => {
   const methods = { transferLeader: () => Promise.resolve({ leader: 'n2', term: 4 }) }
 
-  it("prints the new leader", async () => {
+  it('prints the new leader', async () => {
     const world = fakeWorld({ methods })
     assert.equal(await world.run('transfer-leader', 'n2'), 0)
     assert.equal(world.stdout.text, 'n2 is the leader in term 4\n')
@@ -18,7 +18,7 @@ describe('balsa transfer-leader', () => {
     ])
   })
 
-  it("exits with 3 if no node takes over", async () => {
+  it('exits with 3 if no node takes over', async () => {
     const failing = {
       transferLeader: () => Promise.reject(new TimeoutError('n2 has not taken over in time')),
     }

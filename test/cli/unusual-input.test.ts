@@ -22,7 +22,7 @@ describe('commands with unusual input', () => {
     await node.stop()
   })
 
-  it("report the number of keys in a put with several pairs", async () => {
+  it('report the number of keys in a put with several pairs', async () => {
     for (const flags of [[], ['--fast']]) {
       const { text, errors } = await run('put', 'session:1', 'abc', 'EX', '60', ...flags)
       assert.match(text, /^OK( \(revision \d+\))?\n$/)
@@ -31,13 +31,13 @@ describe('commands with unusual input', () => {
     assert.equal((await run('put', 'a', '1')).errors, '')
   })
 
-  it("accept a TTL in the format that `lease ls` prints", async () => {
+  it('accept a TTL in the format that `lease ls` prints', async () => {
     await run('put', 'long', '1', '--ttl', '2d1h')
     assert.match((await run('get', 'long', '--long')).text, / of 2d1h left/)
     assert.equal((await run('put', 'long', '1', '--ttl', '3M')).exitCode, 2)
   })
 
-  it("distinguish binary keys", async () => {
+  it('distinguish binary keys', async () => {
     await run('put', '--hex', '62e8', '', '62e9', '')
     assert.equal((await run('ls', 'b')).bytes.toString('hex'), '62e80a62e90a')
     assert.match(

@@ -30,7 +30,7 @@ function world() {
 }
 
 describe('balsa watch', () => {
-  it("prints changes from now on or from a revision, as text or as JSON", async () => {
+  it('prints changes from now on or from a revision, as text or as JSON', async () => {
     const words = world()
     assert.equal(await words.run('watch', 'jobs/'), 0)
     assert.equal(words.stdout.text, '5\ta\tone\n6\ta\t(deleted)\n7\tb\0\ttwo\n')
@@ -43,7 +43,7 @@ describe('balsa watch', () => {
     assert.equal(second, '{"type":"delete","key":"a","encoding":"utf8","revision":6}')
   })
 
-  it("runs a command for each change, and exits with its code if it fails", async () => {
+  it('runs a command for each change, and exits with its code if it fails', async () => {
     const failing = world()
     const command = 'test "$BALSA_TYPE $BALSA_KEY $BALSA_REVISION $(cat)" = "put a 5 one" || exit 9'
     assert.equal(await failing.run('watch', '--exec', command), 9)
@@ -52,7 +52,7 @@ describe('balsa watch', () => {
     assert.equal(await whole.run('watch', '--exec', 'test "$BALSA_KEY" != 6200 || exit 3'), 3)
   })
 
-  it("terminates the command and all its children on a signal", async () => {
+  it('terminates the command and all its children on a signal', async () => {
     const stopped = world()
     const running = stopped.run('watch', '--exec', 'trap "exit 0" TERM; sleep 60 & wait')
     await until('it to run', () => stopped.signals.listenerCount('SIGTERM') > 0)

@@ -15,12 +15,12 @@ describe('arguments', () => {
 
   const wrong: [string, () => Promise<unknown>, RegExp][] = [
     ['an empty key', () => client.put('', 'v'), /key must not be empty/],
+    ['a key above 64 KiB', () => client.put('k'.repeat(65_537), 'v'), /65537 bytes, the maximum is 65536/],
     [
-      'a key above 64 KiB',
-      () => client.put('k'.repeat(65_537), 'v'),
-      /65537 bytes, the maximum is 65536/,
+      'a key whose UTF-8 is above 64 KiB',
+      () => client.put('ü'.repeat(32_769), 'v'),
+      /too large: 65538 bytes/,
     ],
-    ['a key whose UTF-8 is above 64 KiB', () => client.put('ü'.repeat(32_769), 'v'), /too large: 65538 bytes/],
     [
       'a key above 4 MiB that is looked for',
       () => client.get('k'.repeat(4 * MEBIBYTE + 1)),
@@ -33,7 +33,11 @@ describe('arguments', () => {
       () => client.put('k\ud83d', 'v'),
       /^put "k\\ud83d": .* unpaired surrogate/,
     ],
-    ['a value with half of one', () => client.cas('k', { absent: true }, '\ude00'), /a value contains an unpaired surrogate/],
+    [
+      'a value with half of one',
+      () => client.cas('k', { absent: true }, '\ude00'),
+      /a value contains an unpaired surrogate/,
+    ],
     [
       'an ArrayBuffer',
       () => client.put('k', new ArrayBuffer(1) as never),
@@ -50,21 +54,13 @@ describe('arguments', () => {
       () => client.put('k', { v: 1 } as never),
       /or \{ json: data \}, not an object/,
     ],
-    [
-      'a time that is text',
-      () => client.put('k', 'v', { ttlMs: '5' as never }),
-      /positive integer, not '5'/,
-    ],
+    ['a time that is text', () => client.put('k', 'v', { ttlMs: '5' as never }), /positive integer, not '5'/],
     [
       'an option that there is not',
       () => client.put('k', 'v', { ttl: 5 } as never),
       /unknown option ttl; valid options are/,
     ],
-    [
-      'a lease that is a number',
-      () => client.put('k', 'v', { leaseId: 7 } as never),
-      /a lease id, not 7/,
-    ],
+    ['a lease that is a number', () => client.put('k', 'v', { leaseId: 7 } as never), /a lease id, not 7/],
     ['a lease of 64 bits', () => client.put('k', 'v', { leaseId: `${2n ** 63n}` }), /a lease id, not/],
     ['two leases', () => client.put('k', 'v', { leaseId: '7', ttlMs: 5 }), /cannot be combined/],
     ['a lease without time', () => client.lease({ ttlMs: 0 }), /ttlMs must be a positive integer/],
@@ -92,7 +88,11 @@ describe('arguments', () => {
     ],
     ['a value that is missing', () => client.put('k', undefined as never), /not undefined/],
     ['a request above 4 MiB', () => client.putMany(many(4, MEBIBYTE)), /bytes, the maximum is 4194304/],
-    ['keys above 4 MiB', () => client.getMany(Array<string>(1024).fill('k'.repeat(4096))), /the maximum is 4194304/],
+    [
+      'keys above 4 MiB',
+      () => client.getMany(Array<string>(1024).fill('k'.repeat(4096))),
+      /the maximum is 4194304/,
+    ],
     [
       'more keys than a request may have',
       () => client.getMany(Array<string>(10_001).fill('k')),
@@ -141,7 +141,7 @@ describe('arguments', () => {
     })
   }
 
-  it("rejects unknown settings", () => {
+  it('rejects unknown settings', () => {
     const endpoints = ['a:1']
     assert.throws(() => new BalsaClient(undefined as never), /endpoints must be a non-empty array/)
     assert.throws(() => new BalsaClient({ endpoints, timeout: 5 } as never), /unknown option timeout/)
@@ -151,7 +151,7 @@ describe('arguments', () => {
     )
   })
 
-  it("accepts bytes from another realm, undefined options, and read options on writes", async () => {
+  it('accepts bytes from another realm, undefined options, and read options on writes', async () => {
     const cluster = new FakeCluster()
     const bytes = runInNewContext('Uint8Array.of(1, 2)') as Uint8Array
     assert.ok(!(bytes instanceof Uint8Array))
@@ -165,7 +165,7 @@ describe('arguments', () => {
     assert.deepEqual([...command.operation.key, ...command.operation.value], [1, 2, 1, 2])
   })
 
-  it("enforces its configured limits when the nodes have different ones", async () => {
+  it('enforces its configured limits when the nodes have different ones', async () => {
     const cluster = new FakeCluster()
     const limits = { maxKeyBytes: 2, maxValueBytes: 2 * MEBIBYTE }
     const client = cluster.client({ limits })
@@ -178,7 +178,7 @@ describe('arguments', () => {
     }
   })
 
-  it("applies the request size limit to every kind of request, even if single values may be larger", async () => {
+  it('applies the request size limit to every kind of request, even if single values may be larger', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ limits: { maxValueBytes: 8 * MEBIBYTE } })
     const half = new Uint8Array(2 * MEBIBYTE)
@@ -207,7 +207,7 @@ describe('arguments', () => {
     }
   })
 
-  it("accepts input just within the limits", async () => {
+  it('accepts input just within the limits', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     const calls = [
@@ -221,7 +221,7 @@ describe('arguments', () => {
     for (const call of calls) assert.ok(call.value, call.error?.message)
   })
 
-  it("rejects invalid endpoints", () => {
+  it('rejects invalid endpoints', () => {
     for (const endpoints of [
       [],
       ['host'],
@@ -238,7 +238,7 @@ describe('arguments', () => {
     assert.throws(() => new BalsaClient({ endpoints: ['a:1'], timeoutMs: -1 }), InvalidArgumentError)
   })
 
-  it("accepts hostnames, IPv4 and IPv6 addresses as endpoints", () => {
+  it('accepts hostnames, IPv4 and IPv6 addresses as endpoints', () => {
     new BalsaClient({ endpoints: ['localhost:7001', '127.0.0.1:1', '[::1]:65535', 'a-b.example:80'] })
   })
 })

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { OutcomeUnknownError, UnavailableError } from '../../src/errors.ts'
 import { error, FakeCluster, Outcome, warmCluster } from './support.ts'
 
-describe("backoff", () => {
-  it("increases the delay up to half a second, with jitter", async () => {
+describe('backoff', () => {
+  it('increases the delay up to half a second, with jitter', async () => {
     for (const [random, most] of [
       [0, 250],
       [0.999, 500],
@@ -26,7 +26,7 @@ describe("backoff", () => {
     }
   })
 
-  it("resets after a successful request", async () => {
+  it('resets after a successful request', async () => {
     const { cluster, clock, client, n1 } = await warmCluster(60_000)
     cluster.elect(undefined, 1)
     const put = new Outcome(client.put('k', 'v'))
@@ -41,7 +41,7 @@ describe("backoff", () => {
     assert.ok(cluster.dials.length > 0)
   })
 
-  it("holds all requests while the node is overloaded, then resends them", async () => {
+  it('holds all requests while the node is overloaded, then resends them', async () => {
     const { clock, client, n1 } = await warmCluster()
     let busy = true
     n1.handler = (request) => (busy ? error('RESOURCE_EXHAUSTED', { notExecuted: true }) : n1.serve(request))
@@ -53,7 +53,7 @@ describe("backoff", () => {
     assert.ok(puts.every((put) => put.value))
   })
 
-  it("holds requests until the send buffer drains", async () => {
+  it('holds requests until the send buffer drains', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.congest(9 * 1024 * 1024)
     const put = new Outcome(client.put('k', 'v'))
@@ -65,7 +65,7 @@ describe("backoff", () => {
     assert.ok(put.value && get.value)
   })
 
-  it("does not spin on a node that breaks every stream", async () => {
+  it('does not spin on a node that breaks every stream', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     const client = cluster.client({ endpoints: ['a:1'], timeoutMs: 2000 })
@@ -80,7 +80,7 @@ describe("backoff", () => {
 })
 
 describe('stale reads', () => {
-  it("work without a leader, through any reachable node", async () => {
+  it('work without a leader, through any reachable node', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster(1000)
     n1.kill()
     n2.kill()
@@ -113,7 +113,7 @@ describe('stale reads', () => {
     )
   })
 
-  it("go to another node if one refuses them", async () => {
+  it('go to another node if one refuses them', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => error('UNAVAILABLE', { message: 'shutting down' })
     n1.leader = undefined
@@ -123,7 +123,7 @@ describe('stale reads', () => {
     assert.ok(cluster.n2.requests.length + cluster.n3.requests.length > 0)
   })
 
-  it("pauses briefly, not forever, if asked to back off while searching for the leader", async () => {
+  it('pauses briefly, not forever, if asked to back off while searching for the leader', async () => {
     const { cluster, clock, client, n1, n2, n3 } = await warmCluster()
     cluster.elect(undefined, 1)
     for (const node of [n1, n2, n3]) node.leader = undefined

@@ -39,9 +39,21 @@ function errorOf(call: Promise<unknown>): Promise<BalsaError> {
  * message.
  */
 const FINAL: readonly (readonly [string, ProxyResponse, ErrorCode, number, RegExp])[] = [
-  ['a login that is missing', http(401), 'UNAUTHENTICATED', 3, /HTTP status 401 \(Unauthorized\): .*authentication/],
+  [
+    'a login that is missing',
+    http(401),
+    'UNAUTHENTICATED',
+    3,
+    /HTTP status 401 \(Unauthorized\): .*authentication/,
+  ],
   ['a rule', http(403), 'PERMISSION_DENIED', 3, /HTTP status 403 \(Forbidden\)/],
-  ['a route that is missing', http(404), 'INVALID_ARGUMENT', 2, /HTTP status 404 \(Not Found\): .*check the address/],
+  [
+    'a route that is missing',
+    http(404),
+    'INVALID_ARGUMENT',
+    2,
+    /HTTP status 404 \(Not Found\): .*check the address/,
+  ],
   ['a limit', http(413), 'INVALID_ARGUMENT', 2, /HTTP status 413 \(Content Too Large\): .*raise its limit/],
   ['a status without a name', http(418), 'INVALID_ARGUMENT', 2, /HTTP status 418: /],
   [
@@ -136,7 +148,7 @@ describe('a client behind a proxy', () => {
     assert.equal((await client.status()).leader, 'n1')
   })
 
-  it("never reports a definite failure for a write that may have been applied", async () => {
+  it('never reports a definite failure for a write that may have been applied', async () => {
     await using proxy = await MockProxy.start(node.clientAddress)
     await using client = new BalsaClient({ endpoints: [proxy.address], timeoutMs: 1000 })
     await using other = new BalsaClient({ endpoints: [node.clientAddress] })
@@ -152,7 +164,7 @@ describe('a client behind a proxy', () => {
     assert.match(error.message, /HTTP status 403/)
   })
 
-  it("reports an unknown outcome for a membership change if the proxy gave up", async () => {
+  it('reports an unknown outcome for a membership change if the proxy gave up', async () => {
     await using proxy = await MockProxy.start(node.clientAddress, ({ ':path': path }) =>
       path === membersMethod.path ? http(504) : undefined,
     )
@@ -163,7 +175,7 @@ describe('a client behind a proxy', () => {
     assert.deepEqual([question.code, question.outcomeUnknown], ['UNAVAILABLE', false])
   })
 
-  it("reports the limit of a proxy that cuts off large requests, and loses no other requests", async () => {
+  it('reports the limit of a proxy that cuts off large requests, and loses no other requests', async () => {
     await using proxy = await MockProxy.start(node.clientAddress)
     proxy.maxBytes = 100_000
     await using client = new BalsaClient({ endpoints: [proxy.address] })
@@ -199,8 +211,8 @@ describe('a client behind a proxy', () => {
   }
 })
 
-describe("a watch behind a proxy that has reached a node before", () => {
-  it("tolerates refusals for a few seconds, as during a proxy restart, but not forever", async () => {
+describe('a watch behind a proxy that has reached a node before', () => {
+  it('tolerates refusals for a few seconds, as during a proxy restart, but not forever', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ endpoints: ['a:1'] })
     const watch = client.watch({ key: 'k' }, { fromRevision: 1 })

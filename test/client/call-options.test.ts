@@ -82,7 +82,7 @@ describe('a call to a node that never responds', () => {
     })
   }
 
-  it("has an unknown outcome if it is an administrative change aborted after it started", async () => {
+  it('has an unknown outcome if it is an administrative change aborted after it started', async () => {
     const controller = new AbortController()
     const transfer = grpcConnector().transferLeadership(endpoint, '', 3_600_000, controller.signal)
     controller.abort()

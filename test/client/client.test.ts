@@ -5,14 +5,14 @@ import { AbortedError, UnavailableError } from '../../src/errors.ts'
 import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('BalsaClient', () => {
-  it("does not connect before the first call", async () => {
+  it('does not connect before the first call', async () => {
     const cluster = new FakeCluster()
     cluster.client()
     await cluster.clock.advance(10_000)
     assert.deepEqual(cluster.dials, [])
   })
 
-  it("puts and gets text as UTF-8, and bytes unchanged", async () => {
+  it('puts and gets text as UTF-8, and bytes unchanged', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     const put = new Outcome(client.put('grüß', new Uint8Array([0, 255])))
@@ -37,7 +37,7 @@ describe('BalsaClient', () => {
     assert.equal(read.value!.entries.length, 1)
   })
 
-  it("resolves getMany with no keys locally, as long as it is open", async () => {
+  it('resolves getMany with no keys locally, as long as it is open', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     assert.deepEqual(await client.getMany([]), [])
@@ -47,7 +47,7 @@ describe('BalsaClient', () => {
     await assert.rejects(client.getMany([]), AbortedError)
   })
 
-  it("returns entries with plain, unshared bytes, which serialize to JSON as text where possible", async () => {
+  it('returns entries with plain, unshared bytes, which serialize to JSON as text where possible', async () => {
     const { clock, client } = await warmCluster()
     const put = new Outcome(client.put('k', new Uint8Array(100)))
     await clock.advance(20)
@@ -119,7 +119,7 @@ describe('BalsaClient', () => {
     assert.ok(putMany?.type === 'putMany' && putMany.puts.length === 2)
   })
 
-  it("sends calls from the same event loop turn in one frame", async () => {
+  it('sends calls from the same event loop turn in one frame', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     void client.put('warm', 'up')
@@ -135,7 +135,7 @@ describe('BalsaClient', () => {
     )
   })
 
-  it("splits frames at 32 KiB, and sends full frames before the turn ends", async () => {
+  it('splits frames at 32 KiB, and sends full frames before the turn ends', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     void client.put('warm', 'up')
@@ -162,7 +162,7 @@ describe('BalsaClient', () => {
     assert.equal(Buffer.from(cluster.store.entries.get('k')!.value).toString(), 'before')
   })
 
-  it("numbers writes from 1 within a session, and sends the lowest pending sequence", async () => {
+  it('numbers writes from 1 within a session, and sends the lowest pending sequence', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     void Promise.all([client.put('a', ''), client.put('b', '')])
@@ -179,7 +179,7 @@ describe('BalsaClient', () => {
     )
   })
 
-  it("sends a leadership transfer to the leader, wherever it is", async () => {
+  it('sends a leadership transfer to the leader, wherever it is', async () => {
     const cluster = new FakeCluster()
     cluster.elect(cluster.n3, 5)
     const client = cluster.client()
@@ -209,7 +209,7 @@ describe('BalsaClient', () => {
     assert.equal(cluster.n1.openStreams, 1)
   })
 
-  it("reconnects on the next call, not while idle", async () => {
+  it('reconnects on the next call, not while idle', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     void client.put('a', '')

@@ -14,7 +14,7 @@ describe('close', () => {
     assert.equal(clock.timerCount, 0)
   })
 
-  it("waits at most half a second for the session to end", async () => {
+  it('waits at most half a second for the session to end', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.silent = true
     const closed = new Outcome(client.close())
@@ -26,7 +26,7 @@ describe('close', () => {
     assert.equal(clock.timerCount, 0)
   })
 
-  it("does not wait for a node that goes down in the meantime", async () => {
+  it('does not wait for a node that goes down in the meantime', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.silent = true
     const closed = new Outcome(client.close())
@@ -37,7 +37,7 @@ describe('close', () => {
     assert.equal(clock.timerCount, 0)
   })
 
-  it("fails in-flight calls according to how far each had gotten", async () => {
+  it('fails in-flight calls according to how far each had gotten', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const sent = [new Outcome(client.put('k', 'v')), new Outcome<unknown>(client.get('k'))]
@@ -71,7 +71,7 @@ describe('close', () => {
     assert.equal(cluster.clock.timerCount, 0)
   })
 
-  it("rejects later calls", async () => {
+  it('rejects later calls', async () => {
     const { cluster, clock, client } = await warmCluster()
     const both = Promise.all([client.close(), client[Symbol.asyncDispose]()])
     await clock.advance(20)

@@ -38,7 +38,7 @@ describe('copies of fast writes', () => {
     assert.equal(copiesAll(benefit, clock), true)
   })
 
-  it("save no time if the response arrives first", () => {
+  it('save no time if the response arrives first', () => {
     const clock = new ManualClock()
     const benefit = new CopyBenefit(clock)
     for (let id = 1; id <= 50; id++) {
@@ -52,7 +52,7 @@ describe('copies of fast writes', () => {
     assert.equal(benefit.worthwhile, true)
   })
 
-  it("are measured again if a response never arrives", () => {
+  it('are measured again if a response never arrives', () => {
     const clock = new ManualClock()
     const benefit = new CopyBenefit(clock)
     benefit.sent(1)

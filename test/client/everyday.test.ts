@@ -48,7 +48,7 @@ describe('a client of a live node', () => {
       assert.deepEqual(await keysOf(team.history('a', { pageSize: 1 })), ['a', 'a', 'a', 'a'])
     })
 
-    it("confines every range to it", async () => {
+    it('confines every range to it', async () => {
       const neighbours = ['r.', 'r/', 'r0']
       await client.putMany([...neighbours, 'r/a', 'r/b/1', 'r/b/2'].map((key) => [key, '']))
       const inner = client.namespace('r/')
@@ -84,7 +84,7 @@ describe('a client of a live node', () => {
       )
     })
 
-    it("gives each watch and mirror of the same keys its own key names", async () => {
+    it('gives each watch and mirror of the same keys its own key names', async () => {
       const inner = client.namespace('w/')
       await inner.put('a', '1')
       const watches = [
@@ -115,7 +115,7 @@ describe('a client of a live node', () => {
       await Promise.all([once(lock.signal, 'abort'), one.delete(lock.key)])
     })
 
-    it("refuses to grant permissions, which would apply to keys outside it", async () => {
+    it('refuses to grant permissions, which would apply to keys outside it', async () => {
       await client.changeRights({ action: 'addRole', role: 'team' })
       const change = { action: 'grantPermission', role: 'team', range: { prefix: '' }, read: true } as const
       await assert.rejects(client.namespace('team/').changeRights(change), /apply to full keys/)
@@ -172,7 +172,7 @@ describe('a client of a live node', () => {
       await assert.rejects(client.transaction({ then }), /conditions and steps/)
     })
 
-    it("returns the same cas result as without one", async () => {
+    it('returns the same cas result as without one', async () => {
       for (const [key, options] of [
         ['plain', {}],
         ['timed', HOUR],
@@ -210,7 +210,7 @@ describe('a client of a live node', () => {
       assert.notEqual(leases[2], leases[0])
     })
 
-    it("rejects an invalid one, and writes nothing", async () => {
+    it('rejects an invalid one, and writes nothing', async () => {
       for (const options of [
         { ttlMs: 0 },
         { ttlMs: 1.5 },
@@ -229,7 +229,7 @@ describe('a client of a live node', () => {
     })
   })
 
-  it("distinguishes \"missing or different\" from \"present and different\"", async () => {
+  it('distinguishes "missing or different" from "present and different"', async () => {
     await client.putMany(['same', 'different'].map((key) => [key, key]))
     const holds = async (condition: If) => (await client.transaction({ if: [condition] })).succeeded
     const all = (condition: (key: string) => If) =>
@@ -239,7 +239,7 @@ describe('a client of a live node', () => {
     await assert.rejects(holds({ key: 'a', notValue: '', is: '<' } as never), /cannot be combined with `is`/)
   })
 
-  it("writes nothing to the log that an older node cannot read", async () => {
+  it('writes nothing to the log that an older node cannot read', async () => {
     await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
     await using early = new BalsaClient({ endpoints: [older.clientAddress], timeoutMs: 60_000 })
     await early.put('ready', '')
@@ -252,7 +252,7 @@ describe('a client of a live node', () => {
   })
 
   describe('with JSON', () => {
-    it("accepts it wherever it accepts a value", async () => {
+    it('accepts it wherever it accepts a value', async () => {
       await client.put('json', { json: 'text' })
       assert.ok((await client.cas('json', { value: '"text"' }, { json: null })).succeeded)
       assert.ok((await client.cas('json', { value: { json: null } }, '')).succeeded)

@@ -27,7 +27,7 @@ describe("a client's fast write", () => {
     return { cluster, put }
   }
 
-  it("completes once all three nodes hold it", async () => {
+  it('completes once all three nodes hold it', async () => {
     const { cluster, put } = await ready()
     const { clock, n1, n2, n3 } = cluster
     const written = put()
@@ -41,7 +41,7 @@ describe("a client's fast write", () => {
     assert.equal(written.settled, true)
   })
 
-  it("is not completed by copies from an expired session", async () => {
+  it('is not completed by copies from an expired session', async () => {
     const { cluster, put } = await ready()
     const { clock, store, n1, n2, n3 } = cluster
     const written = put()

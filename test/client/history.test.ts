@@ -4,7 +4,7 @@ import { CompactedError, InvalidArgumentError } from '../../src/errors.ts'
 import { error, FakeCluster, Outcome, result } from './support.ts'
 
 describe('history through the client', () => {
-  it("every kind of read requests the given revision", async () => {
+  it('every kind of read requests the given revision', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     const asked: [number, string][] = []
@@ -35,7 +35,7 @@ describe('history through the client', () => {
     assert.equal(past.value!.revision, 5)
   })
 
-  it("reading a compacted revision fails with the oldest available revision, and is not retried", async () => {
+  it('reading a compacted revision fails with the oldest available revision, and is not retried', async () => {
     const cluster = new FakeCluster()
     let tries = 0
     cluster.n1.handler = (request) => {
@@ -63,7 +63,7 @@ describe('history through the client', () => {
     assert.ok(command!.session > 0 && command!.sequence === 1)
   })
 
-  it("compacting to a future revision is refused with a definite error", async () => {
+  it('compacting to a future revision is refused with a definite error', async () => {
     const cluster = new FakeCluster()
     cluster.n1.handler = (request) =>
       request.body.type === 'command' ? result({ revision: 9, succeeded: false }) : cluster.store.run(request)
@@ -74,7 +74,7 @@ describe('history through the client', () => {
     assert.deepEqual([compacted.error.outcomeUnknown, compacted.error.reason], [false, 'FUTURE_REVISION'])
   })
 
-  it("a revision must be a positive integer", async () => {
+  it('a revision must be a positive integer', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     for (const wrong of [0, -1, 1.5, 2 ** 53, Number.NaN, '5' as unknown as number]) {

@@ -46,7 +46,7 @@ function codeOf(signal: AbortSignal): string | undefined {
 }
 
 describe('a lease', () => {
-  it("is renewed after a third of its TTL, in one request with all others that are due", async () => {
+  it('is renewed after a third of its TTL, in one request with all others that are due', async () => {
     const warm = await warmCluster()
     const renewals = serveLeases(warm.n1)
     const [one, other] = [await leaseFor(warm), await leaseFor(warm)]
@@ -57,7 +57,7 @@ describe('a lease', () => {
     assert.equal(one.signal.aborted || other.signal.aborted, false)
   })
 
-  it("counts as lost before its TTL elapses, measured from when the last renewal was sent", async () => {
+  it('counts as lost before its TTL elapses, measured from when the last renewal was sent', async () => {
     const warm = await warmCluster()
     const renewals = serveLeases(warm.n1)
     const lease = await leaseFor(warm)
@@ -70,7 +70,7 @@ describe('a lease', () => {
     assert.equal(codeOf(lease.signal), 'TIMEOUT')
   })
 
-  it("survives a leader change shorter than its TTL", async () => {
+  it('survives a leader change shorter than its TTL', async () => {
     const warm = await warmCluster()
     serveLeases(warm.n1)
     const renewals = serveLeases(warm.n2)
@@ -84,7 +84,7 @@ describe('a lease', () => {
     assert.ok(renewals.length > 5)
   })
 
-  it("ends when the nodes report it expired, when it is revoked, and when the client is closed", async () => {
+  it('ends when the nodes report it expired, when it is revoked, and when the client is closed', async () => {
     const warm = await warmCluster()
     const ended = new Set<bigint>()
     const renewals = serveLeases(warm.n1, ended)
@@ -118,7 +118,7 @@ describe('a lease', () => {
     assert.equal(warm.clock.timerCount, 0)
   })
 
-  it("is revoked on the next leader, if one appears within half a second", async () => {
+  it('is revoked on the next leader, if one appears within half a second', async () => {
     const warm = await warmCluster()
     for (const node of warm.cluster.members) serveLeases(node)
     const lease = await leaseFor(warm)
@@ -132,7 +132,7 @@ describe('a lease', () => {
     assert.ok(closed.settled)
   })
 
-  it("delays closing the client by at most half a second", async () => {
+  it('delays closing the client by at most half a second', async () => {
     const warm = await warmCluster()
     serveLeases(warm.n1)
     await leaseFor(warm)
@@ -145,7 +145,7 @@ describe('a lease', () => {
     assert.equal(warm.clock.timerCount, 0)
   })
 
-  it("is revoked when the cluster is back, even if the revoke call failed", async () => {
+  it('is revoked when the cluster is back, even if the revoke call failed', async () => {
     const warm = await warmCluster()
     serveLeases(warm.n1)
     const lease = await leaseFor(warm)
@@ -162,7 +162,7 @@ describe('a lease', () => {
     assert.deepEqual(warm.cluster.members.flatMap(revokedAt), [lease.id])
   })
 
-  it("can be attached to every kind of put", async () => {
+  it('can be attached to every kind of put', async () => {
     const { client, clock, n1 } = await warmCluster()
     void client.put('a', 'x', { leaseId: '7' })
     void client.put('a', 'x', { ttlMs: 30_000 })
@@ -182,7 +182,7 @@ describe('a lease', () => {
 })
 
 describe('a lock', () => {
-  it("is released immediately even if the cluster is unreachable, and leaves the queue when it is back", async () => {
+  it('is released immediately even if the cluster is unreachable, and leaves the queue when it is back', async () => {
     const warm = await warmCluster()
     serveLeases(warm.n1)
     const giveUp = new AbortController()

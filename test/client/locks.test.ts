@@ -17,7 +17,7 @@ describe('a lock', () => {
     await one[Symbol.asyncDispose]()
   })
 
-  it("ignores other keys under its name, and does not change them", async () => {
+  it('ignores other keys under its name, and does not change them', async () => {
     // Some are named like future queue keys, which use their lease IDs.
     const data = Array.from({ length: 64 }, (_, i) => [`report/${i.toString(16)}`, `${i}`] as const)
     await client.putMany(data)
@@ -42,7 +42,7 @@ describe('a lock', () => {
     if (!first.signal.aborted) await once(first.signal, 'abort')
   })
 
-  it("fails with LOCKED after waitMs, and leaves the queue", async () => {
+  it('fails with LOCKED after waitMs, and leaves the queue', async () => {
     const first = await client.lock('job')
     for (const waitMs of [0, 20]) {
       const error = { code: 'LOCKED', retryable: true, outcomeUnknown: false }

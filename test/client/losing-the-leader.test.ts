@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('losing the leader', () => {
-  it("reconnects immediately if there is only one endpoint", async () => {
+  it('reconnects immediately if there is only one endpoint', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     const client = cluster.client({ endpoints: ['a:1'] })
@@ -31,7 +31,7 @@ describe('losing the leader', () => {
     assert.deepEqual(cluster.store.applied, ['101/2'])
   })
 
-  it("recovers soon after an election ends", async () => {
+  it('recovers soon after an election ends', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
     n1.kill()
     const put = new Outcome(client.put('k', 'v'))
@@ -42,7 +42,7 @@ describe('losing the leader', () => {
     assert.ok(put.value)
   })
 
-  it("resends many calls in their original order", async () => {
+  it('resends many calls in their original order', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
     n1.handler = () => undefined
     const first = Array.from({ length: 5 }, (_, index) => new Outcome(client.put(`a${index}`, 'v')))
@@ -58,7 +58,7 @@ describe('losing the leader', () => {
     )
   })
 
-  it("detects a stopped leader, tries other nodes, and resends", async () => {
+  it('detects a stopped leader, tries other nodes, and resends', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
     n1.silent = true
     const put = new Outcome(client.put('k', 'v'))
@@ -70,7 +70,7 @@ describe('losing the leader', () => {
     assert.deepEqual(cluster.store.applied, ['101/2'])
   })
 
-  it("does not return to the stopped leader while others still report it as leader", async () => {
+  it('does not return to the stopped leader while others still report it as leader', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
     n1.silent = true
     const connects = n1.connects
@@ -100,7 +100,7 @@ describe('losing the leader', () => {
     })
   }
 
-  it("returns to a leader that was only stalled, and sends it nothing twice", async () => {
+  it('returns to a leader that was only stalled, and sends it nothing twice', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const first = new Outcome(client.put('k', 'v'))
@@ -119,7 +119,7 @@ describe('losing the leader', () => {
     )
   })
 
-  it("learns of a new leader from a connected follower, without polling", async () => {
+  it('learns of a new leader from a connected follower, without polling', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster(20_000)
     n1.kill()
     cluster.elect(undefined, 1)
@@ -131,7 +131,7 @@ describe('losing the leader', () => {
     assert.deepEqual(put.value, { revision: 2 })
   })
 
-  it("goes through another node when only this client cannot reach the leader", async () => {
+  it('goes through another node when only this client cannot reach the leader', async () => {
     const { clock, client, n1, n2, n3 } = await warmCluster()
     n1.silent = true
     const put = new Outcome(client.put('k', 'v'))
@@ -144,7 +144,7 @@ describe('losing the leader', () => {
     assert.deepEqual(next.value, { revision: 3 })
   })
 
-  it("blames the leader, not the forwarding node, when forwarding fails", async () => {
+  it('blames the leader, not the forwarding node, when forwarding fails', async () => {
     const { cluster, clock, client, n1, n2, n3 } = await warmCluster(20_000)
     n1.silent = true
     const greet = [n2, n3].map((node) => (node.forwardsSilence = true) && node)
@@ -156,7 +156,7 @@ describe('losing the leader', () => {
     assert.deepEqual(put.value, { revision: 2 })
   })
 
-  it("does not suspect a node that is slow but responsive", async () => {
+  it('does not suspect a node that is slow but responsive', async () => {
     const { clock, client, n1 } = await warmCluster(10_000)
     n1.handler = () => undefined
     const puts = Array.from({ length: 5 }, (_, index) => new Outcome(client.put(`k${index}`, 'v')))
@@ -169,7 +169,7 @@ describe('losing the leader', () => {
     assert.equal(n1.requests.length, 5)
   })
 
-  it("does not suspect a node after a long idle period", async () => {
+  it('does not suspect a node after a long idle period', async () => {
     const { cluster, clock, client } = await warmCluster()
     await clock.advance(30_000)
     const get = new Outcome(client.get('warm'))
@@ -178,7 +178,7 @@ describe('losing the leader', () => {
     assert.equal(cluster.dials.length, 0)
   })
 
-  it("accepts a response that has already arrived, even if this process was stalled", async () => {
+  it('accepts a response that has already arrived, even if this process was stalled', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -191,7 +191,7 @@ describe('losing the leader', () => {
     assert.equal(n1.openStreams, 1)
   })
 
-  it("treats a malformed frame as a broken connection", async () => {
+  it('treats a malformed frame as a broken connection', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -202,7 +202,7 @@ describe('losing the leader', () => {
     assert.deepEqual(put.value, { revision: 2 })
   })
 
-  it("treats a response of the wrong type as a broken connection", async () => {
+  it('treats a response of the wrong type as a broken connection', async () => {
     const { clock, client, n1 } = await warmCluster()
     let wrong = true
     n1.handler = (request) => {
@@ -216,8 +216,8 @@ describe('losing the leader', () => {
   })
 })
 
-describe("a node that is merely slow", () => {
-  it("receives each request once, and one session, however long it takes", async () => {
+describe('a node that is merely slow', () => {
+  it('receives each request once, and one session, however long it takes', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     for (const node of cluster.members) node.sendsKeepalives = true
@@ -233,7 +233,7 @@ describe("a node that is merely slow", () => {
     assert.equal(n1.connects, 1)
   })
 
-  it("is not abandoned while a response is still arriving", async () => {
+  it('is not abandoned while a response is still arriving', async () => {
     const { clock, client, n1 } = await warmCluster(20_000)
     n1.handler = () => undefined
     const get = new Outcome(client.get('warm'))
@@ -248,7 +248,7 @@ describe("a node that is merely slow", () => {
     assert.equal(n1.requests.length, 1)
   })
 
-  it("gets more time on each attempt, until it responds", async () => {
+  it('gets more time on each attempt, until it responds', async () => {
     const cluster = new FakeCluster()
     for (const node of cluster.members) node.helloMs = 3000
     const client = cluster.client({ timeoutMs: 60_000 })

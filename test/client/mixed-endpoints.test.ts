@@ -30,7 +30,7 @@ describe('a new client whose endpoints lead to several clusters', () => {
     })
   }
 
-  it("fails if there is no such majority, and works once the endpoints are fixed", async () => {
+  it('fails if there is no such majority, and works once the endpoints are fixed', async () => {
     const cluster = clusterOf({ 'a:1': 'one', 'b:1': 'two', 'c:1': 'two' })
     const client = cluster.client({ endpoints: ['a:1', 'b:1'] })
     const watch = client.watch({ prefix: 'k' }, { fromRevision: 1 })
@@ -65,7 +65,7 @@ describe('a new client whose endpoints lead to several clusters', () => {
     assert.deepEqual(cluster.members.map(served), [false, true, false])
   })
 
-  it("follows a single endpoint to a leader that does not know that address", async () => {
+  it('follows a single endpoint to a leader that does not know that address', async () => {
     const cluster = clusterOf({ 'a:1': 'own', 'b:1': 'own', 'c:1': 'own' })
     const put = new Outcome(cluster.client({ endpoints: ['b:1'] }).put('k', 'v'))
     await cluster.clock.advance(1000)
@@ -73,7 +73,7 @@ describe('a new client whose endpoints lead to several clusters', () => {
     assert.deepEqual(cluster.members.map(served), [true, false, false])
   })
 
-  it("does not wait for a silent node once most have responded, and queries no others if the first knows them all", async () => {
+  it('does not wait for a silent node once most have responded, and queries no others if the first knows them all', async () => {
     const cluster = clusterOf({ 'a:1': 'own', 'b:1': 'own', 'c:1': 'own' })
     cluster.n3.silent = true
     const put = new Outcome(cluster.client().put('k', 'v'))

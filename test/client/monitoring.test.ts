@@ -37,8 +37,8 @@ function eventsOf(client: BalsaClient): string[] {
   return events
 }
 
-describe("client events", () => {
-  it("track the leader without any call, until the client is closed", async () => {
+describe('client events', () => {
+  it('track the leader without any call, until the client is closed', async () => {
     const { cluster, client, clock, n1, n2, lines } = start()
     const events = eventsOf(client)
     assert.equal(client.connected, false)
@@ -62,16 +62,10 @@ describe("client events", () => {
       'leader n2 2',
       'disconnect',
     ])
-    assert.deepEqual(lines, [
-      'connected',
-      'disconnected',
-      'connected',
-      'leader changed',
-      'disconnected',
-    ])
+    assert.deepEqual(lines, ['connected', 'disconnected', 'connected', 'leader changed', 'disconnected'])
   })
 
-  it("report a leader that steps down", async () => {
+  it('report a leader that steps down', async () => {
     const { cluster, client, clock, n1, n2 } = start()
     const events = eventsOf(client)
     await clock.advance(20)
@@ -81,7 +75,7 @@ describe("client events", () => {
     assert.deepEqual(events.slice(2), ['disconnect', 'connect b:1', 'leader n2 2'])
   })
 
-  it("report a leader that goes silent while the client is idle, but not on the first stall", async () => {
+  it('report a leader that goes silent while the client is idle, but not on the first stall', async () => {
     const { client, clock, n1 } = start()
     const events = eventsOf(client)
     n1.handler = ({ id }) => {
@@ -98,14 +92,14 @@ describe("client events", () => {
     assert.deepEqual(events.slice(2), ['disconnect'])
   })
 
-  it("reach namespaces and proxies, even after removeAllListeners", async () => {
+  it('reach namespaces and proxies, even after removeAllListeners', async () => {
     const { client, clock } = start()
     const all = [client.namespace('a/'), new Proxy(client, {}).removeAllListeners()].map(eventsOf)
     await clock.advance(20)
     for (const events of all) assert.deepEqual(events, ['connect a:1', 'leader n1 1'])
   })
 
-  it("open no connection unless there is a listener or connect() is called", async () => {
+  it('open no connection unless there is a listener or connect() is called', async () => {
     const { client, clock, n1 } = start()
     for (const [call, stays] of [
       [() => client.get('k'), false],
@@ -120,8 +114,8 @@ describe("client events", () => {
   })
 })
 
-describe("mirror events", () => {
-  it("track its connection, even if their listeners throw", async () => {
+describe('mirror events', () => {
+  it('track its connection, even if their listeners throw', async () => {
     const { cluster, client, clock, n1, lines } = start()
     n1.handler = () => ({ type: 'read', revision: 1, entries: [] })
     const [mirror] = await Promise.all([client.mirror({ prefix: 'k' }), clock.advance(20)])
@@ -221,7 +215,7 @@ describe('hooks', () => {
     )
   })
 
-  it("and loggers with the wrong shape are rejected", () => {
+  it('and loggers with the wrong shape are rejected', () => {
     for (const wrong of [null, true, broken, {}, [null], { onEnd: 1 }, { info: broken }])
       for (const option of ['hooks', 'logger'])
         assert.throws(() => start({ [option]: wrong }), InvalidArgumentError)
@@ -233,7 +227,7 @@ describe('the trace context of a request', () => {
   const decoded = (frame: Uint8Array) =>
     decodeClientFrame(frame).requests.map(({ id, body, trace }) => ({ id, body, ...(trace && { trace }) }))
 
-  it("matches the description in kv.proto", () => {
+  it('matches the description in kv.proto', () => {
     const trace = { traceparent, tracestate: 'a=b' }
     const frame = oracleOf('ClientFrame').serialize({
       requests: [{ id: 1, closeSession: { session: 7 }, trace }],
@@ -241,7 +235,7 @@ describe('the trace context of a request', () => {
     assert.deepEqual(decoded(frame), [{ ...request, trace }])
   })
 
-  it("is dropped if invalid, without affecting the request", () => {
+  it('is dropped if invalid, without affecting the request', () => {
     const frame = encodeClientFrame([
       { ...request, trace: { traceparent: 'nonsense' } },
       { ...request, trace: { traceparent: traceparent.replaceAll('ab', '00') } },

@@ -95,7 +95,7 @@ describe('openTelemetry', () => {
     )
   })
 
-  it("explains which arguments it expects", () => {
+  it('explains which arguments it expects', () => {
     for (const wrong of [undefined, otel.trace])
       assert.throws(() => openTelemetry(wrong as never), /requires the @opentelemetry\/api module/)
   })

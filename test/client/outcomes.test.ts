@@ -13,7 +13,7 @@ import {
 import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('the outcome of a call', () => {
-  it("is a definite TIMEOUT for a read that gets no response", async () => {
+  it('is a definite TIMEOUT for a read that gets no response', async () => {
     const { clock, client, n1 } = await warmCluster(500)
     n1.handler = () => undefined
     const get = new Outcome(client.get('k'))
@@ -24,7 +24,7 @@ describe('the outcome of a call', () => {
     assert.equal(get.error.outcomeUnknown, false)
   })
 
-  it("is OUTCOME_UNKNOWN for a write that was sent but got no response in time", async () => {
+  it('is OUTCOME_UNKNOWN for a write that was sent but got no response in time', async () => {
     const { clock, client, n1 } = await warmCluster(500)
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -33,7 +33,7 @@ describe('the outcome of a call', () => {
     assert.equal(put.error.outcomeUnknown, true)
   })
 
-  it("is a definite UNAVAILABLE, with the reason, for a write that was never sent", async () => {
+  it('is a definite UNAVAILABLE, with the reason, for a write that was never sent', async () => {
     const cluster = new FakeCluster()
     for (const node of cluster.nodes.values()) node.up = false
     const put = new Outcome(cluster.client({ timeoutMs: 300 }).put('k', 'v'))
@@ -44,7 +44,7 @@ describe('the outcome of a call', () => {
     assert.match((put.error.cause as Error).message, /refused the connection/)
   })
 
-  it("is a definite UNAVAILABLE if there is no leader before the deadline", async () => {
+  it('is a definite UNAVAILABLE if there is no leader before the deadline', async () => {
     const cluster = new FakeCluster()
     cluster.elect(undefined, 1)
     const client = cluster.client({ timeoutMs: 300 })
@@ -58,7 +58,7 @@ describe('the outcome of a call', () => {
     }
   })
 
-  it("stays definite if every attempt was refused as not executed", async () => {
+  it('stays definite if every attempt was refused as not executed', async () => {
     const { clock, client, n1 } = await warmCluster(400)
     n1.handler = () => error('RESOURCE_EXHAUSTED', { notExecuted: true })
     const put = new Outcome(client.put('k', 'v'))
@@ -83,7 +83,7 @@ describe('the outcome of a call', () => {
     })
   }
 
-  it("stays unknown after a lost connection, regardless of later attempts", async () => {
+  it('stays unknown after a lost connection, regardless of later attempts', async () => {
     const { cluster, clock, client, n1 } = await warmCluster(1000)
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -95,7 +95,7 @@ describe('the outcome of a call', () => {
     assert.match(put.error.message, /does not know of a leader/)
   })
 
-  it("stays unknown if a later attempt is refused permanently", async () => {
+  it('stays unknown if a later attempt is refused permanently', async () => {
     const { clock, client, n1 } = await warmCluster()
     let tries = 0
     n1.handler = () =>
@@ -122,7 +122,7 @@ describe('the outcome of a call', () => {
     })
   }
 
-  it("is reported once, however often the node responds", async () => {
+  it('is reported once, however often the node responds', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -136,7 +136,7 @@ describe('the outcome of a call', () => {
     assert.equal(n1.requests.length, 1)
   })
 
-  it("comes from the next attempt if the node retracts an error", async () => {
+  it('comes from the next attempt if the node retracts an error', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -149,7 +149,7 @@ describe('the outcome of a call', () => {
     assert.equal(put.times, 1)
   })
 
-  it("uses a response that has already arrived, even if the deadline passed while this process was stalled", async () => {
+  it('uses a response that has already arrived, even if the deadline passed while this process was stalled', async () => {
     const { clock, client, n1 } = await warmCluster(500)
     n1.handler = () => undefined
     const answer = (): void => n1.respondNow([n1.requests[0]!.id, result({ revision: 3, succeeded: true })])
@@ -168,7 +168,7 @@ describe('the outcome of a call', () => {
     assert.ok(clock.timerCount <= before + 2, `${clock.timerCount - before} timers for 500 calls`)
   })
 
-  it("ignores a response that arrives after the deadline", async () => {
+  it('ignores a response that arrives after the deadline', async () => {
     const { clock, client, n1 } = await warmCluster(100)
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -219,7 +219,7 @@ describe('the error of a call', () => {
     }
   })
 
-  it("shows the key in printable form", async () => {
+  it('shows the key in printable form', async () => {
     const client = new FakeCluster().client({ limits: { maxValueBytes: 1 } })
     const shown: [string | Uint8Array, string][] = [
       ['a\nb', '"a\\nb"'],
@@ -238,8 +238,8 @@ describe('the error of a call', () => {
   })
 })
 
-describe("a call aborted by its caller", () => {
-  it("is ABORTED and sends nothing if the signal was already aborted", async () => {
+describe('a call aborted by its caller', () => {
+  it('is ABORTED and sends nothing if the signal was already aborted', async () => {
     const { clock, client, n1 } = await warmCluster()
     const put = new Outcome(client.put('k', 'v', { signal: AbortSignal.abort('why') }))
     await clock.advance(50)
@@ -248,7 +248,7 @@ describe("a call aborted by its caller", () => {
     assert.equal(n1.requests.length, 0)
   })
 
-  it("is ABORTED and never sent if it was still queued", async () => {
+  it('is ABORTED and never sent if it was still queued', async () => {
     const { clock, client, n1 } = await warmCluster()
     const control = new AbortController()
     const put = new Outcome(client.put('k', 'v', { signal: control.signal }))
@@ -272,7 +272,7 @@ describe("a call aborted by its caller", () => {
     assert.ok(get.error instanceof AbortedError)
   })
 
-  it("shares one listener with other calls on the same signal, and removes it after the last one", async () => {
+  it('shares one listener with other calls on the same signal, and removes it after the last one', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     const control = new AbortController()
     const { signal } = control
@@ -290,8 +290,8 @@ describe("a call aborted by its caller", () => {
   })
 })
 
-describe("an expired session", () => {
-  it("is replaced silently if the write cannot have been applied", async () => {
+describe('an expired session', () => {
+  it('is replaced silently if the write cannot have been applied', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     cluster.store.sessions.clear()
     const put = new Outcome(client.put('k', 'v'))
@@ -317,7 +317,7 @@ describe("an expired session", () => {
     assert.deepEqual(cluster.store.applied, ['102/1', '102/2', '102/3'])
   })
 
-  it("is SESSION_EXPIRED with an unknown outcome if an earlier attempt may have been applied", async () => {
+  it('is SESSION_EXPIRED with an unknown outcome if an earlier attempt may have been applied', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -331,7 +331,7 @@ describe("an expired session", () => {
     assert.deepEqual(cluster.store.applied, [])
   })
 
-  it("is SESSION_EXPIRED if the node does not confirm that the write was not executed", async () => {
+  it('is SESSION_EXPIRED if the node does not confirm that the write was not executed', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => error('SESSION_EXPIRED')
     const put = new Outcome(client.put('k', 'v'))
@@ -341,7 +341,7 @@ describe("an expired session", () => {
     assert.equal(n1.requests.length, 1)
   })
 
-  it("never retries a write with an unknown outcome in a new session opened by another write", async () => {
+  it('never retries a write with an unknown outcome in a new session opened by another write', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     // The first write's response is lost, the leader goes down, and a second write finds the session expired.
     let lose = true
@@ -360,7 +360,7 @@ describe("an expired session", () => {
     assert.deepEqual(cluster.store.applied, ['102/1'])
   })
 
-  it("does not make the client spin if every session expires", async () => {
+  it('does not make the client spin if every session expires', async () => {
     const { clock, client, n1 } = await warmCluster(2000)
     n1.handler = (request) =>
       request.body.type === 'openSession'

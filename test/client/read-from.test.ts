@@ -142,7 +142,7 @@ describe('readFrom', () => {
     assert.deepEqual(await read(4), [4, 0, 0, 0])
   })
 
-  it("aborts reads on members and closes their connections on close", async () => {
+  it('aborts reads on members and closes their connections on close', async () => {
     const { cluster, client, clock, n2 } = await connected('any')
     n2.silent = true
     const all = new Outcome(Promise.all([1, 2, 3, 4].map(() => client.get('k'))))

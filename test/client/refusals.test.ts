@@ -29,7 +29,7 @@ async function servedClient(cluster: FakeCluster) {
 }
 
 describe('refusals', () => {
-  it("are final immediately if no node has ever responded", async () => {
+  it('are final immediately if no node has ever responded', async () => {
     const cluster = new FakeCluster()
     refuse(cluster.n1)
     const put = new Outcome(cluster.client({ endpoints: ['a:1'], timeoutMs: 60_000 }).put('k', '1'))
@@ -37,7 +37,7 @@ describe('refusals', () => {
     assert.match(String(put.error), /HTTP status 404/)
   })
 
-  it("are final only if all configured addresses refuse", async () => {
+  it('are final only if all configured addresses refuse', async () => {
     const cluster = new FakeCluster()
     refuse(cluster.n1)
     cluster.n2.kill()
@@ -51,7 +51,7 @@ describe('refusals', () => {
     assert.ok(put.value)
   })
 
-  it("are final only after a full round, since a discovered address may work", async () => {
+  it('are final only after a full round, since a discovered address may work', async () => {
     const cluster = new FakeCluster()
     const client = await servedClient(cluster)
     refuse(cluster.n1)
@@ -69,7 +69,7 @@ describe('refusals', () => {
     assert.ok(second.value)
   })
 
-  it("are final for a new watch only after a few seconds if a node has responded to a call", async () => {
+  it('are final for a new watch only after a few seconds if a node has responded to a call', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ endpoints: ['a:1'] })
     const put = new Outcome(client.put('k', '1'))
@@ -91,7 +91,7 @@ describe('refusals', () => {
     assert.match(String(next.error), /HTTP status 404/)
   })
 
-  it("are final for a call only after a few seconds if a node has responded to a watch", async () => {
+  it('are final for a call only after a few seconds if a node has responded to a watch', async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ endpoints: ['a:1'], timeoutMs: 60_000 })
     const watch = client.watch({ key: 'k' }, { fromRevision: 1 })
@@ -106,7 +106,7 @@ describe('refusals', () => {
     assert.match(String(put.error), /HTTP status 404/)
   })
 
-  it("are ignored if they are old", async () => {
+  it('are ignored if they are old', async () => {
     const cluster = new FakeCluster()
     const client = await servedClient(cluster)
     cluster.n2.kill()
@@ -125,7 +125,7 @@ describe('refusals', () => {
     assert.ok(second.value)
   })
 
-  it("end a watch even if a discovered address never responds", async () => {
+  it('end a watch even if a discovered address never responds', async () => {
     const cluster = new FakeCluster()
     const client = await servedClient(cluster)
     const watch = client.watch({ key: 'k' }, { fromRevision: 1 })

@@ -41,7 +41,7 @@ async function ended(watch: AsyncIterable<unknown>): Promise<void> {
 }
 
 describe('a client whose cluster is restored', () => {
-  it("continues automatically, and retries no write that the old cluster may have executed", async () => {
+  it('continues automatically, and retries no write that the old cluster may have executed', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const sent = new Outcome(client.put('sent', 'old'))
@@ -62,7 +62,7 @@ describe('a client whose cluster is restored', () => {
     )
   })
 
-  it("resends a write that the old cluster refused", async () => {
+  it('resends a write that the old cluster refused', async () => {
     const { cluster, clock, client, n1, n2, n3 } = await warmCluster()
     cluster.elect(undefined, 2)
     const put = new Outcome(client.put('k', 'v'))
@@ -75,7 +75,7 @@ describe('a client whose cluster is restored', () => {
     assert.deepEqual(next.store.applied.length, 1)
   })
 
-  it("loses its leases as if they had expired, and gets new ones", async () => {
+  it('loses its leases as if they had expired, and gets new ones', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = (request) => {
       const answer = n1.serve(request)
@@ -90,7 +90,7 @@ describe('a client whose cluster is restored', () => {
     assert.ok(lease.value!.signal.reason instanceof AbortedError)
   })
 
-  it("fails its watches with a dedicated error, except those that have not started", async () => {
+  it('fails its watches with a dedicated error, except those that have not started', async () => {
     const { cluster, clock, client } = await warmCluster()
     const watch = new Outcome(ended(client.watch({ prefix: 'k' })))
     await clock.advance(20)
@@ -105,7 +105,7 @@ describe('a client whose cluster is restored', () => {
     assert.equal(late.isOver, false)
   })
 
-  it("switches all streams when a watch is the first to reach the new cluster", async () => {
+  it('switches all streams when a watch is the first to reach the new cluster', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     const watch = new Outcome(ended(client.watch({ prefix: 'k' })))
     await clock.advance(20)
@@ -126,7 +126,7 @@ describe('a client whose cluster is restored', () => {
     assert.deepEqual([n1.requests.length, n1.openStreams, next.store.applied.length], [0, 0, 1])
   })
 
-  it("never switches back, even if old nodes return", async () => {
+  it('never switches back, even if old nodes return', async () => {
     const { cluster, clock, client } = await warmCluster()
     const old = new Map(cluster.nodes)
     const next = replace(cluster, 'restored', Buffer.from('between'), OLD)
@@ -182,7 +182,7 @@ describe('a client whose addresses lead to an unrelated cluster', () => {
     mirror: new Outcome(client.mirror({ prefix: 'k' })),
   })
 
-  it("gets an error within about a second", async () => {
+  it('gets an error within about a second', async () => {
     const { cluster, clock, client } = await warmCluster(60_000)
     const opened = new Outcome(client.mirror({ prefix: 'k' }))
     await clock.advance(20)
@@ -201,7 +201,7 @@ describe('a client whose addresses lead to an unrelated cluster', () => {
     assert.ok(later.error instanceof WrongClusterError)
   })
 
-  it("gets an unknown outcome for a write that was in flight", async () => {
+  it('gets an unknown outcome for a write that was in flight', async () => {
     const { cluster, clock, client, n1 } = await warmCluster(60_000)
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
@@ -226,7 +226,7 @@ describe('a client whose addresses lead to an unrelated cluster', () => {
     assert.equal(n3.requests.length, 0)
   })
 
-  it("finds the right nodes from the start if the wrong one is not a leader", async () => {
+  it('finds the right nodes from the start if the wrong one is not a leader', async () => {
     const cluster = new FakeCluster()
     cluster.n1.clusterId = Buffer.from('unrelated')
     cluster.n1.leader = undefined

@@ -9,13 +9,13 @@ function entry(key: string, value: string): Entry {
 }
 
 describe('an entry', () => {
-  it("exposes its key and value as text", () => {
+  it('exposes its key and value as text', () => {
     const { keyText } = entry('Zürich', '')
     assert.equal(keyText, 'Zürich')
     assert.equal(entry('a', 'ü').text(), 'ü')
   })
 
-  it("is logged as text, or as bytes if it is binary", () => {
+  it('is logged as text, or as bytes if it is binary', () => {
     assert.match(
       inspect(entry('city', 'Zürich')),
       /^Entry {\s+key: 'city',\s+value: 'Zürich',\s+createRevision: 1/,
@@ -25,8 +25,11 @@ describe('an entry', () => {
     assert.match(inspect(binary), /key: 'city',\s+value: Uint8Array\(1\) \[ 255 \]/)
   })
 
-  it("parses its value as JSON, or names the key whose value is invalid", () => {
+  it('parses its value as JSON, or names the key whose value is invalid', () => {
     assert.deepEqual(entry('a', '{"n":[1]}').json<{ n: number[] }>().n, [1])
-    assert.throws(() => entry('config/a', '{').json(), /^SyntaxError: the value of "config\/a" is not valid JSON/)
+    assert.throws(
+      () => entry('config/a', '{').json(),
+      /^SyntaxError: the value of "config\/a" is not valid JSON/,
+    )
   })
 })

@@ -4,7 +4,7 @@ import { UnavailableError } from '../../src/errors.ts'
 import { FakeCluster, Outcome, warmCluster } from './support.ts'
 
 describe('following the leader', () => {
-  it("starts at any node and follows its redirect", async () => {
+  it('starts at any node and follows its redirect', async () => {
     const cluster = new FakeCluster()
     cluster.elect(cluster.n3, 4)
     const client = cluster.client({}, () => 0.5)
@@ -19,7 +19,7 @@ describe('following the leader', () => {
     assert.equal(cluster.n3.openStreams, 1)
   })
 
-  it("switches all calls immediately when the leader changes", async () => {
+  it('switches all calls immediately when the leader changes', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
     cluster.elect(n2, 2)
     const puts = Array.from({ length: 50 }, (_, index) => new Outcome(client.put(`k${index}`, 'v')))
@@ -54,7 +54,7 @@ describe('following the leader', () => {
     )
   })
 
-  it("uses the advertised address if it knows no endpoint for the ID", async () => {
+  it('uses the advertised address if it knows no endpoint for the ID', async () => {
     const cluster = new FakeCluster()
     const n4 = cluster.add('d:1', 'n4')
     cluster.elect(n4, 2)
@@ -67,7 +67,7 @@ describe('following the leader', () => {
     )
   })
 
-  it("asks the follower to forward everything if neither is reachable", async () => {
+  it('asks the follower to forward everything if neither is reachable', async () => {
     const cluster = new FakeCluster()
     cluster.nodes.delete('b:1')
     cluster.elect(cluster.n2, 2, 'inside:1')
@@ -90,7 +90,7 @@ describe('following the leader', () => {
     assert.equal(cluster.dials.length, 3)
   })
 
-  it("does not mistake the forwarding endpoint for the leader’s", async () => {
+  it('does not mistake the forwarding endpoint for the leader’s', async () => {
     const cluster = new FakeCluster()
     const { clock, n1, n2 } = cluster
     cluster.nodes.delete('b:1')
@@ -110,7 +110,7 @@ describe('following the leader', () => {
     )
   })
 
-  it("does not use a node with a different protocol version", async () => {
+  it('does not use a node with a different protocol version', async () => {
     const cluster = new FakeCluster()
     cluster.n1.protocol = 2
     const put = new Outcome(cluster.client({ endpoints: ['a:1'], timeoutMs: 300 }).put('k', 'v'))
@@ -120,7 +120,7 @@ describe('following the leader', () => {
     assert.equal(cluster.n1.requests.length, 0)
   })
 
-  it("tries its other endpoints before requesting forwarding", async () => {
+  it('tries its other endpoints before requesting forwarding', async () => {
     const cluster = new FakeCluster()
     cluster.elect(cluster.n3, 2, 'inside:1')
     const put = new Outcome(cluster.client().put('k', 'v'))
@@ -133,7 +133,7 @@ describe('following the leader', () => {
     assert.equal(cluster.n3.openStreams, 1)
   })
 
-  it("does not loop between nodes that redirect to each other", async () => {
+  it('does not loop between nodes that redirect to each other', async () => {
     const { clock, client, cluster, n1, n2, n3 } = await warmCluster(1000)
     n1.leader = { id: 'n2', clientAddress: 'b:1', term: 2 }
     n2.leader = { id: 'n1', clientAddress: 'a:1', term: 2 }
@@ -144,7 +144,7 @@ describe('following the leader', () => {
     assert.ok(cluster.dials.length < 80, `${cluster.dials.length} connections`)
   })
 
-  it("ignores a deposed leader while it knows of a newer term", async () => {
+  it('ignores a deposed leader while it knows of a newer term', async () => {
     const cluster = new FakeCluster()
     const { n1, n2, n3 } = cluster
     // n1 knows that n3 leads term 5, but n3's address is unreachable. n2 still considers itself the leader.
@@ -161,7 +161,7 @@ describe('following the leader', () => {
     )
   })
 
-  it("reconnects immediately to a proxy that ended the stream, if the nodes themselves are unreachable", async () => {
+  it('reconnects immediately to a proxy that ended the stream, if the nodes themselves are unreachable', async () => {
     const cluster = new FakeCluster()
     cluster.n1.knownMembers = ['inside:1', 'inside:2']
     const client = cluster.client({ endpoints: ['a:1'] })
@@ -174,7 +174,7 @@ describe('following the leader', () => {
     assert.ok(put.value)
   })
 
-  it("skips a node from another cluster", async () => {
+  it('skips a node from another cluster', async () => {
     const { cluster, clock, client, n1, n2, n3 } = await warmCluster(1000)
     n2.clusterId = Buffer.from('another')
     n1.kill()

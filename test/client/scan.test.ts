@@ -40,7 +40,7 @@ async function all<Item>(cluster: FakeCluster, items: AsyncIterable<Item>): Prom
 describe('scans', () => {
   const KEYS = Array.from({ length: 25 }, (_, i) => `k${String(i).padStart(2, '0')}`)
 
-  it("return every entry once, page by page at one revision, despite concurrent writes", async () => {
+  it('return every entry once, page by page at one revision, despite concurrent writes', async () => {
     const { cluster, client, pages, replica } = await clusterWith(KEYS)
     const { revision } = replica.machine
     const scan = client.scan({ prefix: 'k' }, { pageSize: 10 })
@@ -72,7 +72,7 @@ describe('scans', () => {
     )
   })
 
-  it("stop at the limit, run in reverse, and omit values", async () => {
+  it('stop at the limit, run in reverse, and omit values', async () => {
     const { cluster, client } = await clusterWith(KEYS)
     const last = await all(
       cluster,
@@ -91,7 +91,7 @@ describe('scans', () => {
     )
   })
 
-  it("prefetch at most one page, and nothing after the loop exits", async () => {
+  it('prefetch at most one page, and nothing after the loop exits', async () => {
     const { cluster, client, pages } = await clusterWith(KEYS)
     const left = new Outcome(
       (async () => {
@@ -103,7 +103,7 @@ describe('scans', () => {
     assert.equal(pages.length, 2)
   })
 
-  it("list the direct children of a prefix, without reading deeper keys", async () => {
+  it('list the direct children of a prefix, without reading deeper keys', async () => {
     const keys = ['a', 'a/', 'a/1', ...KEYS.map((key) => `a/b/${key}`), 'a/c', 'a/d/e/f', 'b/1']
     const { cluster, client, pages } = await clusterWith(keys)
     const found = await all(cluster, client.list('a/', { pageSize: 2 }))
@@ -120,7 +120,7 @@ describe('scans', () => {
     assert.ok(pages.length <= 3, `${pages.length} pages`)
   })
 
-  it("fail if the revision is compacted during the scan", async () => {
+  it('fail if the revision is compacted during the scan', async () => {
     const { cluster, client, replica } = await clusterWith(KEYS)
     const reading = new Outcome(
       (async () => {
@@ -144,7 +144,7 @@ describe('scans', () => {
     assert.deepEqual(counted.value, [10, 25, 1, 0])
   })
 
-  it("reject an invalid range", async () => {
+  it('reject an invalid range', async () => {
     const { client } = await clusterWith([])
     for (const range of [
       { prefix: 'a', key: 'a' },

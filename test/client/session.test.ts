@@ -12,7 +12,7 @@ describe('ClientSession', () => {
     assert.equal(session.firstUnacked, 1)
   })
 
-  it("advances firstUnacked to the lowest pending sequence", () => {
+  it('advances firstUnacked to the lowest pending sequence', () => {
     const session = new ClientSession(7)
     for (let count = 0; count < 4; count++) session.take()
     session.settle(2)
@@ -27,7 +27,7 @@ describe('ClientSession', () => {
     assert.equal(session.firstUnacked, 5)
   })
 
-  it("is full when the window is, even if writes after the first were acknowledged", () => {
+  it('is full when the window is, even if writes after the first were acknowledged', () => {
     const session = new ClientSession(7)
     for (let count = 0; count < ClientSession.WINDOW; count++) {
       assert.equal(session.full, false)
@@ -41,7 +41,7 @@ describe('ClientSession', () => {
     assert.equal(session.firstUnacked, ClientSession.WINDOW + 1)
   })
 
-  it("stays correct as the window wraps around many times", () => {
+  it('stays correct as the window wraps around many times', () => {
     const session = new ClientSession(7)
     const awaited: number[] = []
     let seed = 1
@@ -58,7 +58,7 @@ describe('ClientSession', () => {
 })
 
 describe("a client's session", () => {
-  it("holds back writes beyond the window until there is room", async () => {
+  it('holds back writes beyond the window until there is room', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     const client = cluster.client({ timeoutMs: 60_000 })
@@ -85,7 +85,7 @@ describe("a client's session", () => {
     assert.ok(puts.every((put) => put.value))
   })
 
-  it("stops waiting for a write that its caller abandoned", async () => {
+  it('stops waiting for a write that its caller abandoned', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     const client = cluster.client()
@@ -102,7 +102,7 @@ describe("a client's session", () => {
     assert.deepEqual({ sequence, firstUnacked }, { sequence: 3, firstUnacked: 3 })
   })
 
-  it("is opened once for all waiting writes, and again if the response was lost", async () => {
+  it('is opened once for all waiting writes, and again if the response was lost', async () => {
     const cluster = new FakeCluster()
     const { clock, n1 } = cluster
     n1.handler = () => undefined

@@ -8,7 +8,7 @@ import { InvalidArgumentError } from '../../src/errors.ts'
 
 const namespace = new Namespace(DEFAULT_LIMITS)
 
-describe("extra fields in an operation", () => {
+describe('extra fields in an operation', () => {
   const encode = (operation: object) =>
     prepareTransaction({ then: [operation as Operation] }, namespace).transaction
 
@@ -39,7 +39,7 @@ describe("extra fields in an operation", () => {
   })
 })
 
-describe("extra fields in a permission change", () => {
+describe('extra fields in a permission change', () => {
   const encode = (change: object) => toWireChange(change as RightsChange, namespace)
 
   it('are ignored if they do not change its meaning', async () => {

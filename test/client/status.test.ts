@@ -70,7 +70,7 @@ describe('status', () => {
     })
   })
 
-  it("shows one cluster, and lists the endpoints that belong to another", async () => {
+  it('shows one cluster, and lists the endpoints that belong to another', async () => {
     const cluster = new FakeCluster()
     const [own, other] = [Buffer.from('own'), Buffer.from('other')]
     // The nodes of the other cluster have the same IDs.
@@ -90,7 +90,7 @@ describe('status', () => {
     assert.deepEqual(status.strayEndpoints, [{ endpoint: 'a:1', nodeId: 'n1', clusterName: 'staging' }])
   })
 
-  it("discovers nodes that are not endpoints through those that are", async () => {
+  it('discovers nodes that are not endpoints through those that are', async () => {
     const cluster = new FakeCluster()
     serving(cluster, 'a:1', 'n1', {})
     serving(cluster, 'b:1', 'n2', {})
@@ -107,7 +107,7 @@ describe('status', () => {
     assert.equal(status.leader, 'n3')
   })
 
-  it("lists an unresponsive node once as unreachable, with what the others know about it", async () => {
+  it('lists an unresponsive node once as unreachable, with what the others know about it', async () => {
     const cluster = new FakeCluster()
     serving(cluster, 'a:1', 'n1', { role: 'leader' })
     serving(cluster, 'c:1', 'n3', {})
@@ -141,7 +141,7 @@ describe('status', () => {
     })
   })
 
-  it("lists the endpoints and no leader if no node responds", async () => {
+  it('lists the endpoints and no leader if no node responds', async () => {
     const status = await new FakeCluster().client().status()
     assert.equal(status.leader, null)
     assert.equal(status.term, 0)
@@ -155,7 +155,7 @@ describe('status', () => {
     )
   })
 
-  it("throws on a client-side error instead of reporting a node as unreachable", async () => {
+  it('throws on a client-side error instead of reporting a node as unreachable', async () => {
     const cluster = new FakeCluster()
     serving(cluster, 'a:1', 'n1', { role: 'leader' })
     const mistake = new TypeError('a file of this program is missing')
@@ -165,7 +165,7 @@ describe('status', () => {
     await assert.rejects(cluster.client().status(), { message: 'status: no file descriptor is left' })
   })
 
-  it("throws if no endpoint is usable, but only lists an unusable one among others", async () => {
+  it('throws if no endpoint is usable, but only lists an unusable one among others', async () => {
     const cluster = new FakeCluster()
     const refusal = new InvalidArgumentError('a:2: this is the peer port')
     const ask = cluster.status.bind(cluster)
@@ -175,7 +175,7 @@ describe('status', () => {
     assert.equal(nodes[0]!.health, `unreachable: ${refusal.message}`)
   })
 
-  it("does not mistake a deposed leader for the leader", async () => {
+  it('does not mistake a deposed leader for the leader', async () => {
     const cluster = new FakeCluster()
     serving(cluster, 'a:1', 'n1', { role: 'leader', leader: 'n1', term: 6 })
     serving(cluster, 'b:1', 'n2', { role: 'candidate', term: 7 })
@@ -183,7 +183,7 @@ describe('status', () => {
     assert.equal((await cluster.client().status()).leader, null)
   })
 
-  it("reports a leader that only its followers can reach, but not a node that denies being leader", async () => {
+  it('reports a leader that only its followers can reach, but not a node that denies being leader', async () => {
     const cluster = new FakeCluster()
     serving(cluster, 'a:1', 'n1', { leader: 'n2' })
     serving(cluster, 'c:1', 'n3', { leader: 'n2' })

@@ -6,7 +6,7 @@ const leader = { term: 2, configuration: 0, rights: 0, quorum: 3 }
 const follower = { ...leader, quorum: 0 }
 
 describe('a fast write', () => {
-  it("completes once enough nodes hold it, in any order", () => {
+  it('completes once enough nodes hold it, in any order', () => {
     for (const order of [
       [leader, follower, follower],
       [follower, leader, follower],
@@ -20,7 +20,7 @@ describe('a fast write', () => {
     }
   })
 
-  it("does not complete without the leader", () => {
+  it('does not complete without the leader', () => {
     const tally = new Tally()
     for (let i = 0; i < 5; i++) assert.equal(tally.add(follower), false)
   })
@@ -33,7 +33,7 @@ describe('a fast write', () => {
     assert.equal(tally.add(follower), true)
   })
 
-  it("counts only nodes with the newest term and configuration", () => {
+  it('counts only nodes with the newest term and configuration', () => {
     const tally = new Tally()
     tally.add(follower)
     tally.add(follower)
@@ -44,7 +44,7 @@ describe('a fast write', () => {
     assert.equal(tally.add({ ...follower, term: 3, configuration: 9 }), true)
   })
 
-  it("counts only nodes with the same permissions", () => {
+  it('counts only nodes with the same permissions', () => {
     const tally = new Tally()
     tally.add(leader)
     assert.equal(tally.add({ ...follower, rights: 7 }), false)
@@ -52,7 +52,7 @@ describe('a fast write', () => {
     assert.equal(tally.add(follower), true)
   })
 
-  it("never completes under a different name than its copies have", () => {
+  it('never completes under a different name than its copies have', () => {
     const tally = new Tally()
     tally.add(follower)
     tally.add(follower)

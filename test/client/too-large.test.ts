@@ -25,8 +25,8 @@ async function narrowCluster() {
   return warm
 }
 
-describe("a message that is too large for an intermediary", () => {
-  it("fails its write with an unknown outcome, and no other call", async () => {
+describe('a message that is too large for an intermediary', () => {
+  it('fails its write with an unknown outcome, and no other call', async () => {
     const { cluster, clock, client, n1 } = await narrowCluster()
     const { connects } = n1
     const before = new Outcome(client.put('before', 'v'))
@@ -45,7 +45,7 @@ describe("a message that is too large for an intermediary", () => {
     assert.equal(new Set(cluster.store.applied).size, cluster.store.applied.length)
   })
 
-  it("fails a read with a definite error", async () => {
+  it('fails a read with a definite error', async () => {
     const { clock, client } = await narrowCluster()
     const keys = Array.from({ length: 20 }, (_, index) => `${index}`.padStart(4000, 'k'))
     const read = new Outcome(client.getMany(keys))
@@ -56,7 +56,7 @@ describe("a message that is too large for an intermediary", () => {
     assert.ok(get.value)
   })
 
-  it("costs one connection each if there are several", async () => {
+  it('costs one connection each if there are several', async () => {
     const { clock, client, n1 } = await narrowCluster()
     const { connects } = n1
     const large = [1, 3, 2].map((i) => new Outcome(client.put(`large ${i}`, Buffer.alloc(LIMIT * i))))
@@ -67,7 +67,7 @@ describe("a message that is too large for an intermediary", () => {
     assert.equal(n1.connects, connects + 3)
   })
 
-  it("is not blamed on calls in the same frame, which are resent", async () => {
+  it('is not blamed on calls in the same frame, which are resent', async () => {
     const { clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined
     const puts = Array.from({ length: 20 }, (_, i) => new Outcome(client.put(`k${i}`, Buffer.alloc(10_000))))

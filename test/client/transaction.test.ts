@@ -42,8 +42,8 @@ async function clusterWith(pairs: Record<string, string>) {
   return { ended, replica, text }
 }
 
-describe("client transactions", () => {
-  it("run `then` if all conditions hold, with a result for each operation", async () => {
+describe('client transactions', () => {
+  it('run `then` if all conditions hold, with a result for each operation', async () => {
     const { ended, replica, text } = await clusterWith({ from: '5', 'a/1': 'x', 'a/2': 'y' })
     const before = replica.machine.revision
     const { revision, succeeded, results } = await ended((client) =>
@@ -81,7 +81,7 @@ describe("client transactions", () => {
     assert.deepEqual([text('from'), text('to'), text('a/1')], ['4', '1', undefined])
   })
 
-  it("match results to the original request, even if the caller mutates its arrays", async () => {
+  it('match results to the original request, even if the caller mutates its arrays', async () => {
     const { ended } = await clusterWith({ a: '1' })
     const then: Operation[] = [{ delete: 'a', previous: true }]
     const { results } = await ended((client) => {
@@ -92,7 +92,7 @@ describe("client transactions", () => {
     assert.equal((results[0] as { deleted: number }).deleted, 1)
   })
 
-  it("run `else` if a condition does not hold", async () => {
+  it('run `else` if a condition does not hold', async () => {
     const { ended, replica, text } = await clusterWith({ a: '1' })
     const before = replica.machine.revision
     const conditions: NonNullable<TransactionBody['if']> = [
@@ -132,7 +132,7 @@ describe("client transactions", () => {
     assert.equal(text('a'), '1')
   })
 
-  it("explain what is wrong with invalid arguments", async () => {
+  it('explain what is wrong with invalid arguments', async () => {
     const { ended } = await clusterWith({})
     const wrong: [unknown, RegExp][] = [
       [undefined, /a transaction must be/],
@@ -146,7 +146,10 @@ describe("client transactions", () => {
       [{ then: [{ delete: { prefix: undefined } }] }, /specify `key`, `prefix`/],
       [{ then: [{ get: 'a', put: 'b' }] }, /an operation must have exactly one of/],
       [{ then: [{ put: 'a' }] }, /value/],
-      [{ then: [{ delete: { prefix: 'a' }, limit: 1 }] }, /`limit` cannot be used with `delete`.*only previous/],
+      [
+        { then: [{ delete: { prefix: 'a' }, limit: 1 }] },
+        /`limit` cannot be used with `delete`.*only previous/,
+      ],
       [{ then: [{ delete: { prefix: 'a', limit: 1 } }] }, /limit/],
       [{ then: [{ put: 'a', value: '', reverse: true }] }, /`reverse` cannot be used with `put`/],
       [
@@ -174,7 +177,7 @@ describe("client transactions", () => {
 })
 
 describe('deleting a range', () => {
-  it("returns the number of deleted keys and, on request, the keys", async () => {
+  it('returns the number of deleted keys and, on request, the keys', async () => {
     const { ended, text } = await clusterWith({ 'a/1': 'x', 'a/2': 'y', b: 'z' })
     const first = await ended((client) =>
       client.deleteRange({ prefix: 'a/', to: 'a/2' }).catch((thrown: unknown) => thrown),
@@ -193,7 +196,7 @@ describe('deleting a range', () => {
     assert.deepEqual([none, nobody], [0, undefined])
   })
 
-  it("is refused with the limit, deleting nothing, if there are too many keys for an older node", async () => {
+  it('is refused with the limit, deleting nothing, if there are too many keys for an older node', async () => {
     const pairs = Array.from({ length: 20_001 }, (_, i) => [`k${i}`, ''] as const)
     const { ended, text } = await clusterWith(Object.fromEntries(pairs))
     await assert.rejects(
@@ -204,7 +207,7 @@ describe('deleting a range', () => {
     assert.equal((await ended((client) => client.deleteRange({ from: 'k1' }))).deleted, 20_000)
   })
 
-  it("deletes any number of keys once all nodes support it, but limits the response", async () => {
+  it('deletes any number of keys once all nodes support it, but limits the response', async () => {
     const pairs = Array.from({ length: 20_001 }, (_, i) => [`k${i}`, 'x'.repeat(200)] as const)
     const { ended, replica } = await clusterWith(Object.fromEntries(pairs))
     replica.raise(Level.LargeDeletions)
@@ -220,7 +223,7 @@ describe('deleting a range', () => {
 })
 
 describe('client.update', () => {
-  it("retries until there is no conflict", async () => {
+  it('retries until there is no conflict', async () => {
     const { ended, replica, text } = await clusterWith({ n: '1' })
     let calls = 0
     const { revision } = await ended((client) =>
@@ -232,7 +235,7 @@ describe('client.update', () => {
     assert.deepEqual([text('n'), calls, revision], ['21', 3, replica.machine.revision])
   })
 
-  it("reports that nothing was written if conflicts persist until the timeout", async () => {
+  it('reports that nothing was written if conflicts persist until the timeout', async () => {
     const { ended, replica } = await clusterWith({ n: '1' })
     const overtaken = (): string => {
       replica.put('n', 'theirs')
@@ -267,7 +270,7 @@ describe('client.update', () => {
     )
   })
 
-  it("gives a key a different lease on request", async () => {
+  it('gives a key a different lease on request', async () => {
     const { ended, replica } = await clusterWith({ n: 'one' })
     await ended((client) => client.put('other', '', { ttlMs: 60_000 }))
     const { lease } = replica.machine.get(Buffer.from('other'))!
@@ -275,7 +278,7 @@ describe('client.update', () => {
     assert.equal(replica.machine.get(Buffer.from('n'))!.lease, lease)
   })
 
-  it("creates a key, and writes nothing if the function returns nothing", async () => {
+  it('creates a key, and writes nothing if the function returns nothing', async () => {
     const { ended, replica, text } = await clusterWith({})
     await ended((client) => client.update('n', async (current) => (current === undefined ? 'new' : 'old')))
     assert.equal(text('n'), 'new')
@@ -283,7 +286,7 @@ describe('client.update', () => {
     assert.deepEqual(await ended((client) => client.update('n', () => undefined)), { revision: before })
   })
 
-  it("fails with the error that the function throws", async () => {
+  it('fails with the error that the function throws', async () => {
     const { ended } = await clusterWith({})
     const thrown = new Error('no')
     await assert.rejects(

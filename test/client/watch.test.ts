@@ -31,8 +31,8 @@ function gather(watch: Watch): { readonly got: string[]; readonly end: Outcome<v
   return { got, end }
 }
 
-describe("a client watch", () => {
-  it("starts after the latest revision, and resumes on another node after the last complete revision", async () => {
+describe('a client watch', () => {
+  it('starts after the latest revision, and resumes on another node after the last complete revision', async () => {
     const { cluster, clock, client } = await warmCluster()
     const watch = client.watch({ prefix: 'k' })
     const { got, end } = gather(watch)
@@ -67,7 +67,7 @@ describe("a client watch", () => {
     assert.equal(cluster.watches[1]!.isOpen, false)
   })
 
-  it("leaves an unresponsive node", async () => {
+  it('leaves an unresponsive node', async () => {
     const { cluster, clock, client } = await warmCluster()
     const watch = client.watch({ key: 'k' }, { fromRevision: 7, timeoutMs: 5000 })
     await clock.advance(10)
@@ -81,7 +81,7 @@ describe("a client watch", () => {
     watch.close()
   })
 
-  it("shares a stream with other watches of the same keys from now on", async () => {
+  it('shares a stream with other watches of the same keys from now on', async () => {
     const { cluster, clock, client } = await warmCluster()
     const first = gather(client.watch({ prefix: 'k' }))
     await clock.advance(20)
@@ -104,7 +104,7 @@ describe("a client watch", () => {
     assert.equal(cluster.watches[0]!.isOpen, true)
   })
 
-  it("gets its own stream if it is too slow for the others", async () => {
+  it('gets its own stream if it is too slow for the others', async () => {
     const { cluster, clock, client } = await warmCluster()
     const watches = [client.watch({}), client.watch({})] as const
     const quick = gather(watches[0])
@@ -130,7 +130,7 @@ describe("a client watch", () => {
     )
   })
 
-  it("survives a shared stream that lacks only changes compacted before the watch started", async () => {
+  it('survives a shared stream that lacks only changes compacted before the watch started', async () => {
     const { cluster, clock, client } = await warmCluster()
     const early = gather(client.watch({ prefix: 'k' }))
     await clock.advance(20)

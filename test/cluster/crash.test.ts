@@ -4,7 +4,7 @@ import { TestCluster } from '../support/cluster.ts'
 import { Writer } from './support/writer.ts'
 
 describe('kill -9', () => {
-  it("of the leader under write load: every acknowledged write is applied exactly once", async () => {
+  it('of the leader under write load: every acknowledged write is applied exactly once', async () => {
     await using cluster = await TestCluster.start()
     const writer = new Writer(cluster.client(), { prefix: 'w', inFlight: 32 })
     await writer.more(200)

@@ -7,14 +7,17 @@ import { callUnary } from './support/unary.ts'
 const MAX_LEASE_ID = `${2n ** 63n - 1n}`
 
 describe('leases in a cluster of three processes', () => {
-  it("survive kill -9 of the leader while renewed, and expire soon after renewals stop", async () => {
+  it('survive kill -9 of the leader while renewed, and expire soon after renewals stop', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     const leader = await cluster.leader()
     const follower = cluster.nodes.find((node) => node !== leader)!
 
     // Nothing may depend on a short lease still being there.
-    const granted = await callUnary(follower.clientAddress, 'GrantLease', { lease: MAX_LEASE_ID, ttlMs: 60_000 })
+    const granted = await callUnary(follower.clientAddress, 'GrantLease', {
+      lease: MAX_LEASE_ID,
+      ttlMs: 60_000,
+    })
     assert.ok('response' in granted, JSON.stringify(granted))
     // A busy machine must be able to renew it in time.
     const ttlMs = 4000

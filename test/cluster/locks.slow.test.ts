@@ -4,7 +4,7 @@ import { AbortedError } from '../../src/index.ts'
 import { TestCluster } from '../support/cluster.ts'
 
 describe('locks and elections in a cluster of three processes', () => {
-  it("have one holder at a time, in arrival order, while leaders are killed", async () => {
+  it('have one holder at a time, in arrival order, while leaders are killed', async () => {
     await using cluster = await TestCluster.start()
     const clients = [cluster.client(), cluster.client(), cluster.client()]
     let holders = 0

@@ -17,7 +17,7 @@ describe('a cluster of three processes', () => {
   })
   after(() => cluster[Symbol.asyncDispose]())
 
-  it("puts and gets through every node, whichever is leader", async () => {
+  it('puts and gets through every node, whichever is leader', async () => {
     for (const node of cluster.nodes) {
       const client = cluster.client({ nodes: [node] })
       const { revision } = await client.put(`through ${node.id}`, node.id)
@@ -55,7 +55,7 @@ describe('a cluster of three processes', () => {
     assert.equal(await client.get('many/a'), undefined)
   })
 
-  it("accepts keys and values that are not UTF-8", async () => {
+  it('accepts keys and values that are not UTF-8', async () => {
     const client = cluster.client()
     const key = Uint8Array.of(0, 255, 128, 10)
     const value = Uint8Array.from({ length: 1000 }, (_, i) => i % 256)
@@ -63,7 +63,7 @@ describe('a cluster of three processes', () => {
     assert.deepEqual(Buffer.from((await client.get(key))!.value), Buffer.from(value))
   })
 
-  it("forwards unary requests from a follower to the leader", async () => {
+  it('forwards unary requests from a follower to the leader', async () => {
     const put = await callUnary(follower.clientAddress, 'Put', {
       key: Buffer.from('u'),
       value: Buffer.from('1'),
@@ -75,7 +75,7 @@ describe('a cluster of three processes', () => {
     assert.equal(get.response.revision, put.response.revision)
   })
 
-  it("serves no clients on the peer port, and points them to the right one", async () => {
+  it('serves no clients on the peer port, and points them to the right one', async () => {
     const { clientAddress, peerAddress } = leader
     const words = `this is the peer port; clients use ${clientAddress}`
     const request = { key: Buffer.from('u'), value: Buffer.from('2') }
@@ -88,7 +88,7 @@ describe('a cluster of three processes', () => {
     await assert.rejects(client.status(), { code: 'INVALID_ARGUMENT', message })
   })
 
-  it("rejects oversized and malformed requests early, with a clear message", async () => {
+  it('rejects oversized and malformed requests early, with a clear message', async () => {
     const key = Buffer.from('k')
     const refused = async (method: string, request: object, words: RegExp): Promise<void> => {
       const answer = await callUnary(follower.clientAddress, method, request)
@@ -108,7 +108,7 @@ describe('a cluster of three processes', () => {
     await refused('Put', { key, value: key, header: { session: 1 } }, /sequence/)
   })
 
-  it("recognizes an unknown session, and never applies its writes", async () => {
+  it('recognizes an unknown session, and never applies its writes', async () => {
     const header = { session: 999_999, sequence: 1, firstUnacked: 1 }
     const answer = await callUnary(leader.clientAddress, 'Put', {
       key: Buffer.from('orphan'),
@@ -132,7 +132,7 @@ describe('a cluster of three processes', () => {
     assert.equal((await cluster.client().get('once'))?.version, 1)
   })
 
-  it("reports its status, and that the replicas are equal", async () => {
+  it('reports its status, and that the replicas are equal', async () => {
     await cluster.client().put('last', 'one')
     const { hash, status } = await statusAtRest()
     assert.equal(status.leader, leader.id)
@@ -158,7 +158,7 @@ describe('a cluster of three processes', () => {
     throw new Error('the cluster does not come to rest')
   }
 
-  it("transfers leadership on request and before the leader stops, with no failed write", async () => {
+  it('transfers leadership on request and before the leader stops, with no failed write', async () => {
     const writer = new Writer(cluster.client(), { prefix: 'handover', inFlight: 8 })
     await writer.more(50)
     const { term } = await cluster.client().status()
@@ -177,7 +177,7 @@ describe('a cluster of three processes', () => {
     await cluster.converged()
   })
 
-  it("exits cleanly on SIGTERM and restarts with all its data", async () => {
+  it('exits cleanly on SIGTERM and restarts with all its data', async () => {
     const client = cluster.client()
     await client.put('before', 'the restart')
     assert.deepEqual(await follower.stop(), { code: 0, signal: null })
@@ -190,7 +190,7 @@ describe('a cluster of three processes', () => {
   })
 })
 
-describe("a single-node cluster", () => {
+describe('a single-node cluster', () => {
   it('serves, and survives kill -9', async () => {
     await using cluster = await TestCluster.start({ nodes: 1 })
     const client = cluster.client()

@@ -22,7 +22,7 @@ describe('a cluster with TLS', () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it("serves through every node, and clients find the leader at its advertised address", async () => {
+  it('serves through every node, and clients find the leader at its advertised address', async () => {
     for (const node of cluster.nodes) {
       const client = cluster.client({ nodes: [node] })
       await client.put(node.id, 'here')
@@ -30,7 +30,7 @@ describe('a cluster with TLS', () => {
     }
   })
 
-  it("allows only nodes on the peer port", async () => {
+  it('allows only nodes on the peer port', async () => {
     const { peerAddress } = await cluster.leader()
     const { ca } = ann
     const say = (tls?: TlsOptions): Promise<string | undefined> =>

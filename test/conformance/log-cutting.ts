@@ -51,7 +51,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       return point
     }
 
-    it("is trimmed in batches, and keeps the boundary position and everything after it", async () => {
+    it('is trimmed in batches, and keeps the boundary position and everything after it', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       let point = LOG_START
       const found = await withLog(
@@ -73,7 +73,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       assert.deepEqual(found.tail[0]?.index, point.index + 1)
     })
 
-    it("is trimmed no further than allowed, and keeps the requested number of bytes", async () => {
+    it('is trimmed no further than allowed, and keeps the requested number of bytes', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       await withLog(
         async (store) => {
@@ -88,7 +88,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       )
     })
 
-    it("accepts term, vote, entries and truncations during a trim", async () => {
+    it('accepts term, vote, entries and truncations during a trim', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       const found = await withLog(
         async (store) => {
@@ -105,7 +105,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       assert.deepEqual([found.boundary.index, found.last.index], [12, 16])
     })
 
-    it("starts after a snapshot, with its state directory, and drops conflicting entries", async () => {
+    it('starts after a snapshot, with its state directory, and drops conflicting entries', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       const boundary = { index: 50, term: 4, checksum: 1234 }
       const reset = { boundary, keepSuffix: false, directory: 'state-7' }
@@ -122,7 +122,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       assert.equal(found.hardState.currentTerm, 5)
     })
 
-    it("keeps the entries after a snapshot’s last entry, wherever that is in its record", async () => {
+    it('keeps the entries after a snapshot’s last entry, wherever that is in its record', async () => {
       const all = commands(LOG_START, 1, 12, 60)
       for (const index of [1, 3, 4, 6, 11, 12]) {
         const boundary = positionAt(all, index)
@@ -137,7 +137,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       }
     })
 
-    it("rejects a reset that is combined with other changes, or goes backward", async () => {
+    it('rejects a reset that is combined with other changes, or goes backward', async () => {
       const all = commands(LOG_START, 1, 6)
       const reset = { boundary: positionAt(all, 4), keepSuffix: true, directory: 'state-2' }
       const store = await host.create()
@@ -150,7 +150,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       await store.close()
     })
 
-    it("can be read during a trim", async () => {
+    it('can be read during a trim', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       await withLog(
         async (store) => {

@@ -40,7 +40,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       }
     }
 
-    it("starts empty", async () => {
+    it('starts empty', async () => {
       const found = await withLog(async () => {})
       assert.deepEqual(found.hardState, { currentTerm: 0, votedFor: undefined })
       assert.deepEqual([found.boundary, found.last, found.tailPrevious], [LOG_START, LOG_START, LOG_START])
@@ -48,7 +48,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       assert.equal(found.stateDirectory, 'state-1')
     })
 
-    it("keeps held writes separate from the log until they are removed", async () => {
+    it('keeps held writes separate from the log until they are removed', async () => {
       const record = (id: number) => ({ id, writes: [{ term: id, command: new Uint8Array([id]) }] })
       const found = await withLog(async (store) => {
         await store.append([], { added: record(1), removed: [] })
@@ -61,7 +61,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       assert.equal(found.last.index, 1)
     })
 
-    it("persists term and vote, with and without entries", async () => {
+    it('persists term and vote, with and without entries', async () => {
       const found = await withLog(async (store) => {
         await store.append([write([], { currentTerm: 3, votedFor: 'n2' })])
         await store.append([write(commands(LOG_START, 3, 2))])
@@ -75,7 +75,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       assert.deepEqual(voteTakenBack.hardState, { currentTerm: 4, votedFor: undefined })
     })
 
-    it("numbers its batches on disk, and continues the numbering after reopening", async () => {
+    it('numbers its batches on disk, and continues the numbering after reopening', async () => {
       let store = await host.create()
       await store.open(EVERYTHING)
       const first = store.batchNumber
@@ -101,7 +101,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       assert.deepEqual(found.tail.map(wholeEntry), entries.map(wholeEntry))
     })
 
-    it("reports its configurations, even after one was truncated", async () => {
+    it('reports its configurations, even after one was truncated', async () => {
       const [older, newer] = [configurationOf(['n1', 'n2', 'n3']), configurationOf(['n1', 'n2'], ['n4'])]
       const proposals = [older, newer].map((configuration) => ({
         kind: EntryKind.Configuration,
@@ -120,7 +120,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       assert.deepEqual(one.configurations, [{ index: 1, configuration: older }])
     })
 
-    it("reports where each term starts, and the position at the anchor", async () => {
+    it('reports where each term starts, and the position at the anchor', async () => {
       let store = await host.create()
       await store.open(EVERYTHING)
       const first = commands(LOG_START, 1, 3)
@@ -142,7 +142,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       await store.close()
     })
 
-    it("returns the requested amount of the tail, and the position before it", async () => {
+    it('returns the requested amount of the tail, and the position before it', async () => {
       let store = await host.create()
       await store.open(EVERYTHING)
       const all: LogEntry[] = []
@@ -170,7 +170,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       await store.close()
     })
 
-    it("overwrites everything from the first new entry on", async () => {
+    it('overwrites everything from the first new entry on', async () => {
       // Three records: 1-4, 5-8, 9-12. Truncate within one, at a boundary, across several, and completely.
       for (const keep of [11, 10, 8, 7, 4, 3, 1, 0]) {
         for (const added of [1, 3, 20]) {
@@ -217,7 +217,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       }
     })
 
-    it("reads as many entries as fit, at least one, and the position before them", async () => {
+    it('reads as many entries as fit, at least one, and the position before them', async () => {
       const all = commands(LOG_START, 1, 40, 50)
       await withLog(async (store) => {
         for (let i = 0; i < 40; i += 4) await store.append([write(all.slice(i, i + 4))])
@@ -236,7 +236,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       })
     })
 
-    it("reads nothing past the end", async () => {
+    it('reads nothing past the end', async () => {
       await withLog(async (store) => {
         await store.append([write(commands(LOG_START, 1, 3))])
         assert.deepEqual(await store.read(4, 9, 100), { previous: LOG_START, entries: [] })
@@ -244,7 +244,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       })
     })
 
-    it("can be read during writes and truncations", async () => {
+    it('can be read during writes and truncations', async () => {
       const all = commands(LOG_START, 1, 30)
       const replacement = commands(positionAt(all, 10), 2, 5)
       await withLog(async (store) => {
@@ -259,14 +259,14 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       })
     })
 
-    it("stores a batch larger than a record", async () => {
+    it('stores a batch larger than a record', async () => {
       const all = commands(LOG_START, 1, 50, 20_000)
       const found = await withLog((store) => store.append([write(all)]))
       assert.deepEqual(shape(found.tail), shape(all))
       assert.ok(bytesOf(found.tail).equals(bytesOf(all)))
     })
 
-    it("rejects an invalid log", async () => {
+    it('rejects an invalid log', async () => {
       const store = await host.create()
       await assert.rejects(store.append([]), /The log is not open/)
       await store.open(EVERYTHING)
@@ -283,7 +283,7 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
       await store.close()
     })
 
-    it("rejects entries that are not chained to their predecessor", async () => {
+    it('rejects entries that are not chained to their predecessor', async () => {
       const all = commands(LOG_START, 1, 6)
       const foreign = commands(LOG_START, 2, 6)
       for (const writes of [

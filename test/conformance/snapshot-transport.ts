@@ -112,7 +112,7 @@ export function snapshotTransportConformance(
       })
     }
 
-    it("sends at most one window ahead, so the receiver sets the pace", async () => {
+    it('sends at most one window ahead, so the receiver sets the pace', async () => {
       const source = new CountedSource(100, 256 * 1024)
       const recordingSink = new RecordingSink(100)
       let release = (): void => {}
@@ -145,7 +145,7 @@ export function snapshotTransportConformance(
       assert.ok(source.starts[1]! >= 9 && source.starts[2]! >= 19, `${source.starts.join()}`)
     })
 
-    it("resumes after a corrupt chunk", async () => {
+    it('resumes after a corrupt chunk', async () => {
       const recordingSink = new RecordingSink(8)
       let damaged = 0
       recordingSink.before = (number) => {
@@ -161,7 +161,7 @@ export function snapshotTransportConformance(
       assert.deepEqual(recordingSink.chunksTaken, expected(8))
     })
 
-    it("ends if the receiver already has the snapshot, refuses it, or finds it unusable", async () => {
+    it('ends if the receiver already has the snapshot, refuses it, or finds it unusable', async () => {
       const spoilt = new RecordingSink(8)
       spoilt.before = () => {
         throw new TransferError('not what it says', { resumable: false })
@@ -179,7 +179,7 @@ export function snapshotTransportConformance(
       }
     })
 
-    it("ends immediately if it is canceled or the transport is closed", async () => {
+    it('ends immediately if it is canceled or the transport is closed', async () => {
       for (const end of ['cancel', 'close'] as const) {
         const recordingSink = new RecordingSink(100)
         const { sender, receiver, transfer, isOver, ended } = await bring(new CountedSource(100, 64 * 1024), [
@@ -195,7 +195,7 @@ export function snapshotTransportConformance(
       }
     })
 
-    it("reports a source that cannot be read", async () => {
+    it('reports a source that cannot be read', async () => {
       const source = new CountedSource(8)
       source.chunksAfter = () => {
         throw new Error('the disk has failed')
@@ -209,7 +209,7 @@ export function snapshotTransportConformance(
       assert.match(String(failure), /the disk has failed/)
     })
 
-    it("is refused from another cluster, or to an unknown node", async () => {
+    it('is refused from another cluster, or to an unknown node', async () => {
       const sender = await lab.start('n1', { clusterId: Buffer.from('another') })
       const receiver = await lab.start('n2', { offered: async () => assert.fail('it was offered') })
       let delivered: boolean | undefined
@@ -221,13 +221,13 @@ export function snapshotTransportConformance(
       await receiver.stop()
     })
 
-    it("ends immediately if the receiver has been removed", async () => {
+    it('ends immediately if the receiver has been removed', async () => {
       const sender = await lab.start('n1')
       sender.follow(new Map())
       assert.equal(await sender.transport.sendSnapshot('n2', new CountedSource(8)).done, false)
     })
 
-    it("does not block messages, which travel separately", async () => {
+    it('does not block messages, which travel separately', async () => {
       const recordingSink = new RecordingSink(3)
       recordingSink.before = () => new Promise<void>(() => {})
       const { sender, receiver } = await bring(new CountedSource(3), [{ type: 'take', sink: recordingSink }])

@@ -44,13 +44,13 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       }
     }
 
-    it("starts empty", () =>
+    it('starts empty', () =>
       withStore(async (store) => {
         assert.equal(store.get(bytes('a')), undefined)
         assert.deepEqual(await scanned(store, bytes()), [])
       }))
 
-    it("returns what was written, including empty values, but not what was deleted", () =>
+    it('returns what was written, including empty values, but not what was deleted', () =>
       withStore(async (store) => {
         await store.write([
           [bytes('a'), bytes('1')],
@@ -67,7 +67,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal(store.get(bytes('c')), undefined)
       }))
 
-    it("applies the last change to a key in a batch", () =>
+    it('applies the last change to a key in a batch', () =>
       withStore(async (store) => {
         await store.write([
           [bytes('a'), bytes('1')],
@@ -78,7 +78,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.deepEqual(await scanned(store, bytes()), [['b', '2']])
       }))
 
-    it("scans by prefix in byte order", () =>
+    it('scans by prefix in byte order', () =>
       withStore(async (store) => {
         const keys = [
           bytes('k'),
@@ -102,7 +102,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal((await names(bytes())).length, 9)
       }))
 
-    it("writes, scans and persists more than one page and one slice", async () => {
+    it('writes, scans and persists more than one page and one slice', async () => {
       const changes: StateChange[] = Array.from({ length: 3500 }, (_, i) => [
         bytes('k', String(i).padStart(5, '0')),
         Buffer.alloc(400, i),
@@ -126,7 +126,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       await store.close()
     })
 
-    it("hides a checkpoint from scans until it is complete", () =>
+    it('hides a checkpoint from scans until it is complete', () =>
       withStore(async (store) => {
         const machine = await KvStateMachine.restore(store)
         const log = new LogMaker()
@@ -148,7 +148,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         assert.equal((await KvStateMachine.restore(store)).stateHash(), machine.stateHash())
       }))
 
-    it("exposes no partial data after a checkpoint fails halfway", () =>
+    it('exposes no partial data after a checkpoint fails halfway', () =>
       withStore(async (store) => {
         await store.write([[bytes('k', 'a'), bytes('1')]])
         function* failing(): Generator<StateChange> {
@@ -162,7 +162,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         )
       }))
 
-    it("opens at the previous checkpoint if the last one was interrupted after writing keys", async () => {
+    it('opens at the previous checkpoint if the last one was interrupted after writing keys', async () => {
       let store = await host.create()
       await store.open()
       const machine = await KvStateMachine.restore(store)
@@ -190,7 +190,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
       await store.close()
     })
 
-    it("can exit a scan early", () =>
+    it('can exit a scan early', () =>
       withStore(async (store) => {
         await store.write(Array.from({ length: 2500 }, (_, i) => [bytes(String(i)), bytes('v')]))
         for await (const page of store.scan(bytes())) {
@@ -200,7 +200,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
         await store.write([[bytes('x'), bytes('y')]])
       }))
 
-    it("writes nothing if the changes fail halfway", () =>
+    it('writes nothing if the changes fail halfway', () =>
       withStore(async (store) => {
         function* failing(): Generator<StateChange> {
           yield [bytes('a'), bytes('1')]

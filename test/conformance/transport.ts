@@ -60,7 +60,7 @@ export function transportConformance(
       return [n1.heard.refusal('n2')!, n2.heard.refusal('n1')!]
     }
 
-    it("identifies each side to the other once, then carries messages both ways", async () => {
+    it('identifies each side to the other once, then carries messages both ways', async () => {
       const [n1, n2] = await pair({ incarnation: 11 }, { incarnation: 22 })
       n1.transport.send([heartbeat('n1', 'n2', 1)])
       n2.transport.send([heartbeat('n2', 'n1', 2)])
@@ -109,7 +109,7 @@ export function transportConformance(
       await connected(n1, n2)
     })
 
-    it("preserves message order, across frames and within one", async () => {
+    it('preserves message order, across frames and within one', async () => {
       const [n1, n2] = await pair()
       const sent: Message[] = []
       for (let frame = 0; frame < 100; frame++) {
@@ -123,7 +123,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, sent)
     })
 
-    it("routes the messages of one call to their recipients", async () => {
+    it('routes the messages of one call to their recipients', async () => {
       const [n1, n2] = await pair()
       const n3 = await lab.start('n3')
       await connected(n1, n3)
@@ -133,7 +133,7 @@ export function transportConformance(
       assert.deepEqual(n3.heard.messages, [heartbeat('n1', 'n3', 2), heartbeat('n1', 'n3', 4)])
     })
 
-    it("carries entries unchanged", async () => {
+    it('carries entries unchanged', async () => {
       const [n1, n2] = await pair()
       const append = bigAppend('n1', 'n2', Buffer.from('an entry'))
       n1.transport.send([append])
@@ -171,7 +171,7 @@ export function transportConformance(
       assert.match(at2, words)
     })
 
-    it("refuses an unsupported protocol", async () => {
+    it('refuses an unsupported protocol', async () => {
       const [at1, at2] = await refusals({ protocol: { min: 3, max: 5 } }, { protocol: { min: 1, max: 2 } })
       const words =
         /n1 speaks versions 3 to 5 of the peer protocol, n2 speaks versions 1 to 2 of the peer protocol: run releases/
@@ -179,11 +179,11 @@ export function transportConformance(
       assert.match(at2, words)
     })
 
-    it("accepts an overlapping protocol range", async () => {
+    it('accepts an overlapping protocol range', async () => {
       await pair({ protocol: { min: 1, max: 2 } }, { protocol: { min: 2, max: 3 } })
     })
 
-    it("refuses a peer that expected a different node", async () => {
+    it('refuses a peer that expected a different node', async () => {
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n3']]) })
       const n3 = await lab.start('n3', { peers: new Map([['n1', 'n2']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n3.heard.refusal('n1')))
@@ -192,7 +192,7 @@ export function transportConformance(
       assert.match(n3.heard.refusal('n1')!, words)
     })
 
-    it("refuses a non-member", async () => {
+    it('refuses a non-member', async () => {
       const n1 = await lab.start('n1')
       const n2 = await lab.start('n2', { peers: new Map([['n3', 'n3']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n2.heard.refusal('n1')))
@@ -230,7 +230,10 @@ export function transportConformance(
     it('refuses itself', async () => {
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n1']]) })
       await lab.until('it knows', () => n1.heard.refusal('n2') !== undefined)
-      assert.match(n1.heard.refusal('n2')!, /n1 reached another node with the id n1: give every node a unique id/)
+      assert.match(
+        n1.heard.refusal('n2')!,
+        /n1 reached another node with the id n1: give every node a unique id/,
+      )
     })
 
     for (const strict of ['n1', 'n2']) {
@@ -256,7 +259,7 @@ export function transportConformance(
       })
     }
 
-    it("reports a repeated refusal only once", async () => {
+    it('reports a repeated refusal only once', async () => {
       const n1 = await lab.start('n1')
       const n2 = await lab.start('n2', { clusterId: Buffer.from('another') })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n2.heard.refusal('n1')))
@@ -265,7 +268,7 @@ export function transportConformance(
       assert.equal(n1.heard.events.filter((event) => event.startsWith('refused n2')).length, 1)
     })
 
-    it("closes the stream of a peer that sends an invalid message, reports why, and reconnects", async () => {
+    it('closes the stream of a peer that sends an invalid message, reports why, and reconnects', async () => {
       const isOdd = (message: Message): boolean => message.type === 'heartbeat' && message.readContext === 13
       const faultOf: NodeOptions['faultOf'] = (messages) => (messages.some(isOdd) ? 'unlucky' : undefined)
       const [n1, n2] = await pair({}, { faultOf })
@@ -280,7 +283,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 2)])
     })
 
-    it("does not lose an established stream to an impostor with the same name", async () => {
+    it('does not lose an established stream to an impostor with the same name', async () => {
       const known = new Set([1])
       const admit: NodeOptions['admit'] = async (peer) =>
         known.has(peer.incarnation) ? undefined : { reason: 'not the n1 I know' }
@@ -295,7 +298,7 @@ export function transportConformance(
       )
     })
 
-    it("drops the older stream when a peer reconnects", async () => {
+    it('drops the older stream when a peer reconnects', async () => {
       const [n1, n2] = await pair()
       const again = await lab.start('n1', { at: 'n3' })
       await lab.until('it has taken the place', () => again.heard.isConnected('n2'))
@@ -321,7 +324,7 @@ export function transportConformance(
       })
     }
 
-    it("reconnects after the link was cut", async () => {
+    it('reconnects after the link was cut', async () => {
       const [n1, n2] = await pair()
       lab.cut('n2')
       await lab.until('both miss the other', () => !n1.heard.isConnected('n2') && !n2.heard.isConnected('n1'))
@@ -329,7 +332,7 @@ export function transportConformance(
       await connected(n1, n2)
     })
 
-    it("drops a peer that stops reading, without affecting others", async () => {
+    it('drops a peer that stops reading, without affecting others', async () => {
       const limits = { maxUnsentBytes: 1 << 20, electionMs: 60_000 }
       const n1 = await lab.start('n1', limits)
       const n2 = await lab.start('n2', limits)
@@ -350,7 +353,7 @@ export function transportConformance(
       assert(n1.heard.isConnected('n3'))
     })
 
-    it("drops messages for unknown and disconnected nodes", async () => {
+    it('drops messages for unknown and disconnected nodes', async () => {
       const n1 = await lab.start('n1')
       n1.transport.send([])
       n1.transport.send([heartbeat('n1', 'n2', 1), heartbeat('n1', 'n9', 1)])
@@ -361,7 +364,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 2)])
     })
 
-    it("sends and receives nothing once closed, and can be closed twice", async () => {
+    it('sends and receives nothing once closed, and can be closed twice', async () => {
       const [n1, n2] = await pair()
       const before = n1.heard.events.length
       await n1.transport.close()
@@ -373,14 +376,14 @@ export function transportConformance(
       assert.deepEqual([...n1.heard.messages, ...n2.heard.messages], [])
     })
 
-    it("can send a final refusal to connected peers on close", async () => {
+    it('can send a final refusal to connected peers on close', async () => {
       const [n1, n2] = await pair()
       await n1.transport.close({ reason: 'n1 takes its start back', verdict: 'withdrawn' })
       await lab.until('it is heard', () => n2.heard.events.includes('judged n1: withdrawn'))
       assert(n2.heard.events.includes('refused n1: n1 takes its start back'))
     })
 
-    it("ignores an admission that completes after close", async () => {
+    it('ignores an admission that completes after close', async () => {
       let admit: (refusal: Refusal | undefined) => void = () => {}
       const decision = new Promise<Refusal | undefined>((resolve) => (admit = resolve))
       const n1 = await lab.start('n1', { clusterId: CLUSTER, admit: () => decision })

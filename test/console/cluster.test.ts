@@ -10,7 +10,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
-describe("the cluster overview", () => {
+describe('the cluster overview', () => {
   let cluster: LiveCluster
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 3, 'overview')
@@ -46,11 +46,11 @@ describe("the cluster overview", () => {
     return Number(lines.find((line) => line.startsWith(`${name} `))?.slice(name.length))
   }
 
-  it("rejects a request with an invalid span", async () => {
+  it('rejects a request with an invalid span', async () => {
     for (const sinceMs of ['1', -1, null]) assert.equal((await post({ sinceMs })).status, 400)
   })
 
-  it("shows the same load for another node in the console, top and status", async () => {
+  it('shows the same load for another node in the console, top and status', async () => {
     const activity = await until('a sample in status', async () => (await status()).nodes[1]?.activity)
     const memory = await until(
       'a sample in top',
@@ -65,7 +65,7 @@ describe("the cluster overview", () => {
     })
   })
 
-  it("shows the same lag, index and revision in the console, metrics, top and status", async () => {
+  it('shows the same lag, index and revision in the console, metrics, top and status', async () => {
     // The leader knows n3's lag only after n3 has responded to it.
     await cluster.client.transferLeader('n1')
     await until('n3 to confirm the log', async () => (await status()).nodes[2]?.lag === 0)

@@ -56,7 +56,7 @@ describe("the console's key methods, on a follower", () => {
     assert.equal((page?.rows[0] as KeyState).modRevision, revision)
   })
 
-  it("searches for text case-insensitively, and for bytes", async () => {
+  it('searches for text case-insensitively, and for bytes', async () => {
     for (const [part, key] of [
       ['nAME', 'app/Name'],
       ['3599', 'many/3599'],
@@ -68,7 +68,7 @@ describe("the console's key methods, on a follower", () => {
     assert.equal((await call('searchKeys', { prefix: '', from: '', part: 'y/2' })).next, 'many/2050')
   })
 
-  it("saves and deletes only the version that the user saw", async () => {
+  it('saves and deletes only the version that the user saw', async () => {
     const first = await save('k', 'one')
     const second = await save('k', 'two', first.revision)
     for (const { succeeded, current } of [
@@ -92,7 +92,7 @@ describe("the console's key methods, on a follower", () => {
     assert.ok((await call('leaseTimes', { leases: [now!.lease!] }))[now!.lease!]! > 0)
   })
 
-  it("copies a subtree as of when it was counted, and overwrites nothing", async () => {
+  it('copies a subtree as of when it was counted, and overwrites nothing', async () => {
     const { revision } = await call('countTree', { prefix: 'many/' })
     await save('many/later', '')
     const copy = { prefix: 'many/', to: 'copy/', revision, from: '' }
@@ -116,7 +116,7 @@ describe("the console's key methods, on a follower", () => {
     })
   })
 
-  it("shows changes back to the one that was current at the compaction", async () => {
+  it('shows changes back to the one that was current at the compaction', async () => {
     const one = (await save('h', 'one')).revision
     const two = (await save('h', 'two', one)).revision
     await cluster.client.compact((await save('other', '')).revision)

@@ -99,8 +99,8 @@ class Cores {
   }
 }
 
-describe("the Raft view", () => {
-  it("shows an unobserved election in order, despite clock skew", async () => {
+describe('the Raft view', () => {
+  it('shows an unobserved election in order, despite clock skew', async () => {
     const cores = new Cores()
     cores.down.add('n1')
     for (const id of ['n2', 'n3']) cores.step(id, { type: 'linkLost', peer: 'n1' })
@@ -121,7 +121,7 @@ describe("the Raft view", () => {
     )
   })
 
-  it("records a refusal under the requested term", async () => {
+  it('records a refusal under the requested term', async () => {
     const cores = new Cores()
     cores.down.add('n3')
     cores.put()
@@ -135,7 +135,7 @@ describe("the Raft view", () => {
     )
   })
 
-  it("discards a pre-vote if the leader was alive all along", async () => {
+  it('discards a pre-vote if the leader was alive all along', async () => {
     const cores = new Cores()
     cores.tick('n3', 20)
     assert.equal((await cores.gather()).elections[0]!.term, 2)
@@ -143,7 +143,7 @@ describe("the Raft view", () => {
     assert.equal((await cores.gather()).elections[0]!.term, 1)
   })
 
-  it("times the newest entries, without exposing their content", async () => {
+  it('times the newest entries, without exposing their content', async () => {
     const cores = new Cores()
     await cores.gather()
     for (let i = 0; i < 20; i++) cores.put()
@@ -166,7 +166,7 @@ describe("the Raft view", () => {
     )
   })
 
-  it("does not even read the clock for a put while nobody is watching", async () => {
+  it('does not even read the clock for a put while nobody is watching', async () => {
     const cores = new Cores()
     await cores.gather()
     cores.now += TIMING_WINDOW_MS
@@ -176,7 +176,7 @@ describe("the Raft view", () => {
     assert.equal(cores.clockReadings, 0)
   })
 
-  it("keeps a bounded number of events, without duplicates", () => {
+  it('keeps a bounded number of events, without duplicates', () => {
     const cores = new Cores()
     const kept = () => cores.nodes.get('n2')!.recorder.report().events
     cores.down.add('n1').add('n3')
@@ -207,7 +207,7 @@ describe("the Raft view", () => {
     )
   })
 
-  it("queries each node once for many tabs", async () => {
+  it('queries each node once for many tabs', async () => {
     const cores = new Cores()
     await Promise.all([cores.gatherer.overview(), cores.gatherer.overview()])
     await cores.gatherer.overview()

@@ -125,7 +125,7 @@ describe('the console, with access control on,', () => {
     assert.equal((await callConsole(node.clientAddress, 'raft', {}, token)).nodes.length, 1)
   })
 
-  it("rejects invalid users, passwords and tokens", async () => {
+  it('rejects invalid users, passwords and tokens', async () => {
     for (const wrong of [{ user: 'nobody' }, { user: '' }, { password: '' }])
       await assert.rejects(callConsole(node.clientAddress, 'login', { ...root, ...wrong }), {
         code: 'UNAUTHENTICATED',
@@ -133,7 +133,7 @@ describe('the console, with access control on,', () => {
     assert.equal((await callConsole(node.clientAddress, 'session', {}, 'wrong')).access, 'logged-out')
   })
 
-  it("accepts passwords and tokens only over TLS or loopback", async () => {
+  it('accepts passwords and tokens only over TLS or loopback', async () => {
     const { token } = await callConsole(node.clientAddress, 'login', root)
     for (const [origin, status, access] of [
       ['http://localhost:7001', 200, 'logged-in'],

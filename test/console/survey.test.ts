@@ -32,8 +32,8 @@ function surveying(leaderResponse?: () => Promise<StatusResponse>) {
 
 const failing = (code: number) => () => Promise.reject(Object.assign(new Error('no'), { code }))
 
-describe("the cluster survey", () => {
-  it("polls each node once per second for all tabs, and not at all without any", async () => {
+describe('the cluster survey', () => {
+  it('polls each node once per second for all tabs, and not at all without any', async () => {
     const { clock, asked, leader } = surveying()
     for (let i = 0; i < 4; i++) {
       await Promise.all(Array.from({ length: 10 }, () => leader()))
@@ -60,14 +60,14 @@ describe("the cluster survey", () => {
     assert.deepEqual((await leader()).activity, [{ ageMs: 1900 }, { ageMs: 900 }])
   })
 
-  it("distinguishes an older node, which rejects the request, from a hung one", async () => {
+  it('distinguishes an older node, which rejects the request, from a hung one', async () => {
     const { leader, nodes } = await surveying(failing(status.UNAVAILABLE)).survey.overview(0)
     assert.deepEqual([leader, nodes[1]!.reachable], ['n2', true])
     assert.match(nodes[1]!.health, /older version/)
     assert.equal((await surveying(failing(status.DEADLINE_EXCEEDED)).leader()).reachable, false)
   })
 
-  it("responds without waiting for a slow node", async () => {
+  it('responds without waiting for a slow node', async () => {
     const { clock, leader } = surveying(() => new Promise(() => {}))
     const answer = leader()
     await clock.advance(150)

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { bytesOf, unescapeKey, escapeKey } from '../../src/console/ui/keys/bytes.ts'
 import { formatOf, formatValue } from '../../src/console/ui/keys/formats.ts'
 
-it("gives each key a printable name that maps back to it", () => {
+it('gives each key a printable name that maps back to it', () => {
   assert.equal(escapeKey(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
   const parts = [' ', '/', '\\', 'x', 'ff', 'x5c', '\xff', '\xc3', '\xa9', '\0', bytesOf('\ufeff')]
   for (const a of parts)

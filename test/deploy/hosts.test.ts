@@ -8,7 +8,7 @@ describe('deploy/systemd', () => {
   const unit = readText('deploy/systemd/balsa.service')
   const valueOf = (key: string) => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1]
 
-  it("has a valid example configuration, with a directory that the unit can write to", () => {
+  it('has a valid example configuration, with a directory that the unit can write to', () => {
     const path = 'deploy/systemd/node.json'
     const content: unknown = JSON.parse(readText(path))
     const { config, warnings } = resolveConfig({ file: { path, content } })
@@ -17,7 +17,7 @@ describe('deploy/systemd', () => {
     assert.equal(config.dataDir, `/var/lib/${valueOf('StateDirectory')}`)
   })
 
-  it("does not restart a node if a restart cannot help", () => {
+  it('does not restart a node if a restart cannot help', () => {
     const codes = valueOf('RestartPreventExitStatus')?.split(' ').map(Number)
     for (const error of [new DamagedDataError(''), new OlderCopyError('')]) {
       assert.ok(codes?.includes(error.exitCode))
@@ -40,7 +40,7 @@ describe('deploy/compose', () => {
     ]),
   ) as Record<string, string>
 
-  it("produces a valid configuration from its example", () => {
+  it('produces a valid configuration from its example', () => {
     const filled = Object.entries(compose.services.node.environment).map(([key, text]) => [
       key,
       text.replaceAll(/\$\{(\w+)(?::([-?])([^}]*))?\}/g, (_, name: string, kind?: string, rest?: string) => {

@@ -56,7 +56,7 @@ function imageEnvironment(): Record<string, string> {
 }
 
 describe('deploy/kubernetes', () => {
-  it("lists every file", () => {
+  it('lists every file', () => {
     const there = readdirSync(fileURLToPath(new URL(`../../${DIR}`, import.meta.url)))
     assert.deepEqual(
       [...kustomization.resources, 'kustomization.yaml'].sort(),
@@ -64,9 +64,9 @@ describe('deploy/kubernetes', () => {
     )
   })
 
-  it("matches the API schemas", () => assert.deepEqual(schemaProblems(manifests), []))
+  it('matches the API schemas', () => assert.deepEqual(schemaProblems(manifests), []))
 
-  it("would be rejected for a misspelled field, a missing field or a value of the wrong type", () => {
+  it('would be rejected for a misspelled field, a missing field or a value of the wrong type', () => {
     const set = find<Manifest>('StatefulSet', 'balsa')
     const text = JSON.stringify(set)
     for (const [is, would] of [
@@ -80,7 +80,7 @@ describe('deploy/kubernetes', () => {
     }
   })
 
-  it("starts nodes that know each other and are reachable", () => {
+  it('starts nodes that know each other and are reachable', () => {
     const ids = Array.from({ length: nodes.replicas! }, (_, ordinal) => `balsa-${ordinal}`)
     for (const [ordinal, id] of ids.entries()) {
       const { config, warnings } = resolveConfig({
@@ -104,7 +104,7 @@ describe('deploy/kubernetes', () => {
     )
   })
 
-  it("selects the same pods everywhere", () => {
+  it('selects the same pods everywhere', () => {
     assert.ok(labels && Object.keys(labels).length > 0)
     assert.deepEqual(nodes.selector.matchLabels, labels)
     const services = ['balsa', 'balsa-peers'].map((name) => find<Service>('Service', name).spec)
@@ -127,12 +127,12 @@ describe('deploy/kubernetes', () => {
     assert.equal(nodes.podManagementPolicy, 'Parallel')
   })
 
-  it("allows no more disruptions than a majority can tolerate", () => {
+  it('allows no more disruptions than a majority can tolerate', () => {
     const { maxUnavailable } = find<PodDisruptionBudget>('PodDisruptionBudget', 'balsa').spec!
     assert.ok(Number(maxUnavailable) >= 1 && Number(maxUnavailable) <= Math.floor((nodes.replicas! - 1) / 2))
   })
 
-  it("uses the right check for each probe, at an address that never has TLS", () => {
+  it('uses the right check for each probe, at an address that never has TLS', () => {
     const { startupProbe, livenessProbe, readinessProbe, ports } = container
     const probes = [startupProbe, livenessProbe, readinessProbe].map((probe) => probe?.httpGet)
     assert.deepEqual(
@@ -144,7 +144,7 @@ describe('deploy/kubernetes', () => {
     assert.equal(config.healthListen, `0.0.0.0:${port}`)
   })
 
-  it("gives a node time to drain and stop before it is killed", () => {
+  it('gives a node time to drain and stop before it is killed', () => {
     const { config } = resolveConfig({ env: { ...imageEnvironment(), ...environmentOf(0) } })
     const { periodSeconds = 10, failureThreshold = 3 } = container.readinessProbe!
     assert.ok(config.drainMs > 1000 * periodSeconds * failureThreshold)
@@ -152,7 +152,7 @@ describe('deploy/kubernetes', () => {
     assert.ok(pod.terminationGracePeriodSeconds! * 1000 >= config.drainMs + 20_000)
   })
 
-  it("writes only to its volumes, as an unprivileged user", () => {
+  it('writes only to its volumes, as an unprivileged user', () => {
     assert.equal(pod.securityContext?.runAsNonRoot, true)
     assert.equal(container.securityContext?.readOnlyRootFilesystem, true)
     assert.equal(container.securityContext?.allowPrivilegeEscalation, false)

@@ -37,13 +37,13 @@ describe("the image's health check", () => {
     })
   }
 
-  it("does not start Node.js while the node is ready, even if the client port has TLS", async () => {
+  it('does not start Node.js while the node is ready, even if the client port has TLS', async () => {
     await until('it to be ready', async () => (await check(node.clientAddress))[0] === 0)
     assert.deepEqual(await check(node.clientAddress), [0, ''])
     assert.deepEqual(await check('127.0.0.1:1', { BALSA_HEALTH_LISTEN: node.healthAddress }), [0, ''])
   })
 
-  it("reports the problem if the node is not ready or does not respond", async () => {
+  it('reports the problem if the node is not ready or does not respond', async () => {
     const [refused, why] = await check('127.0.0.1:1')
     assert.equal(refused, 1)
     assert.match(why, /refused/)
@@ -53,18 +53,18 @@ describe("the image's health check", () => {
     assert.match(said, /^\[-\]node failed: stopping\r?\n\[\+\]leader ok/)
   })
 
-  it("falls back to the program if the port has TLS", async () => {
+  it('falls back to the program if the port has TLS', async () => {
     const [tlsCert, tlsKey] = ['cert.pem', 'key.pem'].map((name) => join(TLS, name))
     await using secure = await startLiveNode({ tlsCert: tlsCert!, tlsKey: tlsKey! })
     const asked = `health --endpoints ${secure.clientAddress} --timeout 2s\n`
     assert.deepEqual(await check(secure.clientAddress), [3, asked])
   })
 
-  it("accepts an IPv6 address", async () => {
+  it('accepts an IPv6 address', async () => {
     assert.match((await check('[::1]:1'))[1], /::1.*(?:refused|unreachable|Cannot assign)/)
   })
 
-  it("falls back to the program if the port speaks another protocol", async () => {
+  it('falls back to the program if the port speaks another protocol', async () => {
     const server = createServer((socket) => socket.on('error', () => {}).end('\x15\x03\x03\0\x02\x02\x46'))
     server.listen(0, '127.0.0.1')
     await once(server, 'listening')

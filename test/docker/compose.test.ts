@@ -17,13 +17,13 @@ describe('three containers', () => {
     assert.equal((await client.get('inside'))?.text(), 'yes')
   })
 
-  it("run as an unprivileged user, on a read-only file system", async () => {
+  it('run as an unprivileged user, on a read-only file system', async () => {
     const [uid] = (await cluster.compose('exec', '-T', 'n1', 'id', '-u')).split('\n')
     assert.notEqual(uid, '0')
     await assert.rejects(cluster.compose('exec', '-T', 'n1', 'touch', '/app/x'), /[Rr]ead-only/)
   })
 
-  it("refuse a node started with a different configuration, and continue without it", async () => {
+  it('refuse a node started with a different configuration, and continue without it', async () => {
     const client = cluster.client()
     const leader = await cluster.leader()
     const id = cluster.ids.find((id) => id !== leader)!

@@ -22,8 +22,8 @@ async function change(client: BalsaClient, wanted: MemberChange): Promise<void> 
   await until('the leader to agree', isDone, { timeoutMs: 120_000 })
 }
 
-describe("the members of a container cluster", () => {
-  it("go from three to five to three until all are replaced, under load and kill -9, with no data loss", async () => {
+describe('the members of a container cluster', () => {
+  it('go from three to five to three until all are replaced, under load and kill -9, with no data loss', async () => {
     const cluster = await ComposeCluster.up({ files: FILES, basePort: 17_401, count: 6 })
     try {
       const client = cluster.client(30_000)

@@ -32,7 +32,7 @@ describe('deploy/compose on three machines', () => {
   })
   after(() => Promise.all(HOSTS.map((host) => compose(host, 'down', '--volumes', '--timeout', '1'))))
 
-  it("forms one cluster whose nodes are reachable at their advertised addresses", async () => {
+  it('forms one cluster whose nodes are reachable at their advertised addresses', async () => {
     await using client = new BalsaClient({ endpoints: [`127.0.0.11:${CLIENTS}`], timeoutMs: 20_000 })
     await client.put('greeting', 'hello')
     const { nodes } = await client.status()

@@ -14,7 +14,7 @@ describe('three containers with TLS', () => {
   })
   after(() => cluster.down())
 
-  it("serve only clients with a certificate, on the host and inside", async () => {
+  it('serve only clients with a certificate, on the host and inside', async () => {
     await cluster.client().put('greeting', 'hello')
     for (const id of cluster.ids) assert.equal(await cluster.balsa(id, 'get', 'greeting'), 'hello\n')
     const { ca } = cluster.tls!
@@ -24,7 +24,7 @@ describe('three containers with TLS', () => {
     }
   })
 
-  it("cannot read the CA key", () =>
+  it('cannot read the CA key', () =>
     assert.rejects(cluster.compose('exec', '-T', 'n1', 'cat', '/certs/ca.key'), /Permission denied/))
 
   it('lose nothing while nodes are killed and paused, and all certificates are renewed', async () => {

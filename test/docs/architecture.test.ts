@@ -30,7 +30,7 @@ function rows(heading: string): string[][] {
 }
 
 describe('docs/architecture.md', () => {
-  it("lists every directory and what it may import", () => {
+  it('lists every directory and what it may import', () => {
     const documented = rows('Folders').map(([folder, , imports]) => [
       folder,
       imports!.split(', ').filter(Boolean),
@@ -38,7 +38,7 @@ describe('docs/architecture.md', () => {
     assert.deepEqual(documented, Object.entries(LAYERS))
   })
 
-  it("lists every message of the core", async () => {
+  it('lists every message of the core', async () => {
     const messages = await readFile(join(ROOT, 'src/raft/messages.ts'), 'utf8')
     const types = [...messages.matchAll(/readonly type: (.*)/g)].flatMap(([, union]) =>
       union!.split(' | ').map((type) => type.replaceAll("'", '')),

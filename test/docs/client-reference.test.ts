@@ -69,12 +69,12 @@ function namesUnder(heading: string): Set<string> {
 }
 
 describe('the reference in docs/client.md, compared with the types,', () => {
-  it("lists the client options", () => {
+  it('lists the client options', () => {
     assert.deepEqual(namesUnder('Options'), new Set(membersOf(exported('ClientOptions'))))
     assert.deepEqual(namesUnder('TLS'), new Set(membersOf(exported('TlsOptions'))))
   })
 
-  it("lists the options of each method", () => {
+  it('lists the options of each method', () => {
     const common = membersOf(exported('ReadOptions'))
     for (const [names, , options] of rowsUnder('Methods')) {
       const method = names![0]!
@@ -85,21 +85,21 @@ describe('the reference in docs/client.md, compared with the types,', () => {
     }
   })
 
-  it("explains every call option", () => {
+  it('explains every call option', () => {
     assert.deepEqual(
       namesUnder('Call options'),
       new Set(membersOf(exported('BalsaClient')).flatMap(optionsOf)),
     )
   })
 
-  it("lists the members of return types", () => {
+  it('lists the members of return types', () => {
     for (const [names, , members] of rowsUnder('Results')) {
       const name = names![0]!
       assert.deepEqual({ [name]: new Set(members) }, { [name]: new Set(membersOf(exported(name))) })
     }
   })
 
-  it("lists every field of conditions and operations", () => {
+  it('lists every field of conditions and operations', () => {
     const code = ['Ranges', 'Transactions'].flatMap((heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [])
     const words = new Set(code.join().match(/\w+/g))
     const fields = ['If', 'Operation'].map(exported).flatMap(membersOf)

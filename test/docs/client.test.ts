@@ -28,7 +28,7 @@ function rowsUnder(heading: string): string[][] {
 }
 
 describe('docs/client.md', () => {
-  it("lists exactly the client methods", () => {
+  it('lists exactly the client methods', () => {
     const names = Object.entries(Object.getOwnPropertyDescriptors(BalsaClient.prototype))
       .filter(([name, member]) => 'value' in member && !(name in EventEmitter.prototype))
       .map(([name]) => name)

@@ -43,7 +43,7 @@ describe('the commands in the documentation', () => {
     scripts: Record<string, string>
   }
 
-  it("are balsa commands", async () => {
+  it('are balsa commands', async () => {
     const isKnown = await knownToBalsa()
     // A file header such as `balsa changes 1` is not a command.
     const commands = code.filter((text) => !/^balsa (backup|changes) \d+$/.test(text))
@@ -55,7 +55,7 @@ describe('the commands in the documentation', () => {
     )
   })
 
-  it("are package scripts", () => {
+  it('are package scripts', () => {
     const named = after('npm run', code)
     assert.ok(named.length > 20)
     assert.deepEqual(
@@ -74,7 +74,7 @@ describe('the commands in the documentation', () => {
     )
   })
 
-  it("do not refer to doc pages in their help, since the image has none", async () => {
+  it('do not refer to doc pages in their help, since the image has none', async () => {
     for (const name of ['help', ...Object.keys(COMMANDS)]) {
       const world = fakeWorld()
       await world.run(...(name === 'help' ? [name] : ['help', name]))
@@ -83,7 +83,7 @@ describe('the commands in the documentation', () => {
     }
   })
 
-  it("do not refer to doc pages in their messages", () => {
+  it('do not refer to doc pages in their messages', () => {
     const named = execFileSync('git', ['grep', '-nE', 'docs/[a-z-]+\\.md', '--', 'src/*.ts', 'src/*.tsx'], {
       cwd: ROOT,
       encoding: 'utf8',
@@ -92,7 +92,7 @@ describe('the commands in the documentation', () => {
     assert.deepEqual(outsideComments, [])
   })
 
-  it("are found wherever they appear", () => {
+  it('are found wherever they appear', () => {
     assert.deepEqual(codeOf('Say `balsa a`:\n\n```sh\nbalsa b\n```\n'), ['balsa b\n', 'balsa a'])
     assert.deepEqual(after('balsa', ['balsa a', 'x | balsa b\n$ balsa c', 'npx balsa d', 'my-balsa e']), [
       ...['a', 'b', 'c', 'd'],

@@ -47,7 +47,7 @@ const count = (number: number): string => number.toLocaleString('en-US')
 
 // UPDATE_GOLDEN=1 npm test -- test/docs/configuration writes the table of settings; `npm run fix` aligns it.
 describe('docs/configuration.md', () => {
-  it("has a table of all settings that matches the code", () => {
+  it('has a table of all settings that matches the code', () => {
     const rows = SETTING_KEYS.map((key) => {
       const flag = flagOf(key)
       const { description, defaultText } = SETTINGS[key]
@@ -69,7 +69,7 @@ describe('docs/configuration.md', () => {
     assert.deepEqual(shown, rows)
   })
 
-  it("lists the limits in the code", () => {
+  it('lists the limits in the code', () => {
     /** The default of a setting, and how to change it. */
     const setting = (key: SettingKey, max: string): [string, string] => {
       const { defaultValue, parse } = SETTINGS[key]
@@ -111,7 +111,7 @@ describe('docs/configuration.md', () => {
     }
   })
 
-  it("lists everything in a data directory", async () => {
+  it('lists everything in a data directory', async () => {
     const dir = temporaryFolder()
     await using cluster = await LiveCluster.start(dir, 1, 'directory')
     assert.equal(cluster.nodes.length, 1)

@@ -36,7 +36,7 @@ describe('docs/errors.md', () => {
     .map((Class) => new Class(''))
     .filter((error) => error instanceof errors.BalsaError)
 
-  it("has a row for every code, and no others", () => {
+  it('has a row for every code, and no others', () => {
     assert.deepEqual(codes.map(([code]) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
     assert.deepEqual(balsaErrors.map(({ code }) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
   })
@@ -75,7 +75,7 @@ describe('docs/errors.md', () => {
     )
   })
 
-  it("lists the same node exit codes as the help", async () => {
+  it('lists the same node exit codes as the help', async () => {
     const world = fakeWorld()
     await world.run('help', 'serve')
     const [, listed = ''] = /Exit codes: ([^]*?)\. /.exec(world.stdout.text) ?? []
@@ -85,7 +85,7 @@ describe('docs/errors.md', () => {
     )
   })
 
-  it("lists the exit codes of the commands", () => {
+  it('lists the exit codes of the commands', () => {
     assert.deepEqual(
       rowsUnder('Command exit codes').map(([exitCode]) => Number(exitCode)),
       Object.values(ExitCode),

@@ -42,7 +42,7 @@ describe('the documentation', () => {
     assert.deepEqual(outside, [], 'name these files in backticks instead of linking them')
   })
 
-  it("lists every docs page in the README", () => {
+  it('lists every docs page in the README', () => {
     const index = linksOf(textOf('README.md')).map(({ path }) => path)
     const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page) && !isRedirect(textOf(page)))
     assert.deepEqual(
@@ -51,7 +51,7 @@ describe('the documentation', () => {
     )
   })
 
-  it("is checked by a test that detects broken links", () => {
+  it('is checked by a test that detects broken links', () => {
     assert.deepEqual(linksOf('[a](b.md#c) [d](https://e) [f](#g)'), [
       { path: 'b.md', anchor: 'c' },
       { path: '', anchor: 'g' },

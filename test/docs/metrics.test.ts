@@ -6,7 +6,7 @@ import { METRICS } from '../../src/server/metrics.ts'
 const text = readFileSync(new URL('../../docs/metrics.md', import.meta.url), 'utf8')
 
 describe('docs/metrics.md', () => {
-  it("has a table of all metrics that matches the code", () => {
+  it('has a table of all metrics that matches the code', () => {
     const section = text.split('## All metrics\n')[1]!
     const cells = section
       .split('\n')
@@ -25,7 +25,7 @@ describe('docs/metrics.md', () => {
     for (const [name, , , , worry] of cells) assert.ok(worry, `${name} does not say when to worry`)
   })
 
-  it("mentions only existing metrics, including in its alerts", () => {
+  it('mentions only existing metrics, including in its alerts', () => {
     const names = new Set(METRICS.map(({ name }) => name))
     for (const [name] of text.matchAll(/\bbalsa_[a-z_]+/g)) {
       assert.ok(names.has(name.replace(/_(bucket|sum|count)$/, '')), `there is no ${name}`)
@@ -33,7 +33,7 @@ describe('docs/metrics.md', () => {
   })
 })
 
-it("metrics follow the Prometheus naming conventions", () => {
+it('metrics follow the Prometheus naming conventions', () => {
   for (const { name, type } of METRICS) {
     assert.match(name, /^(balsa|nodejs|process)_[a-z0-9_]+$/)
     assert.equal(name.endsWith('_total'), type === 'counter', `${name}: only counters end with _total`)

@@ -94,7 +94,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     config.close()
   })
 
-  it("lists a server until it stops, even after its lease was lost", async () => {
+  it('lists a server until it stops, even after its lease was lost', async () => {
     const { register, serversOf } = await recipe('Service discovery')
     const servers = await serversOf(client, 'web')
     const stop = new AbortController()
@@ -117,7 +117,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     servers.close()
   })
 
-  it("runs each job once, with two workers", async () => {
+  it('runs each job once, with two workers', async () => {
     const { work } = await recipe('Job queue')
     const done: string[] = []
     const busy = new Set<string>()
@@ -141,7 +141,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.deepEqual(done.sort(), ['0', '1', '2', '3', '4', '5'])
   })
 
-  it("reassigns the job of a dead worker", async () => {
+  it('reassigns the job of a dead worker', async () => {
     const { work } = await recipe('Job queue')
     await client.put('jobs/todo/hard', 'hard')
     const stop = new AbortController()
@@ -167,7 +167,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.equal(await leaderAddress(client), undefined)
   })
 
-  it("enforces a rate limit", async () => {
+  it('enforces a rate limit', async () => {
     const { isAllowed } = await recipe('Rate limit')
     const answers: boolean[] = []
     for (let i = 0; i < 4; i++) answers.push(await isAllowed(client, 'ada', 2))
@@ -177,7 +177,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.ok(together.filter(Boolean).length <= 3)
   })
 
-  it("counts with an expiring key", async () => {
+  it('counts with an expiring key', async () => {
     const { countFailure } = await recipe('Expiring counter')
     await Promise.all([1, 2, 3].map(() => countFailure(client, 'ada')))
     const counter = await client.get('failures/ada')
@@ -185,7 +185,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.ok(counter?.lease)
   })
 
-  it("lets only one caller be first", async () => {
+  it('lets only one caller be first', async () => {
     const { isFirst } = await recipe('Deduplication')
     const answers = await Promise.all([1, 2, 3].map(() => isFirst(client, 'mail')))
     assert.deepEqual(answers.sort(), [false, false, true])
@@ -198,7 +198,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.deepEqual(answers, [true, false, true])
   })
 
-  it("rejects a write from a process that was paused", async () => {
+  it('rejects a write from a process that was paused', async () => {
     const { ReportStore, report } = await recipe('Fencing tokens')
     const store = new ReportStore()
     const pause = new EventTarget()
@@ -217,7 +217,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.equal(store.text, 'new')
   })
 
-  it("has no untested recipe", () => {
+  it('has no untested recipe', () => {
     assert.deepEqual(written, [...new Set(run)])
   })
 })

@@ -42,7 +42,7 @@ function matches(text: string, pattern: string): boolean {
   return new RegExp(`^${parts.join('[^]*')}$`).test(text)
 }
 
-describe("the terminal sessions in the documentation", () => {
+describe('the terminal sessions in the documentation', () => {
   for (const name of PAGES) {
     it(`in docs/${name} print the documented output`, async () => {
       const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
@@ -72,7 +72,7 @@ describe("the terminal sessions in the documentation", () => {
     })
   }
 
-  it("are parsed as a shell would parse them", () => {
+  it('are parsed as a shell would parse them', () => {
     assert.deepEqual(stepsOf('```console\n$ balsa a\nb\nc\n$ balsa d\n```\n'), [
       { command: 'balsa a', printed: 'b\nc' },
       { command: 'balsa d', printed: '' },

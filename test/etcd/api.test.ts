@@ -251,7 +251,7 @@ const CASES: readonly (readonly [method: string, request: object, wanted: Expect
 const EXCLUDED = ['Maintenance.Status', 'Cluster.MemberList']
 
 describe("etcd's API", () => {
-  it("covers every etcd method in this table", () => {
+  it('covers every etcd method in this table', () => {
     const services = Object.entries(ETCD_PROTOS).filter(([name]) =>
       /\.(KV|Lease|Cluster|Maintenance|Auth|Lock|Election)$/.test(name),
     )
@@ -267,24 +267,24 @@ describe("etcd's API", () => {
     )
   })
 
-  it("responds like etcd over gRPC", async () => {
+  it('responds like etcd over gRPC', async () => {
     await using one = await startLiveNode()
     using ask = byGrpc(one.clientAddress)
     await check(ask)
   })
 
-  it("responds like etcd with JSON", async () => {
+  it('responds like etcd with JSON', async () => {
     await using one = await startLiveNode()
     await check(byJson(one.clientAddress))
   })
 
-  it("responds like etcd with JSON over HTTP/2", async () => {
+  it('responds like etcd with JSON over HTTP/2', async () => {
     await using one = await startLiveNode()
     using ask = byJsonOverHttp2(one.clientAddress)
     await check(ask)
   })
 
-  it("streams changes as JSON over HTTP/2 as they happen", async () => {
+  it('streams changes as JSON over HTTP/2 as they happen', async () => {
     await using one = await startLiveNode()
     using ask = byJsonOverHttp2(one.clientAddress)
     const session = connect(`http://${one.clientAddress}`)
@@ -307,7 +307,7 @@ describe("etcd's API", () => {
     session.destroy()
   })
 
-  it("accepts a slow request over HTTP/1.1 and HTTP/2", async () => {
+  it('accepts a slow request over HTTP/1.1 and HTTP/2', async () => {
     await using one = await startLiveNode()
     const session = connect(`http://${one.clientAddress}`)
     const body = JSON.stringify({ key: b('slow'), value: b('x'.repeat(1000)) })
@@ -328,7 +328,7 @@ describe("etcd's API", () => {
     session.destroy()
   })
 
-  it("accepts 64-bit numbers in JSON at full precision, alongside large values", async () => {
+  it('accepts 64-bit numbers in JSON at full precision, alongside large values', async () => {
     await using one = await startLiveNode()
     const post = async (path: string, body: string): Promise<Record<string, unknown>> =>
       (await fetch(`http://${one.clientAddress}/v3/${path}`, { method: 'POST', body })).json() as never
@@ -360,7 +360,7 @@ describe("etcd's API", () => {
     assert.match(String(key.message), /\(line 1:9\): invalid value for bytes field key: 2878297581972350612/)
   })
 
-  it("identifies itself as a member with addresses, and a version that clients know", async () => {
+  it('identifies itself as a member with addresses, and a version that clients know', async () => {
     await using one = await startLiveNode()
     const ask = byJson(one.clientAddress)
     await ask('KV.Range', { key: b('a') }) // There is a leader now.

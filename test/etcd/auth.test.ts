@@ -13,7 +13,7 @@ function accessControlWith(password: string): AccessControl {
 }
 
 describe("users of etcd's API", () => {
-  it("get a token tied to the password they presented, even if it changes concurrently", async () => {
+  it('get a token tied to the password they presented, even if it changes concurrently', async () => {
     const machine = { rights: accessControlWith('old') }
     const callers = {
       userWith() {
@@ -35,13 +35,17 @@ describe("users of etcd's API", () => {
   it('may see their own roles', async () => {
     const callers = { userOf: () => 'ann' }
     const read = (): Promise<never> => Promise.reject(errors.permissionDenied)
-    const node = { replica: { machine: { rights: accessControlWith('p') } }, store: { read }, header: () => ({}) }
+    const node = {
+      replica: { machine: { rights: accessControlWith('p') } },
+      store: { read },
+      header: () => ({}),
+    }
     const { UserGet } = authMethods(node as unknown as EtcdNode, callers as unknown as Callers)
     assert.deepEqual(await UserGet!({ name: 'ann' } as never, {}, 0), { header: {}, roles: [] })
     await assert.rejects(UserGet!({ name: 'bob' } as never, {}, 0), errors.permissionDenied)
   })
 
-  it("are authenticated before a password is hashed, which is expensive", async () => {
+  it('are authenticated before a password is hashed, which is expensive', async () => {
     const node = { check: () => Promise.reject(errors.userEmpty) }
     const { UserAdd } = authMethods(node as unknown as EtcdNode, {} as Callers)
     let refusal: unknown

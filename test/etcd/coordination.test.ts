@@ -29,7 +29,7 @@ describe("locks and elections of etcd's API", () => {
     await one[Symbol.asyncDispose]()
   })
 
-  it("make the oldest candidate the leader, even if the candidates exceed one page", async () => {
+  it('make the oldest candidate the leader, even if the candidates exceed one page', async () => {
     const value = Buffer.alloc(1_200_000).toString('base64')
     const campaigns = []
     for (const lease of ['5', '4', '3', '2', '1']) {
@@ -42,7 +42,7 @@ describe("locks and elections of etcd's API", () => {
     await Promise.all(campaigns)
   })
 
-  it("treat negative leases and revisions as nonexistent", async () => {
+  it('treat negative leases and revisions as nonexistent', async () => {
     const messageOf = async (method: string, request: object): Promise<string | undefined> =>
       ((await ask(method, request)) as { message?: string }).message
     const name = b('negative')
@@ -55,7 +55,7 @@ describe("locks and elections of etcd's API", () => {
     }
   })
 
-  it("elect no candidate whose lease has expired", async () => {
+  it('elect no candidate whose lease has expired', async () => {
     for (const ID of ['1', '2']) await ask('Lease.LeaseGrant', { ID, TTL: '60' })
     const { leader } = (await ask('Election.Campaign', { name: b('e'), lease: '1' })) as { leader: object }
     const late = ask('Election.Campaign', { name: b('e'), lease: '2' })
@@ -65,7 +65,7 @@ describe("locks and elections of etcd's API", () => {
     assert.deepEqual(await late, { code: 2, message: 'election: not leader' })
   })
 
-  it("ignore keys that are not named after their lease", async () => {
+  it('ignore keys that are not named after their lease', async () => {
     for (const ID of ['21', '22', '23']) await ask('Lease.LeaseGrant', { ID, TTL: '60' })
     await ask('KV.Put', { key: b('q/2024'), value: b('data') })
     await ask('KV.Put', { key: b('q/17'), value: b('the name of lease 23, and not its key') })

@@ -35,7 +35,7 @@ describe("etcd's API on a follower", () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it("serves reads like the leader", async () => {
+  it('serves reads like the leader', async () => {
     const requests: [string, object][] = [
       ['KV.Range', { key: b('k1') }],
       ['KV.Range', { key: b('none') }],
@@ -58,7 +58,7 @@ describe("etcd's API on a follower", () => {
     )
   })
 
-  it("writes like the leader, and reports the outcome", async () => {
+  it('writes like the leader, and reports the outcome', async () => {
     const ask = asks[1]!
     await ask('KV.Put', { key: b('x'), value: b('old') })
     const put = (await ask('KV.Put', { key: b('x'), value: b('new'), prev_kv: true })) as {

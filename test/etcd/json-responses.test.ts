@@ -56,7 +56,7 @@ const textOf = (chunks: Iterable<Chunk>): string =>
   [...chunks].map((chunk) => Buffer.from(chunk).toString()).join('')
 
 describe('JSON responses', () => {
-  it("match the generic decoder for every method, however the message is split", () => {
+  it('match the generic decoder for every method, however the message is split', () => {
     for (const [service, definition] of Object.entries(protos)) {
       if ('format' in definition) continue
       for (const method of Object.values(definition) as Method[]) {
@@ -79,7 +79,7 @@ describe('JSON responses', () => {
     }
   })
 
-  it("share events between watches", () => {
+  it('share events between watches', () => {
     const method = methodsOf(protos, 'etcdserverpb.Watch').Watch!
     const type = 'etcdserverpb.WatchResponse'
     const events = [{ kv: { value: Buffer.alloc(300_000, 'abcde') } }, { type: 1 }]
@@ -100,7 +100,7 @@ describe('JSON responses', () => {
     assert.ok(one!.length > 4 && one!.every((chunk, i) => typeof chunk !== 'string' && chunk === other![i]))
   })
 
-  it("are produced as the client reads, and stop when it disconnects", async () => {
+  it('are produced as the client reads, and stop when it disconnects', async () => {
     const writes: (() => void)[] = []
     const response = new Writable({
       highWaterMark: 1,

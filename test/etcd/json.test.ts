@@ -14,7 +14,7 @@ describe("etcd's JSON", () => {
   const protos = loadEtcdProtos()
   const codec = new JsonCodec(protos)
 
-  it("preserves every 64-bit integer exactly, as a number and as a string", () => {
+  it('preserves every 64-bit integer exactly, as a number and as a string', () => {
     const methods = Object.entries(protos).flatMap(([name, definition]) =>
       'format' in definition
         ? []
@@ -65,7 +65,7 @@ describe("etcd's JSON", () => {
     assert.throws(() => read(5000), /nested more than 100 levels/)
   })
 
-  it("accepts integers in any notation", () => {
+  it('accepts integers in any notation', () => {
     const ttlOf = (written: string): unknown =>
       (codec.read('etcdserverpb.LeaseGrantRequest', `{"TTL":${written}}`) as { TTL?: string }).TTL
     for (const written of ['100', '1e2', '1E+2', '"1e2"', '100.0', '"100.0"', '1000e-1', '0.1e3'])
@@ -92,7 +92,7 @@ describe("etcd's JSON", () => {
     }
   })
 
-  it("accepts enums by name and by number, and ignores unknown names", () => {
+  it('accepts enums by name and by number, and ignores unknown names', () => {
     const read = (fields: string): object => codec.read('etcdserverpb.RangeRequest', `{${fields}}`)
     for (const order of ['"DESCEND"', '2', '2.0', '2e0'])
       assert.deepEqual(read(`"sort_order":${order}`), { sort_order: 2 }, order)
@@ -136,7 +136,7 @@ describe("etcd's JSON", () => {
         .filter((line) => line !== '')
         .map((line) => (JSON.parse(line) as { result: Record<string, unknown> }).result)
 
-    it("only the first request counts for a unary method", async () => {
+    it('only the first request counts for a unary method', async () => {
       await post('kv/put', '{"key":"YQ=="}')
       for (const body of [
         '{"key":"YQ=="}{"key":"Yg=="}',
@@ -149,7 +149,7 @@ describe("etcd's JSON", () => {
       assert.equal((await post('maintenance/defragment', ' \n')).status, 200)
     })
 
-    it("each request gets a response on a stream, however many there are", async () => {
+    it('each request gets a response on a stream, however many there are', async () => {
       for (const ID of [7, 8]) await post('lease/grant', JSON.stringify({ ID, TTL: 100 }))
       const renewed = await linesOf(await post('lease/keepalive', '{"ID":7}{"ID":8}\n{"ID":"7"} '))
       assert.deepEqual(renewed.map(({ ID, TTL }) => [ID, TTL]).sort(), [
@@ -194,7 +194,7 @@ describe("etcd's JSON", () => {
       assert.deepEqual(values, [undefined, undefined, value, value])
     })
 
-    it("watches are created and canceled", async () => {
+    it('watches are created and canceled', async () => {
       const answer = await post(
         'watch',
         '{"create_request":{"key":"Yw=="}}{"create_request":{"key":"ZA==","watch_id":7}}{"cancel_request":{"watch_id":7}}',

@@ -24,8 +24,8 @@ function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: st
   return { node: { isCurrent: true, store: { read } } as unknown as EtcdNode, asked }
 }
 
-describe("a queue entry", () => {
-  it("is looked up locally, and on the leader only if this node does not have it yet", async () => {
+describe('a queue entry', () => {
+  it('is looked up locally, and on the leader only if this node does not have it yet', async () => {
     const caller = await BlockingCaller.of({}, { userOf: () => undefined })
     for (const [revision, seen, reads] of [
       [5, 5, ['stale']],

@@ -104,7 +104,7 @@ function assertEntries({ kvs }: Listing, expected: readonly KeyEntry[], hasValue
 }
 
 describe("large reads of etcd's API", () => {
-  it("are served in full even if they exceed the budget", async () => {
+  it('are served in full even if they exceed the budget', async () => {
     const { call } = setUp()
     for (const listing of await Promise.all([call('Range', ALL).response, call('Range', ALL).response])) {
       assertEntries(listing, ENTRIES)
@@ -121,7 +121,7 @@ describe("large reads of etcd's API", () => {
     assert.equal(store.reads.length, 1)
   })
 
-  it("wait only a limited time behind a stalled reader, and small reads do not wait", async () => {
+  it('wait only a limited time behind a stalled reader, and small reads do not wait', async () => {
     const { call, clock } = setUp()
     const stalled = assert.rejects(call('Range', ALL, false).response, { details: errors.stalled.message })
     await turn()
@@ -166,7 +166,7 @@ describe("large reads of etcd's API", () => {
     assert.equal(new ResponseBudget(new ManualClock(), new NodeBacklog()).maxResponseBytes, Infinity)
   })
 
-  it("in a transaction cause no write, and are serializable only if all ranges are", async () => {
+  it('in a transaction cause no write, and are serializable only if all ranges are', async () => {
     for (const serializable of [true, false]) {
       const { call, store } = setUp()
       const { succeeded, responses } = await call<{

@@ -40,8 +40,8 @@ async function enableAccessControl(address: string): Promise<void> {
   await ask('Auth.AuthEnable', {})
 }
 
-describe("etcd client tokens", () => {
-  it("stay valid on all nodes while in use, even after a leader change, until the password changes", async (t) => {
+describe('etcd client tokens', () => {
+  it('stay valid on all nodes while in use, even after a leader change, until the password changes', async (t) => {
     await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'logins')
     await allFeatures(cluster.nodes)
     const [first, second] = cluster.addresses as [string, string]
@@ -81,7 +81,7 @@ describe("etcd client tokens", () => {
     }
   })
 
-  it("stay valid after a restart", async (t) => {
+  it('stay valid after a restart', async (t) => {
     const data = temporaryFolder()
     const forward = movableTime(t)
     let token: string
@@ -99,7 +99,7 @@ describe("etcd client tokens", () => {
     assert.equal(await refusalOf(again.clientAddress, token), undefined)
   })
 
-  it("stay valid if used only for requests that a node serves locally", async (t) => {
+  it('stay valid if used only for requests that a node serves locally', async (t) => {
     await using node = await startLiveNode()
     await allFeatures([node])
     const { clientAddress: address } = node
@@ -118,7 +118,7 @@ describe("etcd client tokens", () => {
     }
   })
 
-  it("expire after an hour while some nodes do not support their leases", async (t) => {
+  it('expire after an hour while some nodes do not support their leases', async (t) => {
     await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
     await until('users', async () => {
       using ask = byGrpc(older.clientAddress)

@@ -15,7 +15,7 @@ const { Range } = ETCD_PROTOS['etcdserverpb.KV'] as unknown as { readonly Range:
 const KEY = Buffer.from('k').toString('base64')
 
 describe('a node without a leader', () => {
-  it("fails fast for etcd clients that require a leader, over gRPC and JSON", async () => {
+  it('fails fast for etcd clients that require a leader, over gRPC and JSON', async () => {
     const member = { id: 'n1', dir: temporaryFolder(), peers: await peersOf(3), clusterName: 'cut off' }
     await using node = await startMember(member)
     const client = new Client(node.clientAddress, credentials.createInsecure())

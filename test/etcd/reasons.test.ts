@@ -142,7 +142,10 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
     entriesBehind: 0,
   })
   found.push(['LEARNER_NOT_READY', checkSafety(three, four, without4)])
-  found.push(['LEARNER_NOT_READY', checkSafety(three, four, () => ({ connected: true, entriesBehind: 5000 }))])
+  found.push([
+    'LEARNER_NOT_READY',
+    checkSafety(three, four, () => ({ connected: true, entriesBehind: 5000 })),
+  ])
   found.push(['CLUSTER_AT_RISK', checkSafety(four, three, alone)])
   found.push(['CLUSTER_AT_RISK', checkSafety(three, with5, without4)])
   return found as (readonly [ErrorReason, ErrorDetail])[]
@@ -160,7 +163,7 @@ describe("the errors of etcd's API", () => {
       assert.deepEqual(etcdErrorFor(refusalFor('INVALID_REQUEST', message)), [3, message])
   })
 
-  it("get their reason at the source, with a message that a 6a6adbf node maps to the same error", async () => {
+  it('get their reason at the source, with a message that a 6a6adbf node maps to the same error', async () => {
     const found = await refusals()
     for (const [reason, detail] of found) {
       assert.deepEqual([detail.reason, detail.code], [reason, REASONS[reason]], detail.message)

@@ -51,8 +51,8 @@ async function valueAt(ask: EtcdCall, revision: number): Promise<string> {
 
 const COMPACTED = 'etcdserver: mvcc: required revision has been compacted'
 
-describe("etcd clients of a restored cluster", () => {
-  it("are made to reread if they have seen later revisions, even before any write", () =>
+describe('etcd clients of a restored cluster', () => {
+  it('are made to reread if they have seen later revisions, even before any write', () =>
     withRestored(async (nodes, revision) => {
       for (const { ask, address } of nodes) {
         const { header } = (await ask('KV.Range', { key: b('a') })) as Answer
@@ -70,7 +70,7 @@ describe("etcd clients of a restored cluster", () => {
       }
     }))
 
-  it("keep watching across the gap if they have seen nothing later", () =>
+  it('keep watching across the gap if they have seen nothing later', () =>
     withRestored(async (nodes, revision) => {
       const watchings = nodes.map(({ address }) => new Watching(address))
       const wanted = [
@@ -97,7 +97,7 @@ describe("etcd clients of a restored cluster", () => {
       }
     }))
 
-  it("can compact earlier history, but not at an unknown revision", () =>
+  it('can compact earlier history, but not at an unknown revision', () =>
     withRestored(async (nodes, revision) => {
       for (const { ask } of nodes) {
         const { message } = (await ask('KV.Compact', { revision: '6' })) as Answer

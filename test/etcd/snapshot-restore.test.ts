@@ -61,7 +61,7 @@ async function stateIn(data: string) {
   }
 }
 
-describe("restoring an etcd snapshot", () => {
+describe('restoring an etcd snapshot', () => {
   for (const version of ['3.4', '3.7']) {
     it(`keeps the history, leases and permissions of etcd ${version}, and continues at the next revision`, async () => {
       const data = temporaryFolder()

@@ -28,7 +28,7 @@ async function contentsOf(path: string): Promise<EtcdSnapshot> {
 }
 
 describe('a snapshot for etcd', () => {
-  it("is root-only, and is the same from a node, its directory and its backup", async () => {
+  it('is root-only, and is the same from a node, its directory and its backup', async () => {
     const dir = temporaryFolder()
     const data = join(dir, 'data')
     const path = join(dir, 'db')
@@ -77,7 +77,7 @@ describe('a snapshot for etcd', () => {
     assert.equal((await contentsOf(path)).authEnabled, false)
   })
 
-  it("is refused by a node that is low on space, which keeps running", async (t) => {
+  it('is refused by a node that is low on space, which keeps running', async (t) => {
     await using node = await startLiveNode({ minFreeBytes: '1000000' })
     await allFeatures([node])
     t.mock.method(SpaceProbe.prototype, 'space', () => Promise.resolve({ freeBytes: 2e6, totalBytes: 1e9 }))
@@ -89,7 +89,7 @@ describe('a snapshot for etcd', () => {
       })
   })
 
-  it("is available from every node, even the last one left", async () => {
+  it('is available from every node, even the last one left', async () => {
     const peers = await peersOf(2)
     const [one, two] = ['n1', 'n2'].map((id) => ({ id, dir: temporaryFolder(), peers, clusterName: 'pair' }))
     const hasWrite = async (address: string): Promise<boolean> =>
@@ -107,7 +107,7 @@ describe('a snapshot for etcd', () => {
     assert.ok(await hasWrite(last.clientAddress))
   })
 
-  it("leaves no file behind if the flags or the backup are invalid", async () => {
+  it('leaves no file behind if the flags or the backup are invalid', async () => {
     const dir = temporaryFolder()
     await writeFile(join(dir, 'other'), 'This is not a backup of anything.')
     const command = ['backup', join(dir, 'db'), '--from', join(dir, 'other')]

@@ -48,7 +48,7 @@ class StalledStream {
 }
 
 describe("streams of etcd's API", () => {
-  it("reject a malformed request for any method", async () => {
+  it('reject a malformed request for any method', async () => {
     await using one = await startLiveNode()
     const client = new Client(one.clientAddress, credentials.createInsecure())
     const same = (bytes: Buffer): Buffer => bytes
@@ -71,7 +71,7 @@ describe("streams of etcd's API", () => {
     client.close()
   })
 
-  it("wait for a client that does not read, accept one request, and clean up when it disconnects", async () => {
+  it('wait for a client that does not read, accept one request, and clean up when it disconnects', async () => {
     const stream = new StalledStream()
     const begun: { send: Send; caller: Caller }[] = []
     const handle = serverStreamHandler(OBSERVE, async (_request, caller, send) => {
@@ -100,7 +100,7 @@ describe("streams of etcd's API", () => {
     assert.ok(stream.isOver)
   })
 
-  it("accept no more renewals from a client that reads no responses", () => {
+  it('accept no more renewals from a client that reads no responses', () => {
     const stream = new StalledStream()
     const never = { store: { read: () => new Promise(() => {}) }, header: () => ({}) }
     const renew = methodsOf(loadEtcdProtos(), 'etcdserverpb.Lease').LeaseKeepAlive!
@@ -132,7 +132,13 @@ describe("streams of etcd's API", () => {
     const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const watch = async (): Promise<void> => {
-      const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(new ManualClock()) }
+      const parts = {
+        node,
+        callers,
+        method,
+        format: etcdEventFormat(node),
+        turns: new Turns(new ManualClock()),
+      }
       const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
       new WatchStream(parts, stream as unknown as EtcdStream).message(create)
       await new Promise(setImmediate)
@@ -151,7 +157,7 @@ describe("streams of etcd's API", () => {
     assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [false, true])
   })
 
-  it("respond to every progress request with the state at the time it arrived", async () => {
+  it('respond to every progress request with the state at the time it arrived', async () => {
     const stream = new StalledStream()
     const told: number[] = []
     const after: (() => void)[] = []
@@ -173,7 +179,13 @@ describe("streams of etcd's API", () => {
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
-    const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(new ManualClock()) }
+    const parts = {
+      node,
+      callers,
+      method,
+      format: etcdEventFormat(node),
+      turns: new Turns(new ManualClock()),
+    }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)
     const ask = async (request: object): Promise<void> => {
       watches.message(method.requestSerialize(request))

@@ -78,7 +78,7 @@ describe("etcd's transactions", () => {
     }
   })
 
-  it("evaluate nested conditions before the first write", async () => {
+  it('evaluate nested conditions before the first write', async () => {
     for (const [at, ask] of asks.entries()) {
       const inner = { compare: [exists(`in-${at}`)], success: [put('z')] }
       await txn(ask, { success: [put(`in-${at}`), { request_txn: inner }] })

@@ -4,7 +4,7 @@ import { methodsOf, loadEtcdProtos } from '../../src/etcd/messages.ts'
 import { unaryHandler } from '../../src/etcd/calls.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 
-it("an etcd response that cannot be sent fails its call, not the node", async () => {
+it('an etcd response that cannot be sent fails its call, not the node', async () => {
   const { Compact } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
   const details = await new Promise((resolve) => {
     // This happens when a response's JSON exceeds the maximum string length.

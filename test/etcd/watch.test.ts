@@ -22,7 +22,7 @@ describe("etcd's watches", () => {
     await one[Symbol.asyncDispose]()
   })
 
-  it("deliver past and then live events, each with its watch ID", async () => {
+  it('deliver past and then live events, each with its watch ID', async () => {
     using watching = new Watching(one.clientAddress)
     const first = await watching.create({ key: b('a'), range_end: b('z'), start_revision: '2' })
     assert.deepEqual([first.created, first.watch_id ?? '0', first.header.revision], [true, '0', '5'])
@@ -34,14 +34,14 @@ describe("etcd's watches", () => {
     assert.deepEqual(both.map((response) => response.watch_id ?? '0').sort(), ['0', '7'])
   })
 
-  it("apply filters, and include previous values", async () => {
+  it('apply filters, and include previous values', async () => {
     using watching = new Watching(one.clientAddress)
     await watching.create({ key: b('a'), start_revision: '2', filters: ['NOPUT'], prev_kv: true })
     const { events = [] } = await watching.next()
     assert.deepEqual([events.length, events[0]!.type, events[0]!.prev_kv?.value], [1, 'DELETE', b('a')])
   })
 
-  it("report progress on request, once everything has been sent", async () => {
+  it('report progress on request, once everything has been sent', async () => {
     using watching = new Watching(one.clientAddress)
     await watching.create({ key: b('q'), start_revision: '2' })
     await ask('KV.Put', { key: b('p') })
@@ -52,7 +52,7 @@ describe("etcd's watches", () => {
     assert.ok(Number(progress.header.revision) >= Number(header.revision))
   })
 
-  it("report no progress for a watch that starts in the future", async () => {
+  it('report no progress for a watch that starts in the future', async () => {
     using watching = new Watching(one.clientAddress)
     const { header } = (await ask('KV.Range', { key: b('q') })) as Response
     const next = Number(header.revision) + 1
@@ -68,7 +68,7 @@ describe("etcd's watches", () => {
     assert.deepEqual([created, later.revision], [true, header.revision])
   })
 
-  it("are refused for an empty range, and the stream continues", async () => {
+  it('are refused for an empty range, and the stream continues', async () => {
     using watching = new Watching(one.clientAddress)
     for (const end of ['b', 'a']) {
       const refused = await watching.create({ key: b('b'), range_end: b(end) })
@@ -78,7 +78,7 @@ describe("etcd's watches", () => {
     assert.equal((await watching.create({ key: b('b') })).canceled, undefined)
   })
 
-  it("end when canceled, reject a duplicate ID, and continue after both", async () => {
+  it('end when canceled, reject a duplicate ID, and continue after both', async () => {
     using watching = new Watching(one.clientAddress)
     await watching.create({ key: b('c'), watch_id: '3' })
     const refused = await watching.create({ key: b('c'), watch_id: '3' })
@@ -89,7 +89,7 @@ describe("etcd's watches", () => {
     assert.equal((await watching.create({ key: b('c'), watch_id: '3' })).canceled, undefined)
   })
 
-  it("keep a client-chosen ID, even a negative one", async () => {
+  it('keep a client-chosen ID, even a negative one', async () => {
     for (const id of ['-5', '9223372036854775807']) {
       using watching = new Watching(one.clientAddress)
       assert.equal((await watching.create({ key: b('chosen'), watch_id: id })).watch_id, id)
@@ -98,7 +98,7 @@ describe("etcd's watches", () => {
     }
   })
 
-  it("deliver a large deletion under one revision, in one response", async () => {
+  it('deliver a large deletion under one revision, in one response', async () => {
     const count = 30_000
     const client = new BalsaClient({ endpoints: [one.clientAddress], timeoutMs: 60_000 })
     for (let i = 0; i < count; i += 10_000)
@@ -114,7 +114,7 @@ describe("etcd's watches", () => {
     assert.ok(events.every(({ type, kv }) => type === 'DELETE' && kv.mod_revision === header.revision))
   })
 
-  it("report where they can resume after a compaction", async () => {
+  it('report where they can resume after a compaction', async () => {
     await ask('KV.Put', { key: b('kept') })
     const { header } = (await ask('KV.DeleteRange', { key: b('kept') })) as Response
     await ask('KV.Compact', { revision: header.revision })

@@ -29,8 +29,8 @@ async function outcomeOf(...responses: Partial<WatchResponse>[]): Promise<string
   return seen
 }
 
-describe("etcd watch events", () => {
-  it("are assembled into whole revisions, wherever the fragments end", async () => {
+describe('etcd watch events', () => {
+  it('are assembled into whole revisions, wherever the fragments end', async () => {
     const outcome = await outcomeOf(
       { created: true },
       { events: [event('old', 1, 1), event('a', 2, 1), event('b', 3, 1)], fragment: true },
@@ -48,7 +48,7 @@ describe("etcd watch events", () => {
     assert.deepEqual(await outcomeOf({ events }), ['5-gone+again', 'UNAVAILABLE'])
   })
 
-  it("trigger a new copy after a compaction, or for a huge revision", async () => {
+  it('trigger a new copy after a compaction, or for a huge revision', async () => {
     assert.deepEqual(await outcomeOf({ canceled: true, compact_revision: '7' }), ['COMPACTED'])
     const value = Buffer.alloc(8 * 1024 * 1024)
     const events = [event('a', 2, 1, { value }), event('a', 3, 2, { value }), event('b', 3, 1, { value })]

@@ -73,7 +73,7 @@ function replace(path: string, by?: string): void {
 }
 
 describe('a standby', { concurrency: true }, () => {
-  it("stops at a source that was recreated, until an operator finds the right one", async () => {
+  it('stops at a source that was recreated, until an operator finds the right one', async () => {
     await using east = await Site.start('east')
     await using west = await Site.start('west')
     assert.match(await west.run('follow', east.address), /^0/)
@@ -176,7 +176,7 @@ describe('a standby', { concurrency: true }, () => {
 })
 
 describe('the archive of a standby', { concurrency: true }, () => {
-  it("has its users and leases at every restore point, by prefix and across a promotion", async () => {
+  it('has its users and leases at every restore point, by prefix and across a promotion', async () => {
     await using east = await Site.start('east')
     await using west = await Site.start('west')
     const target = temporaryFolder()
@@ -241,7 +241,7 @@ describe('an archive', { concurrency: true }, () => {
     return { site, target, written }
   }
 
-  it("is not restored past a lost user change", async () => {
+  it('is not restored past a lost user change', async () => {
     const { site, written } = await archiving()
     await using east = site
     await east.run('role', 'add', 'lost')
@@ -257,7 +257,7 @@ describe('an archive', { concurrency: true }, () => {
     )
   })
 
-  it("gets a new base if a user change is lost", async () => {
+  it('gets a new base if a user change is lost', async () => {
     const { site, written } = await archiving()
     await using east = site
     await east.run('role', 'add', 'lost')
@@ -270,7 +270,7 @@ describe('an archive', { concurrency: true }, () => {
     assert.match(await east.run('restore', folder, '--dir', temporaryFolder()), /^0/)
   })
 
-  it("moves to a new directory if its cluster was rolled back", async () => {
+  it('moves to a new directory if its cluster was rolled back', async () => {
     const { site, written } = await archiving()
     await using east = site
     const earlier = temporaryFolder()
@@ -284,7 +284,7 @@ describe('an archive', { concurrency: true }, () => {
 })
 
 describe('two clusters with the same name', () => {
-  it("are distinguished by clients and in their status", async () => {
+  it('are distinguished by clients and in their status', async () => {
     await using one = await Site.start('balsa')
     await using other = await Site.start('balsa')
     const { identity } = await one.client.status()

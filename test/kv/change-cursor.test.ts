@@ -56,7 +56,7 @@ function shown(
 }
 
 describe('a cursor over all changes', () => {
-  it("returns each past and live change once, in order, with the value it replaced", async () => {
+  it('returns each past and live change once, in order, with the value it replaced', async () => {
     let past = 0
     let inherited = 0
     let parts = 0

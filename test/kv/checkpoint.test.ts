@@ -6,7 +6,7 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { bytes, changesOf, hashOf, put, Replica, restore, rowsOf } from './support.ts'
 
 describe('checkpoints', () => {
-  it("an empty store yields a machine that has applied nothing", async () => {
+  it('an empty store yields a machine that has applied nothing', async () => {
     const { machine } = await Replica.create()
     assert.deepEqual(machine.applied, { index: 0, term: 0, checksum: 0 })
     assert.equal(machine.revision, 1)
@@ -14,7 +14,7 @@ describe('checkpoints', () => {
     assert.equal(machine.unwrittenBytes, 0)
   })
 
-  it("restore returns the frozen position, revision, time, keys and hash", async () => {
+  it('restore returns the frozen position, revision, time, keys and hash', async () => {
     const replica = await Replica.create()
     replica.time(1234)
     replica.put('a', '1')
@@ -31,7 +31,7 @@ describe('checkpoints', () => {
     assert.equal(restored.freeze(), undefined)
   })
 
-  it("capture the state when frozen, however much is applied before they are iterated", async () => {
+  it('capture the state when frozen, however much is applied before they are iterated', async () => {
     const replica = await Replica.create()
     replica.put('a', 'old')
     replica.put('b', 'old')
@@ -69,7 +69,7 @@ describe('checkpoints', () => {
     assert.equal(await hashOf(replica.store, replica.machine), hash)
   })
 
-  it("keys are found without a cache, whether new, frozen or written to the store", async () => {
+  it('keys are found without a cache, whether new, frozen or written to the store', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     replica.put('a', '1')
     assert.equal(replica.value('a'), '1')
@@ -86,7 +86,7 @@ describe('checkpoints', () => {
     assert.equal(replica.machine.get(bytes('a'))?.version, 3)
   })
 
-  it("written data is released, and read from the store if there is no cache", async () => {
+  it('written data is released, and read from the store if there is no cache', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     replica.put('a', '1')
     replica.put('b', '1')
@@ -97,7 +97,7 @@ describe('checkpoints', () => {
     assert.equal(replica.value('b'), '2')
   })
 
-  it("there is one at a time, and none if nothing was applied", async () => {
+  it('there is one at a time, and none if nothing was applied', async () => {
     const replica = await Replica.create()
     assert.throws(() => replica.machine.checkpointWritten(), InvariantViolation)
     replica.put('a', '1')
@@ -112,7 +112,7 @@ describe('checkpoints', () => {
     assert.equal(replica.machine.freeze()?.upTo.index, 3)
   })
 
-  it("unwrittenBytes grows as entries are applied and drops to zero once they are written", async () => {
+  it('unwrittenBytes grows as entries are applied and drops to zero once they are written', async () => {
     const replica = await Replica.create()
     replica.put('a', 'x'.repeat(10_000))
     const one = replica.machine.unwrittenBytes
@@ -132,7 +132,7 @@ describe('checkpoints', () => {
     assert.equal(replica.machine.unwrittenBytes, 0)
   })
 
-  it("unwrittenBytes matches what a checkpoint writes, for any sizes", async () => {
+  it('unwrittenBytes matches what a checkpoint writes, for any sizes', async () => {
     const replica = await Replica.create()
     for (const size of [10, 20_000, 0, 300_000, 500]) {
       for (let key = 0; key < 20; key++) {
@@ -148,7 +148,7 @@ describe('checkpoints', () => {
     }
   })
 
-  it("unwrittenMemoryBytes counts the overhead of small changes until they are written", async () => {
+  it('unwrittenMemoryBytes counts the overhead of small changes until they are written', async () => {
     const replica = await Replica.create()
     for (let key = 0; key < 1600; key++) replica.put(`key${key}`, '')
     const { machine } = replica
@@ -159,7 +159,7 @@ describe('checkpoints', () => {
     assert.equal(machine.unwrittenMemoryBytes, 0)
   })
 
-  it("unwrittenBytes counts the stored responses of the sessions to be written", async () => {
+  it('unwrittenBytes counts the stored responses of the sessions to be written', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', 'x'.repeat(50_000))
@@ -212,7 +212,7 @@ describe('damage', () => {
     return replica
   }
 
-  it("to any byte of any record is detected at startup and by a scan", async () => {
+  it('to any byte of any record is detected at startup and by a scan', async () => {
     const { store, machine } = await stored()
     for (const [name, record] of store.records) {
       for (let i = 0; i < record.length; i++) {
@@ -226,7 +226,7 @@ describe('damage', () => {
     await restore(store)
   })
 
-  it("that occurs later is reported every time the key is read", async () => {
+  it('that occurs later is reported every time the key is read', async () => {
     const { store, machine } = await stored()
     const restored = await restore(store, {}, { cacheBytes: 0 })
     store.under('r')[0]![1].fill(0xff, 3, 4)
@@ -236,7 +236,7 @@ describe('damage', () => {
     assert.ok(machine.get(bytes('a')), 'it was in the cache')
   })
 
-  it("a record that is truncated, or stored under another key, is detected", async () => {
+  it('a record that is truncated, or stored under another key, is detected', async () => {
     const { store } = await stored()
     const [one, other] = store.under('r')
     const name = one![0].toString('latin1')
@@ -248,7 +248,7 @@ describe('damage', () => {
     await assert.rejects(restore(store), DamagedDataError)
   })
 
-  it("any missing record is detected at startup", async () => {
+  it('any missing record is detected at startup', async () => {
     const { store } = await stored()
     assert.equal(store.records.size, 5, 'three rows, a session, and the record about it all')
     for (const [name, record] of [...store.records]) {
@@ -269,7 +269,7 @@ describe('damage', () => {
     await assert.rejects(restore(copy.store), /it is newer than the checkpoint/)
   })
 
-  it("records without their metadata record are refused", async () => {
+  it('records without their metadata record are refused', async () => {
     for (const prefix of ['r', 'c']) {
       const { store } = await stored()
       for (const [key] of [...store.records]) if (!key.startsWith(prefix)) store.records.delete(key)
@@ -277,7 +277,7 @@ describe('damage', () => {
     }
   })
 
-  it("found while applying an entry stops the machine before it changes a key", async () => {
+  it('found while applying an entry stops the machine before it changes a key', async () => {
     const { store, log } = await stored()
     const machine = await restore(store, {}, { cacheBytes: 0 })
     store.under('r')[0]![1].fill(0xff, 3, 4)

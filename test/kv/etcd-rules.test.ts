@@ -56,7 +56,7 @@ function read(result: ApplyResult): string[] {
   return [...first.entries].map((entry) => `${text(entry!.key)}=${text(entry!.value)}`)
 }
 
-describe("the untaken branch of a transaction", () => {
+describe('the untaken branch of a transaction', () => {
   const large = put('b', 'x'.repeat(900))
   const refused: readonly (readonly [what: string, steps: Step[]])[] = [
     ['a missing lease', [put('k', 'x', { lease: LEASE })]],
@@ -79,7 +79,7 @@ describe("the untaken branch of a transaction", () => {
       assert.equal(replica.machine.revision, revision)
     })
 
-  it("is still checked in a nested transaction after a write, which may change the branch", async () => {
+  it('is still checked in a nested transaction after a write, which may change the branch', async () => {
     const replica = await leveled()
     const inner = nested({ conditions: [exists('a')], otherwise: [put('k', 'x', { lease: LEASE })] })
     const body = { then: [put('a', ''), inner] }
@@ -91,7 +91,7 @@ describe("the untaken branch of a transaction", () => {
 })
 
 describe("transactions under etcd's rules", () => {
-  it("evaluate all conditions before the first write, whereas other transactions see earlier writes", async () => {
+  it('evaluate all conditions before the first write, whereas other transactions see earlier writes', async () => {
     for (const [etcdRules, value] of [
       [true, 'was missing'],
       [false, 'exists'],
@@ -132,7 +132,7 @@ describe("transactions under etcd's rules", () => {
     assert.deepEqual([replica.value('b'), replica.machine.revision], [undefined, revision + 2])
   })
 
-  it("read older revisions if they are still available and the branch is taken", async () => {
+  it('read older revisions if they are still available and the branch is taken', async () => {
     const replica = await leveled()
     const first = succeeded(replica.put('a', '1')).revision
     replica.put('b', '1')
@@ -154,7 +154,7 @@ describe("transactions under etcd's rules", () => {
     assert.deepEqual(read(run(replica, then(scan(first + 2)))), ['a=2', 'b=1'])
   })
 
-  it("are refused before writing if their reads of older revisions are too large", async () => {
+  it('are refused before writing if their reads of older revisions are too large', async () => {
     const replica = await leveled()
     replica.put('a', 'x'.repeat(300))
     replica.put('b', 'x'.repeat(300))
@@ -169,7 +169,7 @@ describe("transactions under etcd's rules", () => {
     assert.equal(replica.value('c'), 'new')
   })
 
-  it("have the same effect when the log is replayed", async () => {
+  it('have the same effect when the log is replayed', async () => {
     const replica = await Replica.create()
     const missing = [put('k', 'x', { lease: LEASE })]
     const body = { conditions: [exists('missing')], then: missing, otherwise: [put('a', '1')] }
@@ -186,7 +186,7 @@ describe("transactions under etcd's rules", () => {
 })
 
 describe('reads of older revisions in a transaction', () => {
-  it("are refused before any read or write if they could scan too much", async () => {
+  it('are refused before any read or write if they could scan too much', async () => {
     const replica = await leveled()
     for (let i = 0; i < 1000; i++) replica.put(`b${i}`, '')
     const { revision } = replica.machine

@@ -31,7 +31,7 @@ function eventsOf({ events, mirroring }: StateMachine): string[] {
   })
 }
 
-describe("events waiting to be archived", () => {
+describe('events waiting to be archived', () => {
   it('are stored until they are confirmed', async () => {
     const replica = await archiving()
     grant(replica, 7n)
@@ -47,7 +47,7 @@ describe("events waiting to be archived", () => {
     assert.equal(replica.store.under('e').length, 1)
   })
 
-  it("omit leases that belong to a single key, whose TTL is in the history", async () => {
+  it('omit leases that belong to a single key, whose TTL is in the history', async () => {
     const replica = await archiving()
     const { lease: id } = succeeded(
       replica.run({ type: 'put', key: bytes('k'), value: bytes('v'), ttlMs: 3_600_000 }),
@@ -86,7 +86,7 @@ describe("events waiting to be archived", () => {
     assert.deepEqual(eventsOf(replica.machine), ['2 at 1: +3'])
   })
 
-  it("start at their feature level, because older nodes would not store them", async () => {
+  it('start at their feature level, because older nodes would not store them', async () => {
     const replica = await archiving({}, Level.EtcdRules)
     grant(replica, 1n)
     assert.equal(replica.machine.events.latest?.leases[0]?.id, 1n)
@@ -98,7 +98,7 @@ describe("events waiting to be archived", () => {
     assert.equal(replica.machine.mirroring.events.hasOlder, false)
   })
 
-  it("mark a store as damaged if one is missing", async () => {
+  it('mark a store as damaged if one is missing', async () => {
     for (const lost of [0, 1]) {
       const replica = await archiving()
       for (const lease of [1n, 2n]) grant(replica, lease)

@@ -7,7 +7,7 @@ import { InapplicableEntryError } from '../../src/kv/state-machine.ts'
 import { hashOf, Replica } from './support.ts'
 
 describe('the feature level', () => {
-  it("never decreases, survives a restart, and uses no revision", async () => {
+  it('never decreases, survives a restart, and uses no revision', async () => {
     const replica = await Replica.create()
     const { machine, store } = replica
     const [hash, revision] = [machine.stateHash(), machine.revision]
@@ -22,7 +22,7 @@ describe('the feature level', () => {
     assert.equal((await Replica.restored(replica)).machine.featureLevel, 1)
   })
 
-  it("stops a node that does not support it, as does a state at that level", async () => {
+  it('stops a node that does not support it, as does a state at that level', async () => {
     const replica = await Replica.create()
     assert.throws(() => replica.raise(NEWEST_LEVEL + 1), InapplicableEntryError)
     const other = await Replica.create()

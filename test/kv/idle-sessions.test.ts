@@ -26,7 +26,7 @@ function leastRecent(sessions: Iterable<Session>): Session | undefined {
 const RESPONSE = { sequence: 1, revision: 1, succeeded: true, current: undefined }
 
 describe('idle sessions', () => {
-  it("match a full scan, whatever happened in between", () => {
+  it('match a full scan, whatever happened in between', () => {
     for (let seed = 1; seed <= 40; seed++) {
       const random = new Random(seed)
       const sessions = new Map<number, Session>()
@@ -59,7 +59,7 @@ describe('idle sessions', () => {
     }
   })
 
-  it("are not all scanned for each eviction", () => {
+  it('are not all scanned for each eviction', () => {
     const sessions = new Map<number, Session>()
     const idle = new IdleSessions(sessions)
     const seen = { looks: 0 }

@@ -38,7 +38,7 @@ describe('what outlives an operation', () => {
     assert.deepEqual(succeeded(replica.run(cas, session, 1, 1)), answer)
   })
 
-  it("a response that is not stored", async () => {
+  it('a response that is not stored', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     replica.put('a', 'was there')
     const answer = succeeded(replica.run(cas))
@@ -50,7 +50,7 @@ describe('what outlives an operation', () => {
     assert.equal(Buffer.from(read.value).toString(), 'was there')
   })
 
-  it("a multi-put larger than fits in memory", async () => {
+  it('a multi-put larger than fits in memory', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     const names = Array.from({ length: 200 }, (_, i) => `${i}`)
     for (let round = 1; round <= 3; round++) {
@@ -61,7 +61,7 @@ describe('what outlives an operation', () => {
     }
   })
 
-  it("a historical read that takes several turns", async () => {
+  it('a historical read that takes several turns', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
     const names = ['a', 'b', 'c', 'd']
     for (const name of names) replica.put(name, `old ${name}`)

@@ -56,7 +56,7 @@ describe('leases', () => {
     assert.deepEqual(keyless(replica), [1n, 2n, 3n])
   })
 
-  it("delete their keys under one revision, and leave other keys alone", async () => {
+  it('delete their keys under one revision, and leave other keys alone', async () => {
     const replica = await Replica.create()
     assert.equal(succeeded(replica.run(grant(MAX_LEASE_ID))).lease, MAX_LEASE_ID)
     for (const key of ['a', 'b', 'c']) replica.run(putWith(MAX_LEASE_ID, key))
@@ -77,7 +77,7 @@ describe('leases', () => {
     assert.deepEqual([again.succeeded, again.revision], [false, revision + 1])
   })
 
-  it("can be checked by a transaction condition", async () => {
+  it('can be checked by a transaction condition', async () => {
     const replica = await Replica.create()
     replica.run(grant(MAX_LEASE_ID))
     replica.run(putWith(MAX_LEASE_ID, 'a'))
@@ -113,7 +113,7 @@ describe('leases', () => {
     assert.equal(replica.machine.leases.find(5n)?.ttlMs, 50)
   })
 
-  it("must exist for every kind of put, and are refused if duplicated or without a TTL", async () => {
+  it('must exist for every kind of put, and are refused if duplicated or without a TTL', async () => {
     const replica = await Replica.create()
     replica.run(grant(7n))
     const { revision } = replica.machine
@@ -138,7 +138,7 @@ describe('leases', () => {
     assert.equal(replica.value('k'), undefined)
   })
 
-  it("are granted by a transaction to all of its keys with a TTL, or to none", async () => {
+  it('are granted by a transaction to all of its keys with a TTL, or to none', async () => {
     const replica = await Replica.create({ maxLeases: 2 })
     const put = (key: string) =>
       ({ type: 'put', key: bytes(key), value: bytes('x'), previous: false, ttlMs: 500 }) as const
@@ -181,7 +181,7 @@ describe('leases', () => {
     assert.equal(replica.machine.leases.size, 0)
   })
 
-  it("can have any number of keys once all nodes support it, and delete them over several turns", async () => {
+  it('can have any number of keys once all nodes support it, and delete them over several turns', async () => {
     const replica = await Replica.create({ maxLeaseBytes: 2 * 801 }, { deletionsPerTurn: 2 })
     const { machine } = replica
     for (const lease of [7n, 8n]) replica.run(grant(lease))
@@ -222,7 +222,7 @@ describe('leases', () => {
     assert.equal(replica.value('a'), 'x')
   })
 
-  it("granted in a session are granted once, with the same response", async () => {
+  it('granted in a session are granted once, with the same response', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     const first = succeeded(replica.run(grant(0n), session, 1, 1))
@@ -355,7 +355,7 @@ class Model {
 }
 
 describe('leases against a plain model', () => {
-  it("have the same keys across checkpoints and restarts, and the same hash however it is computed", async () => {
+  it('have the same keys across checkpoints and restarts, and the same hash however it is computed', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 100 }), async (script) => {
         const model = new Model()
@@ -409,7 +409,7 @@ describe('leases against a plain model', () => {
   })
 })
 
-describe("a full lease table", () => {
+describe('a full lease table', () => {
   const expiring = (key: string) =>
     ({ type: 'put', key: bytes(key), value: bytes('x'), previous: false, ttlMs: 500 }) as const
   const atomically = (...then: Extract<Operation, { type: 'transaction' }>['then']): Operation => ({
@@ -459,7 +459,7 @@ describe("a lease's timestamp", () => {
       encodeExpiry({ decidedAt, leases: [], renewed: { leases: [7n, 8n], atMs: renewedAtMs } }),
     )
 
-  it("is in the hash and in checkpoints, as of when they were frozen", async () => {
+  it('is in the hash and in checkpoints, as of when they were frozen', async () => {
     const replica = await Replica.create()
     replica.raise()
     replica.run(grant(7n))
@@ -476,7 +476,7 @@ describe("a lease's timestamp", () => {
     assert.deepEqual([machine.leases.find(7n)!.renewedAtMs, machine.stateHash()], [1000, hash])
   })
 
-  it("survives a restore, but only for expiring keys from an archive, which lacks renewals", async () => {
+  it('survives a restore, but only for expiring keys from an archive, which lacks renewals', async () => {
     const replica = await Replica.create()
     replica.raise()
     replica.run(grant(7n))
@@ -502,7 +502,7 @@ describe("a lease's timestamp", () => {
     assert.deepEqual(timesOf(await restore(replica.store)), [0, 1000, 1500])
   })
 
-  it("is cleared if the lease comes from another cluster, where it may have been renewed", async () => {
+  it('is cleared if the lease comes from another cluster, where it may have been renewed', async () => {
     const replica = await Replica.create()
     replica.raise()
     replica.run(grant(7n))

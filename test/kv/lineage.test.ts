@@ -11,7 +11,7 @@ import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
 const generations = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
 
 describe('a lineage', () => {
-  it("knows which revisions exist, and numbers those with changes consecutively", () => {
+  it('knows which revisions exist, and numbers those with changes consecutively', () => {
     fc.assert(
       fc.property(generations, (each) => {
         let revision = 1
@@ -51,7 +51,7 @@ describe('a lineage', () => {
   })
 })
 
-describe("a state inherited by another cluster", () => {
+describe('a state inherited by another cluster', () => {
   const GAP = 2 ** 50
 
   async function inherited(replica: Replica): Promise<Replica> {
@@ -60,7 +60,7 @@ describe("a state inherited by another cluster", () => {
     return await Replica.restored(replica)
   }
 
-  it("reads as before, continues at a much higher revision, and has none in between", async () => {
+  it('reads as before, continues at a much higher revision, and has none in between', async () => {
     const old = await Replica.create()
     for (const value of ['1', '2', '3']) old.put('a', value)
     const { machine } = await inherited(old)
@@ -81,7 +81,7 @@ describe("a state inherited by another cluster", () => {
     )
   })
 
-  it("has a different hash if its ancestors differ", async () => {
+  it('has a different hash if its ancestors differ', async () => {
     const hashes = new Set<string>()
     for (const gap of [GAP, GAP, GAP + 1]) {
       const old = await Replica.create()

@@ -195,7 +195,7 @@ class Model {
 }
 
 describe('against a naive model', () => {
-  it("every response, every key and the whole history match", async () => {
+  it('every response, every key and the whole history match', async () => {
     const script = fc.array(fc.tuple(operation, fc.nat(9)), { minLength: 10, maxLength: 100 })
     await fc.assert(
       fc.asyncProperty(script, async (operations) => {

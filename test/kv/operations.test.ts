@@ -13,7 +13,7 @@ function cas(key: string, expected: Expectation, newValue: string) {
 }
 
 describe('the operations', () => {
-  it("put starts at version 1 and increments it, each time under the next revision", async () => {
+  it('put starts at version 1 and increments it, each time under the next revision', async () => {
     const replica = await Replica.create()
     assert.deepEqual(replica.put('a', 'one'), { revision: 2, succeeded: true, ...NOTHING })
     assert.deepEqual(replica.put('b', 'x'), { revision: 3, succeeded: true, ...NOTHING })
@@ -28,7 +28,7 @@ describe('the operations', () => {
     assert.equal(replica.machine.revision, 4)
   })
 
-  it("empty keys, empty values and binary data need no special handling", async () => {
+  it('empty keys, empty values and binary data need no special handling', async () => {
     const replica = await Replica.create()
     const odd = Buffer.from([0, 0xff, 0xfe, 0x80])
     replica.run({ type: 'put', key: Buffer.alloc(0), value: odd })
@@ -47,7 +47,7 @@ describe('the operations', () => {
     assert.equal(replica.value('a'), 'value')
   })
 
-  it("delete reports whether the key existed, and a missing key does not advance the revision", async () => {
+  it('delete reports whether the key existed, and a missing key does not advance the revision', async () => {
     const replica = await Replica.create()
     assert.deepEqual(replica.delete('a'), { revision: 1, succeeded: false, ...NOTHING })
     replica.put('a', 'one')
@@ -56,7 +56,7 @@ describe('the operations', () => {
     assert.deepEqual(replica.delete('a'), { revision: 3, succeeded: false, ...NOTHING })
   })
 
-  it("return the previous value on request", async () => {
+  it('return the previous value on request', async () => {
     const replica = await Replica.create()
     const before = (operation: Operation): string | undefined => {
       const { current } = succeeded(replica.run(operation))
@@ -73,7 +73,7 @@ describe('the operations', () => {
     assert.equal(before({ type: 'delete', ...asked }), undefined)
   })
 
-  it("a key recreated after a deletion starts at version 1", async () => {
+  it('a key recreated after a deletion starts at version 1', async () => {
     const replica = await Replica.create()
     replica.put('a', 'one')
     replica.put('a', 'two')
@@ -134,7 +134,7 @@ describe('the operations', () => {
     assert.equal(succeeded(replica.run(cas('a', { type: 'absent' }, 'three'))).succeeded, true)
   })
 
-  it("any comparison against a missing or deleted key fails", async () => {
+  it('any comparison against a missing or deleted key fails', async () => {
     const replica = await Replica.create()
     replica.put('gone', '')
     replica.delete('gone')
@@ -165,7 +165,7 @@ describe('the operations', () => {
     ])
   })
 
-  it("putMany with a duplicate key, or no keys, is refused and changes nothing", async () => {
+  it('putMany with a duplicate key, or no keys, is refused and changes nothing', async () => {
     const replica = await Replica.create()
     const before = replica.machine.stateHash()
     const pair = { key: bytes('a'), value: bytes('x') }
@@ -177,7 +177,7 @@ describe('the operations', () => {
 })
 
 describe('entries', () => {
-  it("a no-op advances only the applied position", async () => {
+  it('a no-op advances only the applied position', async () => {
     const replica = await Replica.create()
     const before = replica.machine.stateHash()
     replica.machine.apply(replica.log.add(EntryKind.NoOp))
@@ -185,7 +185,7 @@ describe('entries', () => {
     assert.equal(replica.machine.stateHash(), before)
   })
 
-  it("time does not go backward", async () => {
+  it('time does not go backward', async () => {
     const replica = await Replica.create()
     replica.time(500)
     replica.time(400)
@@ -193,7 +193,7 @@ describe('entries', () => {
     assert.equal(replica.machine.applied.index, 2)
   })
 
-  it("a gap, a repeated entry and a decreasing term violate invariants", async () => {
+  it('a gap, a repeated entry and a decreasing term violate invariants', async () => {
     const replica = await Replica.create()
     const first = { ...replica.log.command(put('a', '1')), term: 2 }
     const second = replica.log.command(put('a', '2'))
@@ -205,7 +205,7 @@ describe('entries', () => {
     assert.equal(replica.value('a'), '1')
   })
 
-  it("an unknown entry kind stops the node, which writes no further checkpoint", async () => {
+  it('an unknown entry kind stops the node, which writes no further checkpoint', async () => {
     const replica = await Replica.create()
     replica.put('a', '1')
     assert.throws(() => replica.machine.apply(replica.log.add(99)), {
@@ -215,7 +215,7 @@ describe('entries', () => {
     assert.throws(() => replica.machine.freeze(), InvariantViolation)
   })
 
-  it("a malformed command stops the node", async () => {
+  it('a malformed command stops the node', async () => {
     for (const kind of [EntryKind.Command, EntryKind.Session, EntryKind.Configuration]) {
       const replica = await Replica.create()
       const entry = replica.log.add(kind, Buffer.from([0x22, 0x05, 0x01]))

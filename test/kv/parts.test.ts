@@ -17,7 +17,7 @@ import { configurationOf } from '../../src/raft/configuration.ts'
 import { SetHash } from '../../src/kv/set-hash.ts'
 
 describe('records', () => {
-  it("numbered keys sort numerically", () => {
+  it('numbered keys sort numerically', () => {
     const numbers = [0, 1, 255, 256, 2 ** 32 - 1, 2 ** 32, 2 ** 40 + 5, Number.MAX_SAFE_INTEGER]
     const keys = numbers.map((number) => numberedKey(Prefix.Session, number))
     assert.deepEqual(keys.map(keyNumber), numbers)
@@ -27,11 +27,11 @@ describe('records', () => {
     )
   })
 
-  it("for changes sort last, so that LevelDB does not merge the others with each new one", () => {
+  it('for changes sort last, so that LevelDB does not merge the others with each new one', () => {
     assert.equal(Math.max(...Object.values(Prefix)), Prefix.Row)
   })
 
-  it("in another format are refused as such, not as repairable damage", () => {
+  it('in another format are refused as such, not as repairable damage', () => {
     const older = sealedRecord(META_KEY, Buffer.from([0x08, 2]))
     assert.throws(
       () => decodeMeta(older),
@@ -45,7 +45,7 @@ describe('records', () => {
     assert.throws(() => decodeMeta(newer), /has format version 99, .* Use the version of Balsa that wrote it/)
   })
 
-  it("the metadata record round-trips", () => {
+  it('the metadata record round-trips', () => {
     const meta = {
       applied: { index: 2 ** 40, term: 7, checksum: 0xffff_fffe },
       revision: 2 ** 39,
@@ -92,7 +92,7 @@ describe('the set hash', () => {
     fc.nat(9),
   )
 
-  it("is order-independent, and removal leaves no trace", () => {
+  it('is order-independent, and removal leaves no trace', () => {
     fc.assert(
       fc.property(fc.array(element), fc.array(element), (kept, gone) => {
         const one = new SetHash()
@@ -108,7 +108,7 @@ describe('the set hash', () => {
     )
   })
 
-  it("distinguishes elements by every bit of each part", () => {
+  it('distinguishes elements by every bit of each part', () => {
     const seen = new Set<bigint>()
     let count = 0
     const base: Element = [1, 0x1234_5678, 5, 6, 7, 8]

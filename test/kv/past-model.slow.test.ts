@@ -112,8 +112,8 @@ class CleaningCount {
   }
 }
 
-describe("against a store that never compacts", () => {
-  it("every uncompacted revision reads the same, across checkpoints and crashes", async () => {
+describe('against a store that never compacts', () => {
+  it('every uncompacted revision reads the same, across checkpoints and crashes', async () => {
     const count = new CleaningCount()
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 250 }), async (steps) => {

@@ -84,7 +84,7 @@ describe('reads at a revision', () => {
     }
   })
 
-  it("are refused with a clear message if the revision is in the future", async () => {
+  it('are refused with a clear message if the revision is in the future', async () => {
     const replica = await Replica.create()
     replica.put('a', '1')
     assert.deepEqual(
@@ -93,7 +93,7 @@ describe('reads at a revision', () => {
     )
   })
 
-  it("proceed in batches across changes and checkpoints, and fail if a compaction overtakes them", async () => {
+  it('proceed in batches across changes and checkpoints, and fail if a compaction overtakes them', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
     for (let i = 0; i < 20; i++) replica.put(i % 20 === 0 ? 'a' : 'b', `${i}`)
     for (let i = 0; i < 5000; i++) replica.put('ab'[i % 2]!, 'newer')
@@ -118,7 +118,7 @@ describe('reads at a revision', () => {
     assert.deepEqual(other.advance(1), refusalAt(replica, 20))
   })
 
-  it("visit a limited number of keys at a time, even if none has changed since", async () => {
+  it('visit a limited number of keys at a time, even if none has changed since', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0 })
     for (let i = 0; i < 100; i++) replica.put(`k${i}`, 'v')
     const keys = Array.from({ length: 100 }, (_, i) => bytes(`k${i}`))
@@ -132,7 +132,7 @@ describe('reads at a revision', () => {
     assert.ok(!('code' in found) && found.every((record) => record?.value[0] === 0x76))
   })
 
-  it("are refused once the response gets too large, unless it is for a single key", async () => {
+  it('are refused once the response gets too large, unless it is for a single key', async () => {
     const replica = await Replica.create()
     for (const key of ['a', 'b', 'c']) replica.put(key, 'v'.repeat(1000))
     const whole = replica.machine.readAt([bytes('a'), bytes('b')], 4, 2080).advance(1e6)
@@ -156,7 +156,7 @@ describe('reads at a revision', () => {
     assert.ok(counter.reads > 0 && counter.reads < 5, `${counter.reads} rows for an answer of 20 bytes`)
   })
 
-  it("read one row per key, however often it changes", async () => {
+  it('read one row per key, however often it changes', async () => {
     const replica = await Replica.create({}, { rowChanges: 1 })
     for (let i = 2; i <= 1000; i++) {
       const key = i === 10 || i === 990 ? 'seldom' : i % 30 === 0 ? 'at times' : 'always'
@@ -175,7 +175,7 @@ describe('reads at a revision', () => {
     }
   })
 
-  it("detect a damaged or missing row, at startup and later", async () => {
+  it('detect a damaged or missing row, at startup and later', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
     for (const value of ['2', '3', '4']) replica.put('a', value)
     replica.put('b', '5')
@@ -197,7 +197,7 @@ describe('reads at a revision', () => {
     await restore(replica.store)
   })
 
-  it("detect a missing row even if the revisions before and after it are present", async () => {
+  it('detect a missing row even if the revisions before and after it are present', async () => {
     const replica = await Replica.create({}, { rowChanges: 1 })
     const puts = ['a', 'b', 'c'].map((key) => ({ key: bytes(key), value: bytes('old') }))
     replica.run({ type: 'putMany', puts })
@@ -210,7 +210,7 @@ describe('reads at a revision', () => {
 })
 
 describe('compaction', () => {
-  it("immediately refuses earlier revisions, and serves its own and all later ones", async () => {
+  it('immediately refuses earlier revisions, and serves its own and all later ones', async () => {
     const replica = await Replica.create({}, { rowChanges: 2 })
     for (let i = 2; i <= 11; i++) replica.put('a', `${i}`)
     replica.checkpoint()
@@ -237,7 +237,7 @@ describe('compaction', () => {
     assert.ok('code' in readAt(machine, ['a'], 5))
   })
 
-  it("changes no revision or key, never goes backward, and ignores future revisions", async () => {
+  it('changes no revision or key, never goes backward, and ignores future revisions', async () => {
     const replica = await Replica.create()
     for (const value of ['1', '2', '3']) replica.put('a', value)
     const hash = replica.machine.stateHash()
@@ -256,7 +256,7 @@ describe('compaction', () => {
     assert.equal(replica.value('a'), '3')
   })
 
-  it("in a session is applied once, and returns the same response when repeated", async () => {
+  it('in a session is applied once, and returns the same response when repeated', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     const refused = replica.run({ type: 'compact', revision: 2 }, session, 1, 1)
@@ -265,7 +265,7 @@ describe('compaction', () => {
     assert.equal(replica.machine.compactedRevision, 0)
   })
 
-  it("keeps a newer deletion", async () => {
+  it('keeps a newer deletion', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0, maxTombstones: 0 })
     replica.put('a', '2')
     replica.delete('a')
@@ -285,7 +285,7 @@ describe('compaction', () => {
     assert.equal(machine.stateHash(), replica.machine.stateHash())
   })
 
-  it("deletes no key that is recreated while its checkpoint is written", async () => {
+  it('deletes no key that is recreated while its checkpoint is written', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
     replica.put('a', '2')
     replica.delete('a')

@@ -105,7 +105,7 @@ function read(machine: KvStateMachine, rangeQuery: RangeQuery, revision: number,
 }
 
 describe('ranges against a sorted list', () => {
-  it("have the same entries and counts at every revision, across checkpoints, cleaning and restarts", async () => {
+  it('have the same entries and counts at every revision, across checkpoints, cleaning and restarts', async () => {
     let past = 0
     let listed = 0
     await fc.assert(
@@ -195,7 +195,7 @@ describe('ranges against a sorted list', () => {
     assert.ok(listed > 500, `${listed} changes`)
   })
 
-  it("show a single point in time, whatever is written between batches", async () => {
+  it('show a single point in time, whatever is written between batches', async () => {
     const replica = await Replica.create({}, { rowChanges: 2, cacheBytes: 0 })
     for (let i = 0; i < 50; i++) replica.put(`k${i}`, 'old')
     const { revision } = replica.machine
@@ -223,7 +223,7 @@ describe('ranges against a sorted list', () => {
     }
   })
 
-  it("stop when the response is full, and report that there is more", async () => {
+  it('stop when the response is full, and report that there is more', async () => {
     const replica = await Replica.create()
     for (let i = 0; i < 10; i++) replica.put(`k${i}`, 'v'.repeat(1000))
     const all = { ...WHOLE_RANGE, from: bytes(''), to: undefined }

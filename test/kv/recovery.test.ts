@@ -11,8 +11,8 @@ function fast(session: number, sequence: number, operation: Operation): Uint8Arr
   return encodeCommand({ session, sequence, firstUnacked: 1, operation, fast: true })
 }
 
-describe("writes recovered by a new leader", () => {
-  it("get one revision, and responses in their sessions", async () => {
+describe('writes recovered by a new leader', () => {
+  it('get one revision, and responses in their sessions', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('c', 'old')
@@ -33,7 +33,7 @@ describe("writes recovered by a new leader", () => {
     assert.equal(replica.machine.revision, 3)
   })
 
-  it("are not applied twice, or if their session is gone", async () => {
+  it('are not applied twice, or if their session is gone', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', 'first', session, 1, 1)
@@ -44,7 +44,7 @@ describe("writes recovered by a new leader", () => {
     assert.equal(replica.machine.revision, 3)
   })
 
-  it("are exempt from response limits, since clients consider them complete", async () => {
+  it('are exempt from response limits, since clients consider them complete', async () => {
     const replica = await Replica.create({ maxResponsesPerSession: 1 })
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)

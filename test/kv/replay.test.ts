@@ -63,7 +63,7 @@ const historyOf = (machine: KvStateMachine): string[] =>
   rest(machine.changesFrom(machine.compactedRevision + 1)!)
 
 describe('a replay', () => {
-  it("skips what the store already has, joins parts, and refuses a batch with a gap", async () => {
+  it('skips what the store already has, joins parts, and refuses a batch with a gap', async () => {
     const replica = await Replica.create()
     const parts = [
       { ...recordOf(3, 'b'), more: true },
@@ -89,7 +89,7 @@ describe('a replay', () => {
     assert.equal(replica.machine.rights.table.roles[0]?.name, 'new')
   })
 
-  it("yields the same state however its records are split into entries", async () => {
+  it('yields the same state however its records are split into entries', async () => {
     const leases = [{ id: 7n, ttlMs: 1000, isOwn: false }]
     const records = [{ ...recordOf(2, 'a', 7n), leases }, recordOf(3, 'b', 8n)]
     const hashes = new Set<string>()
@@ -126,7 +126,7 @@ describe('a replay', () => {
     assert.deepEqual(historyOf(replica.machine), ['5 a', '1001 a'])
   })
 
-  it("gives a restored cluster the history, but no archive or source", async () => {
+  it('gives a restored cluster the history, but no archive or source', async () => {
     const replica = await standby()
     succeeded(
       mirror(replica, { type: 'setArchive', archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2 } }),
@@ -139,7 +139,7 @@ describe('a replay', () => {
     assert.deepEqual(historyOf(restored), ['5 a'])
   })
 
-  it("of arbitrary entries, valid or not, yields the same state across checkpoints, cleaning and restarts", async () => {
+  it('of arbitrary entries, valid or not, yields the same state across checkpoints, cleaning and restarts', async () => {
     const id = fc.constantFrom(0n, 0n, 7n, 8n)
     const change = fc.record({
       key: fc.constantFrom(...'abcd'),

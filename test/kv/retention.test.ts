@@ -27,22 +27,22 @@ function target(policy: Partial<RetentionPolicy>, seconds: number, rate: number,
   return compactionTarget({ ...POLICY, ...policy }, { ...state, marks: marked(seconds, rate, size) })
 }
 
-describe("history retention", () => {
-  it("keeps everything, unless it takes too much disk or memory", () => {
+describe('history retention', () => {
+  it('keeps everything, unless it takes too much disk or memory', () => {
     const all = { historyRevisions: Infinity, historyMs: Infinity, maxHistoryBytes: 1e9 }
     assert.equal(target(all, 10_000, 5), 0)
     assert.equal(target({ ...all, maxHistoryBytes: 10_000 }, 60, 5), 200)
     assert.equal(target({ ...all, maxIndexBytes: 1000 }, 60, 5), 250)
   })
 
-  it("keeps the newest revisions or the most recent period, whichever is more", () => {
+  it('keeps the newest revisions or the most recent period, whichever is more', () => {
     assert.equal(target({}, 60, 1), 0, 'there are fewer revisions')
     assert.equal(target({}, 60, 5), 200, 'the revisions are more: 20 s')
     assert.equal(target({}, 60, 20), 1000, 'the time is more: 200 revisions')
     assert.equal(target({}, 9, 20), 0, 'nothing is that old')
   })
 
-  it("keeps no more than the byte limit", () => {
+  it('keeps no more than the byte limit', () => {
     assert.equal(target({ maxHistoryBytes: 10_000 }, 60, 5), 200)
     assert.equal(target({ maxHistoryBytes: 9_000 }, 60, 5), 210)
     assert.equal(target({ maxHistoryBytes: 9_000 }, 9, 20), 100, 'the next mark')
@@ -51,7 +51,7 @@ describe("history retention", () => {
 })
 
 describe('marks', () => {
-  it("are bounded, and get coarser in proportion to their age", () => {
+  it('are bounded, and get coarser in proportion to their age', () => {
     const seconds = 20_000
     const marks = marked(seconds, 1)
     assert.ok(marks.list.length <= 256 && marks.list.length >= 100, `${marks.list.length}`)
@@ -62,7 +62,7 @@ describe('marks', () => {
     }
   })
 
-  it("are not created by an idle store, and the last one still applies", () => {
+  it('are not created by an idle store, and the last one still applies', () => {
     const marks = marked(10, 1)
     const { length } = marks.list
     for (let i = 11; i < 100; i++) marks.add({ clusterTimeMs: i * 1000, revision: 10, historyBytes: 1000 })
@@ -70,7 +70,7 @@ describe('marks', () => {
     assert.equal(marks.revisionAt(50_000), 10)
   })
 
-  it("for compacted history are dropped, except the one that records its size", () => {
+  it('for compacted history are dropped, except the one that records its size', () => {
     const marks = marked(100, 10)
     marks.trim(505)
     assert.equal(marks.list[0]!.revision, 500)
@@ -82,7 +82,7 @@ describe('marks', () => {
     )
   })
 
-  it("report the size of the history, and what would be compacted next", async () => {
+  it('report the size of the history, and what would be compacted next', async () => {
     const replica = await Replica.create({}, { rowChanges: 16 })
     for (let second = 1; second <= 9; second++) {
       replica.put('a', `${second}`)
@@ -96,7 +96,7 @@ describe('marks', () => {
     assert.ok(after.bytes < bytes / 2, `${after.bytes} of ${bytes}`)
   })
 
-  it("bound the index by replaced changes and deleted keys, even before they are cleaned up", async () => {
+  it('bound the index by replaced changes and deleted keys, even before they are cleaned up', async () => {
     const replica = await Replica.create()
     for (let i = 0; i < 1000; i++) {
       replica.put(`k${i}`, '')
@@ -117,7 +117,7 @@ describe('marks', () => {
     assert.equal(machine.compactionTarget({ ...half, maxIndexBytes: indexBytes / 2 + 1000 }), undefined)
   })
 
-  it("are created with timestamps, and restored after a restart", async () => {
+  it('are created with timestamps, and restored after a restart', async () => {
     const replica = await Replica.create({}, { rowChanges: 16 })
     const policy = { historyRevisions: 1, historyMs: 2000, maxHistoryBytes: 1e9 }
     for (let second = 1; second <= 9; second++) {
@@ -134,8 +134,8 @@ describe('marks', () => {
   })
 })
 
-describe("revision marks", () => {
-  it("are dense under heavy writes, even after a long idle period", () => {
+describe('revision marks', () => {
+  it('are dense under heavy writes, even after a long idle period', () => {
     const marks = new RevisionMarks()
     const day = 86_400_000
     marks.add({ clusterTimeMs: day, revision: 10, historyBytes: 1000 })
@@ -149,7 +149,7 @@ describe("revision marks", () => {
 })
 
 describe('a compaction', () => {
-  it("keeps the newest revision, even if a restore put a gap after it", () => {
+  it('keeps the newest revision, even if a restore put a gap after it', () => {
     const ancestor = { clusterId: Buffer.from('old'), lastRevision: 7, firstRevision: 1007 }
     const lineage = new Lineage([ancestor])
     const state = { revision: 1007, clusterTimeMs: 1000, historyBytes: 100, lineage, marks: marked(7, 1) }

@@ -11,8 +11,8 @@ function after(rights: AccessControl, change: Partial<RightsChange>): AccessCont
   return next instanceof AccessControl ? next : rights
 }
 
-describe("a change to users and roles", () => {
-  it("keeps the size exact and the names sorted", () => {
+describe('a change to users and roles', () => {
+  it('keeps the size exact and the names sorted', () => {
     const actions = ['addUser', 'addRole', 'grantRole', 'grantPermission', 'revokeRole', 'addUser']
     actions.push('deleteUser', 'deleteRole', 'enable', 'disable', 'revokePermission')
     let [rights, seed] = [AccessControl.NONE, 1]

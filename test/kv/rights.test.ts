@@ -38,7 +38,7 @@ const WITH_ALICE = [
   { action: 'enable' },
 ]
 
-describe("permission coverage", () => {
+describe('permission coverage', () => {
   it('is the union of their ranges, for any ranges', () => {
     const letter = fc.integer({ min: 0, max: 9 })
     // An end of 10 means the end of the keyspace.
@@ -69,8 +69,8 @@ describe("permission coverage", () => {
   })
 })
 
-describe("an access control change", () => {
-  it("is refused with a reason if it is invalid", () => {
+describe('an access control change', () => {
+  it('is refused with a reason if it is invalid', () => {
     const rights = after(...WITH_ALICE)
     for (const [words, change] of [
       [/there is a user alice already/, { action: 'addUser', user: 'alice' }],
@@ -91,18 +91,28 @@ describe("an access control change", () => {
       [/not hashed/, { action: 'setPassword', user: 'alice', password: Buffer.alloc(50, 40) }],
       [/unknown access control action "fly"/, { action: 'fly' }],
     ] as const) {
-      assert.match((applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message, words)
+      assert.match(
+        (applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message,
+        words,
+      )
     }
-    const early = applyAccessChange(AccessControl.NONE, { ...NONE, action: 'enable' }, NEWEST_LEVEL) as ErrorDetail
+    const early = applyAccessChange(
+      AccessControl.NONE,
+      { ...NONE, action: 'enable' },
+      NEWEST_LEVEL,
+    ) as ErrorDetail
     assert.match(early.message, /add the user root first/)
   })
 
-  it("accepts almost any name, once all nodes support it", () => {
+  it('accepts almost any name, once all nodes support it', () => {
     const add = (name: string, level: number): readonly boolean[] =>
       [
         { action: 'addUser', user: name },
         { action: 'addRole', role: name },
-      ].map((change) => applyAccessChange(AccessControl.NONE, { ...NONE, ...change }, level) instanceof AccessControl)
+      ].map(
+        (change) =>
+          applyAccessChange(AccessControl.NONE, { ...NONE, ...change }, level) instanceof AccessControl,
+      )
     const before = Level.EtcdRules - 1
     for (const name of ['ann', 'ann.b-c_d@e', 'x'.repeat(128)])
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [true, true, true, true], name)
@@ -113,7 +123,7 @@ describe("an access control change", () => {
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [false, false, false, false], name)
   })
 
-  it("removes a deleted role from all users", () => {
+  it('removes a deleted role from all users', () => {
     const rights = after(...WITH_ALICE, { action: 'deleteRole', role: 'editor' })
     assert.deepEqual(rights.user('alice')!.roles, [])
     assert.match(
@@ -123,8 +133,8 @@ describe("an access control change", () => {
   })
 })
 
-describe("a caller identified by another node", () => {
-  it("is anonymous if the name cannot be decoded", () => {
+describe('a caller identified by another node', () => {
+  it('is anonymous if the name cannot be decoded', () => {
     const headers = { get: () => '%' } as unknown as Headers
     assert.equal(callerOf(headers), '')
   })
@@ -144,7 +154,7 @@ describe('the state machine', () => {
     return replica
   }
 
-  it("checks the user of every entry, even one proposed before a change", async () => {
+  it('checks the user of every entry, even one proposed before a change', async () => {
     const replica = await checking()
     const write = (user: string | undefined, key: string): string =>
       refusal(replica.apply(EntryKind.Command, ofUser(user, put(key, 'v'))))
@@ -154,7 +164,7 @@ describe('the state machine', () => {
     assert.equal(write('bob', 'a'), 'PERMISSION_DENIED')
   })
 
-  it("restricts a session to the user who opened it", async () => {
+  it('restricts a session to the user who opened it', async () => {
     const replica = await checking()
     const opened = replica.apply(
       EntryKind.Session,
@@ -168,7 +178,7 @@ describe('the state machine', () => {
     assert.equal(refusal(replica.apply(EntryKind.Session, closing)), 'SESSION_EXPIRED')
   })
 
-  it("recovers no fast write whose user may not write the key", async () => {
+  it('recovers no fast write whose user may not write the key', async () => {
     const replica = await checking()
     const open = withUser(encodeSessionChange({ type: 'open', ttlMs: 0 }), 'alice')
     const { session } = succeeded(replica.apply(EntryKind.Session, open))
@@ -181,7 +191,7 @@ describe('the state machine', () => {
     assert.equal(replica.machine.get(bytes('b')), undefined)
   })
 
-  it("restores its users after a restart, and hashes them", async () => {
+  it('restores its users after a restart, and hashes them', async () => {
     const replica = await checking()
     const before = replica.machine.stateHash()
     succeeded(
@@ -195,7 +205,7 @@ describe('the state machine', () => {
   })
 })
 
-describe("a lease shared by several users", () => {
+describe('a lease shared by several users', () => {
   it("can get another key from anyone who may write one of its keys, under etcd's rules", async () => {
     const replica = await Replica.create()
     replica.raise()

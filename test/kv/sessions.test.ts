@@ -4,7 +4,7 @@ import { Prefix } from '../../src/kv/layout.ts'
 import { bytes, changesOf, put, refusal, Replica, restore, succeeded } from './support.ts'
 
 describe('exactly once', () => {
-  it("a repeated command gets the first response and is not applied again", async () => {
+  it('a repeated command gets the first response and is not applied again', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     const first = replica.put('a', 'one', session, 1, 1)
@@ -14,7 +14,7 @@ describe('exactly once', () => {
     assert.equal(replica.machine.revision, 3)
   })
 
-  it("the response to a failed comparison keeps the value from that time", async () => {
+  it('the response to a failed comparison keeps the value from that time', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', 'then')
@@ -26,7 +26,7 @@ describe('exactly once', () => {
     assert.equal(replica.value('a'), undefined)
   })
 
-  it("reordered commands are each applied once", async () => {
+  it('reordered commands are each applied once', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', 'third', session, 3, 1)
@@ -36,7 +36,7 @@ describe('exactly once', () => {
     assert.equal(replica.value('b'), 'first')
   })
 
-  it("a sequence below the highest firstUnacked seen is never applied, whether or not its response is stored", async () => {
+  it('a sequence below the highest firstUnacked seen is never applied, whether or not its response is stored', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)
@@ -48,7 +48,7 @@ describe('exactly once', () => {
     assert.equal(replica.machine.revision, 3)
   })
 
-  it("firstUnacked drops the responses below it and never decreases", async () => {
+  it('firstUnacked drops the responses below it and never decreases', async () => {
     const replica = await Replica.create({ maxResponsesPerSession: 2 })
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)
@@ -61,7 +61,7 @@ describe('exactly once', () => {
     assert.equal(replica.value('a'), '4')
   })
 
-  it("a large jump in firstUnacked is fast", async () => {
+  it('a large jump in firstUnacked is fast', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)
@@ -71,7 +71,7 @@ describe('exactly once', () => {
     assert.equal(refusal(replica.put('a', '1', session, 1, 1)), 'SESSION_EXPIRED')
   })
 
-  it("an unknown session is always SESSION_EXPIRED, and nothing is applied", async () => {
+  it('an unknown session is always SESSION_EXPIRED, and nothing is applied', async () => {
     const replica = await Replica.create()
     const closed = replica.open()
     replica.put('a', '1', closed, 1, 1)
@@ -83,7 +83,7 @@ describe('exactly once', () => {
     assert.equal(replica.value('a'), '1')
   })
 
-  it("a sequence of 0, or below its own firstUnacked, is rejected as invalid and leaves the session unchanged", async () => {
+  it('a sequence of 0, or below its own firstUnacked, is rejected as invalid and leaves the session unchanged', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     const before = replica.machine.stateHash()
@@ -100,7 +100,7 @@ describe('exactly once', () => {
     assert.equal(replica.machine.revision, 3)
   })
 
-  it("sessions of different clients are independent", async () => {
+  it('sessions of different clients are independent', async () => {
     const replica = await Replica.create()
     const [one, two] = [replica.open(), replica.open()]
     replica.put('a', 'one', one, 1, 1)
@@ -110,7 +110,7 @@ describe('exactly once', () => {
   })
 })
 
-describe("response limits", () => {
+describe('response limits', () => {
   it("over a session's byte limit, commands are refused until responses are acknowledged", async () => {
     const replica = await Replica.create({ maxResponseBytesPerSession: 1000 })
     const session = replica.open()
@@ -124,7 +124,7 @@ describe("response limits", () => {
     assert.equal(replica.value('a'), '1')
   })
 
-  it("over the total byte limit, every active session is refused until one frees space", async () => {
+  it('over the total byte limit, every active session is refused until one frees space', async () => {
     const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     const [one, two, three] = [replica.open(), replica.open(), replica.open()]
     succeeded(replica.put('a', '1', one, 1, 1))
@@ -138,7 +138,7 @@ describe("response limits", () => {
 })
 
 describe('expiry and eviction', () => {
-  it("over the total byte limit, the longest-idle session with stored responses is evicted", async () => {
+  it('over the total byte limit, the longest-idle session with stored responses is evicted', async () => {
     const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     const [silent, idle, younger, active] = [replica.open(), replica.open(), replica.open(), replica.open()]
     succeeded(replica.put('a', '1', idle, 1, 1))
@@ -162,7 +162,7 @@ describe('expiry and eviction', () => {
     assert.equal(refusal(replica.put('a', '2', younger, 1, 1)), 'SESSION_EXPIRED', 'of two, the older one')
   })
 
-  it("a session with stored responses is kept while in use, however old the last timestamp is", async () => {
+  it('a session with stored responses is kept while in use, however old the last timestamp is', async () => {
     const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     replica.time(10_000)
     const [active, other] = [replica.open(), replica.open()]
@@ -179,7 +179,7 @@ describe('expiry and eviction', () => {
     succeeded(replica.put('a', '3', other, 1, 1))
   })
 
-  it("a session expires once it has been idle for longer than its TTL", async () => {
+  it('a session expires once it has been idle for longer than its TTL', async () => {
     const replica = await Replica.create()
     const session = replica.open(5000)
     replica.time(1000)
@@ -190,7 +190,7 @@ describe('expiry and eviction', () => {
     assert.equal(refusal(replica.put('a', '1', session, 1, 1)), 'SESSION_EXPIRED')
   })
 
-  it("its TTL starts at the timestamp after its opening or last command, since the previous one may be old", async () => {
+  it('its TTL starts at the timestamp after its opening or last command, since the previous one may be old', async () => {
     const replica = await Replica.create()
     replica.time(1000)
     const session = replica.open(5000)
@@ -204,7 +204,7 @@ describe('expiry and eviction', () => {
     assert.equal(replica.machine.sessionCount, 0)
   })
 
-  it("a command keeps it alive, even a duplicate", async () => {
+  it('a command keeps it alive, even a duplicate', async () => {
     const replica = await Replica.create()
     const session = replica.open(5000)
     replica.time(1000)
@@ -218,7 +218,7 @@ describe('expiry and eviction', () => {
     assert.equal(replica.machine.sessionCount, 0)
   })
 
-  it("the TTL has a default, and is clamped to its bounds", async () => {
+  it('the TTL has a default, and is clamped to its bounds', async () => {
     const limits = { defaultSessionTtlMs: 50, minSessionTtlMs: 20, maxSessionTtlMs: 90 }
     for (const [asked, lives] of [
       [0, 50],
@@ -236,7 +236,7 @@ describe('expiry and eviction', () => {
     }
   })
 
-  it("one session too many evicts the least recently active, with ties going to the oldest", async () => {
+  it('one session too many evicts the least recently active, with ties going to the oldest', async () => {
     const replica = await Replica.create({ maxSessions: 3 })
     const [one, two, three] = [replica.open(), replica.open(), replica.open()]
     replica.time(10)
@@ -252,7 +252,7 @@ describe('expiry and eviction', () => {
 })
 
 describe('sessions in checkpoints', () => {
-  it("are fully restored: responses, acknowledged sequences and activity", async () => {
+  it('are fully restored: responses, acknowledged sequences and activity', async () => {
     const replica = await Replica.create()
     const session = replica.open(5000)
     replica.put('big', 'was there')
@@ -275,7 +275,7 @@ describe('sessions in checkpoints', () => {
     assert.equal(restored.sessionCount, 0)
   })
 
-  it("remember which were active since the last timestamp", async () => {
+  it('remember which were active since the last timestamp', async () => {
     const replica = await Replica.create()
     const [active, idle] = [replica.open(5000), replica.open(5000)]
     replica.time(1000)
@@ -296,7 +296,7 @@ describe('sessions in checkpoints', () => {
     assert.equal(refusal(restored.apply(replica.log.command(put('a', '2'), idle, 1, 1))), 'SESSION_EXPIRED')
   })
 
-  it("are stored as of the freeze, even if a timestamp is applied in the meantime", async () => {
+  it('are stored as of the freeze, even if a timestamp is applied in the meantime', async () => {
     const replica = await Replica.create()
     replica.open()
     const hash = replica.machine.stateHash()
@@ -309,7 +309,7 @@ describe('sessions in checkpoints', () => {
     assert.equal((await restore(replica.store)).stateHash(), replica.machine.stateHash())
   })
 
-  it("are rewritten only if they changed, and deleted if they are gone", async () => {
+  it('are rewritten only if they changed, and deleted if they are gone', async () => {
     const replica = await Replica.create()
     const sessions = [replica.open(), replica.open(), replica.open()]
     replica.checkpoint()
@@ -326,7 +326,7 @@ describe('sessions in checkpoints', () => {
     )
   })
 
-  it("are stored as of when the checkpoint was frozen", async () => {
+  it('are stored as of when the checkpoint was frozen', async () => {
     const replica = await Replica.create()
     const [one, two] = [replica.open(), replica.open()]
     replica.put('a', '1', one, 1, 1)

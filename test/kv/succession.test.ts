@@ -26,18 +26,18 @@ function beginning(meta: Partial<Meta>, from: Partial<InheritOptions>, clockRevi
   return assignIdentity(lineage, revision, identityOf('new'), clockRevision).revision
 }
 
-describe("a cluster that succeeds another", () => {
+describe('a cluster that succeeds another', () => {
   it("starts from its first leader's clock if its members were restored separately", () => {
     for (const featureLevel of [Level.EtcdRules, Level.Identity])
       for (const clock of [NOW, NOW + 1000])
         assert.equal(beginning({ revision: 50, featureLevel }, {}, clock), clock)
   })
 
-  it("starts from that clock even if the old cluster started less than a second ago", () => {
+  it('starts from that clock even if the old cluster started less than a second ago', () => {
     assert.equal(beginning({ revision: NOW }, { reached: NOW + 5 }, NOW + 500_000), NOW + 500_000)
   })
 
-  it("starts far above all known revisions if the clocks are behind or were never set", () => {
+  it('starts far above all known revisions if the clocks are behind or were never set', () => {
     for (const featureLevel of [Level.EtcdRules, Level.Identity])
       for (const clock of [0, NOW - 1000])
         for (const firstRevision of [undefined, clock])
@@ -47,12 +47,12 @@ describe("a cluster that succeeds another", () => {
             )
   })
 
-  it("keeps a first revision chosen by an operator", () => {
+  it('keeps a first revision chosen by an operator', () => {
     for (const firstRevision of [1000, 50 + 2 ** 20, 50 + 2 ** 41])
       assert.equal(beginning({ revision: 50 }, { firstRevision }, NOW), firstRevision)
   })
 
-  it("is restored as in the previous release below the feature level for identities", () => {
+  it('is restored as in the previous release below the feature level for identities', () => {
     const meta = { ...EMPTY_META, revision: 50, featureLevel: Level.EtcdRules }
     assert.equal(successorOf(meta, { clusterId: bytes('old'), reached: 90 }).revision, 50 + 2 ** 40)
   })
@@ -89,7 +89,7 @@ describe("a cluster that succeeds another", () => {
     assert.equal(lineage.revisionOf(lineage.ordinal(101) - 1), 50)
   })
 
-  it("records only the newest 64 ancestors", () => {
+  it('records only the newest 64 ancestors', () => {
     const ancestors = Array.from({ length: 100 }, (_, i) => ({
       clusterId: Uint8Array.of(i),
       lastRevision: i,
@@ -99,7 +99,7 @@ describe("a cluster that succeeds another", () => {
   })
 })
 
-describe("the cluster identity", () => {
+describe('the cluster identity', () => {
   it('is the first one in its log', async () => {
     const replica = await Replica.create()
     for (const name of 'ab') identify(replica, name)
@@ -107,7 +107,7 @@ describe("the cluster identity", () => {
     assert.equal(replica.machine.revision, 1)
   })
 
-  it("keeps the lease and session IDs of a standby and its source distinct, even across a restart", async () => {
+  it('keeps the lease and session IDs of a standby and its source distinct, even across a restart', async () => {
     const [source, standby] = [await Replica.create(), await Replica.create()]
     identify(source, 'source')
     identify(standby, 'standby')

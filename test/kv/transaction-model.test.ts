@@ -194,7 +194,7 @@ function isDone(result: ApplyResult): result is CommandResult {
 }
 
 describe('transactions against a plain model', () => {
-  it("have the same responses and effects, across checkpoints, cleaning and restarts", async () => {
+  it('have the same responses and effects, across checkpoints, cleaning and restarts', async () => {
     const met = { refused: 0, succeeded: 0, not: 0, nothing: 0, parts: 0 }
     await fc.assert(
       fc.asyncProperty(fc.constantFrom(...RULES), actions, async (rules, actions) => {

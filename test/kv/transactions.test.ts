@@ -24,7 +24,7 @@ function refusal(result: ApplyResult): string {
 }
 
 describe('transactions', () => {
-  it("return the original response when repeated, even after a restart", async () => {
+  it('return the original response when repeated, even after a restart', async () => {
     const replica = await Replica.create()
     const session = replica.open()
     replica.put('a', 'first')
@@ -43,7 +43,7 @@ describe('transactions', () => {
     assert.equal(restarted.value('a'), 'third')
   })
 
-  it("are refused before writing if their response could be too large", async () => {
+  it('are refused before writing if their response could be too large', async () => {
     const replica = await Replica.create()
     replica.put('a', 'small')
     replica.put('b', 'x'.repeat(2000))
@@ -67,7 +67,7 @@ describe('transactions', () => {
       assert.ok('results' in apply(replica, { then: [small] }))
   })
 
-  it("may write a lot and read little", async () => {
+  it('may write a lot and read little', async () => {
     const replica = await Replica.create()
     replica.put('a', 'small')
     const put: Step = { type: 'put', key: bytes('b'), value: bytes('x'.repeat(900)), previous: false }
@@ -87,7 +87,7 @@ describe('transactions', () => {
     )
   })
 
-  it("skip any number of deleted keys quickly", async () => {
+  it('skip any number of deleted keys quickly', async () => {
     const replica = await Replica.create()
     for (let i = 0; i < 20_000; i++) replica.put(`k${i}`, '')
     apply(replica, { then: [{ type: 'delete', ...ALL, previous: false }] })
@@ -99,7 +99,7 @@ describe('transactions', () => {
     assert.ok(user < 500_000, `${user} µs`)
   })
 
-  it("compare a range of any size if its first key decides the result", async () => {
+  it('compare a range of any size if its first key decides the result', async () => {
     const replica = await Replica.create()
     for (let i = 0; i <= 20_000; i++) replica.put(`k${i}`, '')
     const holds = (subject: 'version' | 'modRevision', comparison: 'equal' | 'greater', operand: number) =>

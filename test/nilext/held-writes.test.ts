@@ -18,7 +18,7 @@ class Disk {
 }
 
 describe("a follower's held writes", () => {
-  it("share no key until the first one is applied", () => {
+  it('share no key until the first one is applied', () => {
     const held = new HeldWrites()
     assert.equal(held.take(a, 1, 0), true)
     assert.equal(held.take(fastPut(8, 1, 'a'), 1, 0), false)
@@ -28,7 +28,7 @@ describe("a follower's held writes", () => {
     assert.equal(held.size, 2)
   })
 
-  it("are dropped at the first entry of a later term, which recovers the completed ones", () => {
+  it('are dropped at the first entry of a later term, which recovers the completed ones', () => {
     const held = new HeldWrites()
     held.take(a, 1, 0)
     held.applied(entryOf(undefined, 5, 1))
@@ -38,7 +38,7 @@ describe("a follower's held writes", () => {
     assert.deepEqual(held.commands(), [b.data])
   })
 
-  it("survive a restart, and are removed from disk once dropped", () => {
+  it('survive a restart, and are removed from disk once dropped', () => {
     const disk = new Disk()
     const held = new HeldWrites()
     held.take(a, 1, 0)
@@ -54,7 +54,7 @@ describe("a follower's held writes", () => {
     assert.deepEqual(disk.records, [])
   })
 
-  it("are not restored after a restart if a later write to the same key shows that they were dropped", () => {
+  it('are not restored after a restart if a later write to the same key shows that they were dropped', () => {
     const disk = new Disk()
     const held = new HeldWrites()
     held.take(a, 1, 0)
@@ -71,7 +71,7 @@ describe("a follower's held writes", () => {
     assert.equal(disk.records.length, 1)
   })
 
-  it("are resent to the leader periodically until it appends them", () => {
+  it('are resent to the leader periodically until it appends them', () => {
     const held = new HeldWrites()
     held.take(a, 1, 100)
     assert.deepEqual(held.overdue(1000, 1000), [])

@@ -25,7 +25,7 @@ describe('the fast writes in a leader’s log', () => {
     assert.deepEqual([placed.newestOf('a'), placed.newestOf('b'), placed.size], [0, 6, 1])
   })
 
-  it("are not held if an earlier entry may end their session", () => {
+  it('are not held if an earlier entry may end their session', () => {
     const placed = new AppendedWrites<string>()
     placed.accessChangeAppended(4)
     placed.appended(5, fastPut(7, 1, 'a'), 'too early')
@@ -43,7 +43,7 @@ describe('the fast writes in a leader’s log', () => {
     assert.deepEqual(held, ['safe'])
   })
 
-  it("delay reads until the newest write to the key", () => {
+  it('delay reads until the newest write to the key', () => {
     const placed = new AppendedWrites<string>()
     placed.appended(5, fastPut(7, 1, 'a'), '')
     placed.appended(6, fastPut(8, 1, 'a'), '')

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { fastQuorum, recoveryThreshold } from '../../src/nilext/recovery.ts'
 import { majorityOf } from '../../src/raft/voting/quorum.ts'
 
-it("a completed write is held by enough nodes of every majority, and no other write to its key is", () => {
+it('a completed write is held by enough nodes of every majority, and no other write to its key is', () => {
   const found = [1, 2, 3, 4, 5, 6, 7].map((voters) => [fastQuorum(voters), recoveryThreshold(voters)])
   assert.deepEqual(found, [
     [1, 1],

@@ -13,7 +13,7 @@ function sequencesIn(held: readonly (readonly Uint8Array[])[], voters: number): 
 }
 
 describe('the first entry of a term', () => {
-  it("contains the writes held by more than half of the nodes that voted for this leader", () => {
+  it('contains the writes held by more than half of the nodes that voted for this leader', () => {
     assert.deepEqual(sequencesIn([[a, b], [b]], 3), [2])
     assert.deepEqual(sequencesIn([[a, b], [b, c], [c]], 5), [2, 3])
     assert.deepEqual(sequencesIn([[a]], 1), [1])

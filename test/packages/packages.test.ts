@@ -114,7 +114,7 @@ describe('the packages', { skip: SKIP }, () => {
     assert.ok(!existsSync(join(both, 'node_modules/typescript')), 'no developers’ packages')
   })
 
-  it("include the pages that they refer to", () => {
+  it('include the pages that they refer to', () => {
     for (const name of ['balsa', 'balsa-client']) {
       const own = join(both, 'node_modules', name)
       const texts = filesOf(own).filter((file) => /\.(c?js|d\.c?ts|proto)$/.test(file))
@@ -179,7 +179,7 @@ describe('the packages', { skip: SKIP }, () => {
     assert.equal(stdout, RUNTIME_OUTPUT)
   })
 
-  it("are small if only the client is installed", async () => {
+  it('are small if only the client is installed', async () => {
     const modules = join(light, 'node_modules')
     const packages = readdirSync(modules).filter((name) => !name.startsWith('.'))
     assert.deepEqual(packages, ['balsa-client'])
@@ -221,7 +221,7 @@ describe('the packages', { skip: SKIP }, () => {
     })
   }
 
-  it("recognize each other’s errors", async () => {
+  it('recognize each other’s errors', async () => {
     const paths = ['balsa', 'balsa-client'].flatMap((name) => [name, `./node_modules/${name}/dist/index.cjs`])
     const program = `const copies = ${JSON.stringify(paths)}.map((path) => require(path))
       for (const { TimeoutError } of copies)
@@ -252,7 +252,7 @@ describe('the packages', { skip: SKIP }, () => {
   }
 
   describe('have types', () => {
-    it("for everything that a signature refers to", () => {
+    it('for everything that a signature refers to', () => {
       const types = readFileSync(join(both, 'node_modules/balsa-client/dist/index.d.cts'), 'utf8')
       assert.ok(types.match(/^export (declare |abstract )*(class|interface|type) /gm)!.length > 50)
       assert.deepEqual(types.match(/^(declare |abstract )*(class|interface|type) .*/gm) ?? [], [])

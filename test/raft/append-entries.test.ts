@@ -22,19 +22,31 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
   it('2: replies false if its log has no entry at prevLogIndex', () => {
     const lone = new Lone({ log: [1, 2] })
     const after = entriesOfTerms([1, 2, 2]).at(-1)!
-    const expected = expectedReply({ term: 2, success: false, matchIndex: 3, conflictIndex: 2, conflictTerm: 2 })
+    const expected = expectedReply({
+      term: 2,
+      success: false,
+      matchIndex: 3,
+      conflictIndex: 2,
+      conflictTerm: 2,
+    })
     assert.deepEqual(lone.receive(append({ term: 2, after })), [expected])
   })
 
   it('2: replies false if the term of its entry at prevLogIndex is not prevLogTerm', () => {
     const lone = new Lone({ log: [1, 2, 2], term: 3 })
     const after = entriesOfTerms([1, 1, 1]).at(-1)!
-    const expected = expectedReply({ term: 3, success: false, matchIndex: 3, conflictIndex: 1, conflictTerm: 1 })
+    const expected = expectedReply({
+      term: 3,
+      success: false,
+      matchIndex: 3,
+      conflictIndex: 1,
+      conflictTerm: 1,
+    })
     assert.deepEqual(lone.receive(append({ term: 3, after })), [expected])
     assert.deepEqual(lone.terms, [1, 2, 2], 'the conflict alone deletes nothing')
   })
 
-  it("2: accepts entries that match (etcd: FollowerCheckMsgApp)", () => {
+  it('2: accepts entries that match (etcd: FollowerCheckMsgApp)', () => {
     const log = entriesOfTerms([1, 2])
     for (const after of [undefined, log[0]!, log[1]!]) {
       const lone = new Lone({ log: [1, 2] })
@@ -51,9 +63,11 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.server.disk.entries, lone.server.log)
   })
 
-  it("3: non-conflicting entries are kept, even past the end of an old, shorter message", () => {
+  it('3: non-conflicting entries are kept, even past the end of an old, shorter message', () => {
     const lone = new Lone({ log: [1, 1, 1, 1] })
-    assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [expectedReply({ matchIndex: 2 })])
+    assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [
+      expectedReply({ matchIndex: 2 }),
+    ])
     assert.deepEqual(lone.terms, [1, 1, 1, 1])
   })
 
@@ -77,13 +91,15 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
       const previous = entriesOfTerms([1, 2])[after - 1]
       const sent = entriesOfTerms(entries, previous)
       const message = append({ term: 4, entries: sent, ...(previous && { after: previous }) })
-      assert.deepEqual(lone.receive(message), [expectedReply({ term: 4, matchIndex: after + entries.length })])
+      assert.deepEqual(lone.receive(message), [
+        expectedReply({ term: 4, matchIndex: after + entries.length }),
+      ])
       assert.deepEqual(lone.terms, log)
       assert.deepEqual(lone.server.disk.entries, lone.server.log)
     }
   })
 
-  it("4: a duplicate message gets the same reply, and appends once", () => {
+  it('4: a duplicate message gets the same reply, and appends once', () => {
     const lone = new Lone()
     const message = append({ entries: entriesOfTerms([1, 1]) })
     const first = lone.receive(message)
@@ -103,13 +119,13 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     }
   })
 
-  it("5: entries after the last new one are not known to match the leader’s, so they are not committed", () => {
+  it('5: entries after the last new one are not known to match the leader’s, so they are not committed', () => {
     const lone = new Lone({ log: [1, 1, 1] })
     lone.receive(append({ term: 2, entries: entriesOfTerms([1]), leaderCommit: 3 }))
     assert.equal(lone.view.commitIndex, 1)
   })
 
-  it("5: commitIndex does not decrease", () => {
+  it('5: commitIndex does not decrease', () => {
     const lone = new Lone()
     lone.receive(append({ entries: entriesOfTerms([1, 1]), leaderCommit: 2 }), append({ leaderCommit: 1 }))
     assert.equal(lone.view.commitIndex, 2)
@@ -124,7 +140,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.throws(() => lone.receive(bad), InvariantViolation)
   })
 
-  it("§3.5: the same index and term with different bytes stops the node: a disk is faulty", () => {
+  it('§3.5: the same index and term with different bytes stops the node: a disk is faulty', () => {
     const lone = new Lone({ log: [1, 1] })
     const after = { ...entriesOfTerms([1, 1]).at(-1)!, checksum: 7 }
     assert.throws(() => lone.receive(append({ after })), /a different checksum/)
@@ -136,7 +152,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.throws(() => lone.receive(append({ from: 'n3' })), /two leaders/)
   })
 
-  it("§3.8: an acknowledgment is sent only once the entries are on disk, a rejection immediately", () => {
+  it('§3.8: an acknowledgment is sent only once the entries are on disk, a rejection immediately', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(append({ entries: entriesOfTerms([1, 1]) })), [])
@@ -155,7 +171,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     assert.equal(lone.sent().length, 2)
   })
 
-  it("replies to a heartbeat without waiting for the disk", () => {
+  it('replies to a heartbeat without waiting for the disk', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
@@ -166,7 +182,7 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
     )
   })
 
-  it("does not reply to a heartbeat that only announces a commit", () => {
+  it('does not reply to a heartbeat that only announces a commit', () => {
     const lone = new Lone()
     lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
     assert.deepEqual(lone.receive(heartbeat({ leaderCommit: 2, isNews: true })), [])

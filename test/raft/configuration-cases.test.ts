@@ -65,7 +65,7 @@ function describeAll(configuration: Configuration, progress: ReadonlyMap<NodeId,
 
 const { skip, files } = recordedCases('raft-confchange')
 
-describe("configuration changes, in third-party test cases", { skip }, () => {
+describe('configuration changes, in third-party test cases', { skip }, () => {
   for (const [file, recorded] of files) {
     const cases = recorded.map(parse)
     it(`${file}: ${cases.length} cases`, () => {

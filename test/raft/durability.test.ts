@@ -7,7 +7,7 @@ import { Lone } from './support/lone.ts'
 import { append } from './support/messages.ts'
 
 describe('durability (§3.8, §10.2.1)', () => {
-  it("a completed write makes its entries durable, and those of all earlier writes", () => {
+  it('a completed write makes its entries durable, and those of all earlier writes', () => {
     const durability = new Durability(3)
     durability.startWrite(5)
     const second = durability.startWrite(9)
@@ -16,7 +16,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.equal(durability.persistedIndex, 9)
   })
 
-  it("completing a write that was truncated and replaced makes nothing durable", () => {
+  it('completing a write that was truncated and replaced makes nothing durable', () => {
     const durability = new Durability(3)
     const old = durability.startWrite(6)
     durability.truncated(5)
@@ -27,13 +27,13 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.equal(durability.persistedIndex, 7)
   })
 
-  it("truncation lowers the durable index", () => {
+  it('truncation lowers the durable index', () => {
     const durability = new Durability(8)
     durability.truncated(3)
     assert.equal(durability.persistedIndex, 2)
   })
 
-  it("a follower applies nothing from a replaced write that completes late", () => {
+  it('a follower applies nothing from a replaced write that completes late', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
@@ -45,7 +45,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.deepEqual([lone.view.persistedIndex, lone.view.lastApplied], [2, 2])
   })
 
-  it("a leader’s old write is ignored after its entries were replaced", () => {
+  it('a leader’s old write is ignored after its entries were replaced', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     const old = cluster.server('n1')
@@ -65,7 +65,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.equal(old.view.persistedIndex, old.view.lastIndex)
   })
 
-  it("entries are applied only up to min(commitIndex, durable index)", () => {
+  it('entries are applied only up to min(commitIndex, durable index)', () => {
     const lone = new Lone()
     lone.server.auto.persist = lone.server.auto.apply = false
     lone.receive(append({ entries: entriesOfTerms([1, 1]), leaderCommit: 2 }))
@@ -77,7 +77,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     )
   })
 
-  it("a crash between the write and the reply: nothing was promised, and the leader resends", () => {
+  it('a crash between the write and the reply: nothing was promised, and the leader resends', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.server('n2').auto.persist = false
@@ -93,7 +93,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.deepEqual(cluster.server('n2').values.get('a'), '1')
   })
 
-  it("a crash after the write, before the reply: the entry survives, and is acknowledged when resent", () => {
+  it('a crash after the write, before the reply: the entry survives, and is acknowledged when resent', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.isolate('n3')
@@ -106,7 +106,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     assert.equal(cluster.server('n1').view.commitIndex, 2)
   })
 
-  it("all servers restart together: committed entries survive, and are applied again", () => {
+  it('all servers restart together: committed entries survive, and are applied again', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.write('n1', 'set a 1')
@@ -118,7 +118,7 @@ describe('durability (§3.8, §10.2.1)', () => {
     for (const { values } of cluster.servers.values()) assert.equal(values.get('a'), '1')
   })
 
-  it("a candidate that loses its vote in a crash has sent no requests, and may reuse the term", () => {
+  it('a candidate that loses its vote in a crash has sent no requests, and may reuse the term', () => {
     const cluster = new Cluster()
     cluster.server('n1').auto.persist = false
     cluster.timeout('n1')

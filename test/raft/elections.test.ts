@@ -5,7 +5,7 @@ import { Lone } from './support/lone.ts'
 import { append, heartbeat, preVoteReply, vote, voteReply } from './support/messages.ts'
 
 describe('rules for candidates (Figure 3.1, §3.4)', () => {
-  it("on conversion: increments currentTerm, votes for itself, requests votes from all other servers", () => {
+  it('on conversion: increments currentTerm, votes for itself, requests votes from all other servers', () => {
     const lone = new Lone({ log: [1, 2], term: 4 })
     const sent = lone.campaign()
     assert.deepEqual([lone.view.role, lone.view.term], ['candidate', 5])
@@ -17,7 +17,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     ])
   })
 
-  it("§3.8: its requests are sent only once its own vote is on disk", () => {
+  it('§3.8: its requests are sent only once its own vote is on disk', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.campaign(), [])
@@ -38,7 +38,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.equal(lone.view.role, 'leader')
   })
 
-  it("an older pending write does not make its vote durable", () => {
+  it('an older pending write does not make its vote durable', () => {
     const lone = new Lone({ voters: ['n1', 'n2'], term: 1 })
     lone.server.auto.persist = false
     lone.timeout()
@@ -78,7 +78,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     }
   })
 
-  it("each voter counts once, and its first reply stands", () => {
+  it('each voter counts once, and its first reply stands', () => {
     const lone = new Lone({ voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })
     lone.campaign()
     lone.receive(voteReply({ from: 'n2' }), voteReply({ from: 'n2' }), voteReply({ from: 'n2' }))
@@ -89,7 +89,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.equal(lone.view.role, 'leader')
   })
 
-  it("retries voters that have not replied after a heartbeat interval (§5.5)", () => {
+  it('retries voters that have not replied after a heartbeat interval (§5.5)', () => {
     const lone = new Lone({
       voters: ['n1', 'n2', 'n3', 'n4', 'n5'],
       raft: { electionTicks: 10, heartbeatTicks: 3 },
@@ -105,7 +105,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.deepEqual(asked(1), ['vote n2', 'vote n3', 'vote n5'])
   })
 
-  it("a vote from an earlier term does not count", () => {
+  it('a vote from an earlier term does not count', () => {
     const lone = new Lone()
     lone.campaign()
     lone.timeout()
@@ -115,7 +115,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.equal(lone.view.role, 'candidate')
   })
 
-  it("a vote from its term counts even if it is already pre-voting for the next, since disks may be slow", () => {
+  it('a vote from its term counts even if it is already pre-voting for the next, since disks may be slow', () => {
     const lone = new Lone()
     lone.campaign()
     lone.timeout()
@@ -124,7 +124,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.deepEqual([lone.view.role, lone.view.term], ['leader', 1])
   })
 
-  it("late votes never elect it twice in a term, as it may have led before restarting or stepping down", () => {
+  it('late votes never elect it twice in a term, as it may have led before restarting or stepping down', () => {
     const restarted = new Lone({ term: 1, votedFor: 'n1' })
     restarted.timeout()
     restarted.receive(voteReply({ from: 'n2' }), voteReply({ from: 'n3' }))
@@ -138,7 +138,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     assert.equal(deposed.view.role, 'preCandidate')
   })
 
-  it("AppendEntries or a heartbeat from a leader of its term: it follows and replies (etcd: CandidateFallback)", () => {
+  it('AppendEntries or a heartbeat from a leader of its term: it follows and replies (etcd: CandidateFallback)', () => {
     for (const message of [append({ from: 'n3' }), heartbeat({ from: 'n3' })]) {
       const lone = new Lone()
       lone.campaign()
@@ -148,7 +148,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
     }
   })
 
-  it("election timeout: it starts a new election in the next term (etcd: CandidateStartNewElection)", () => {
+  it('election timeout: it starts a new election in the next term (etcd: CandidateStartNewElection)', () => {
     const lone = new Lone()
     lone.campaign()
     lone.timeout()
@@ -158,7 +158,7 @@ describe('rules for candidates (Figure 3.1, §3.4)', () => {
   })
 })
 
-describe("election timeouts (§3.4)", () => {
+describe('election timeouts (§3.4)', () => {
   /** How many ticks each of many followers, or candidates, waits. */
   function timeouts(as: 'follower' | 'candidate', electionTicks = 10): number[] {
     return Array.from({ length: 400 }, (_, seed) => {
@@ -205,11 +205,11 @@ describe("election timeouts (§3.4)", () => {
     })
   }
 
-  it("the same seed produces the same timeouts", () => {
+  it('the same seed produces the same timeouts', () => {
     assert.deepEqual(timeouts('follower'), timeouts('follower'))
   })
 
-  it("a heartbeat interval as long as the election timeout is rejected", () => {
+  it('a heartbeat interval as long as the election timeout is rejected', () => {
     assert.throws(
       () => new Lone({ raft: { electionTicks: 5, heartbeatTicks: 5 } }),
       /must be less than electionTicks/,

@@ -135,7 +135,7 @@ describe('a read at a follower', () => {
   }
 })
 
-describe("a leader that receives a read index request", () => {
+describe('a leader that receives a read index request', () => {
   function leader(options?: LoneOptions): Lone {
     const lone = new Lone(options)
     lone.lead()
@@ -146,7 +146,7 @@ describe("a leader that receives a read index request", () => {
 
   const reply = readIndexReply({ from: 'n1', to: 'n2', context: 7, index: 1, leaderCommit: 1 })
 
-  it("needs no heartbeats if it forms a majority with the sender", () => {
+  it('needs no heartbeats if it forms a majority with the sender', () => {
     assert.deepEqual(leader().receive(readIndex({ context: 7 })), [reply])
   })
 
@@ -157,7 +157,7 @@ describe("a leader that receives a read index request", () => {
     assert.deepEqual(repliesIn(lone.receive(heartbeatReply({ readContext: 1 }))), [{ ...reply, to: 'n4' }])
   })
 
-  it("needs a round that started after the request in a cluster of five", () => {
+  it('needs a round that started after the request in a cluster of five', () => {
     const lone = leader({ voters: FIVE })
     const confirm = (from: string, readContext: number) =>
       repliesIn(lone.receive(heartbeatReply({ from, readContext })))
@@ -179,7 +179,7 @@ describe("a leader that receives a read index request", () => {
     assert.deepEqual(repliesIn(sent), [{ ...reply, term, index: 2, leaderCommit: 2 }])
   })
 
-  it("covers the fast writes that it has promised, without reporting them as committed", () => {
+  it('covers the fast writes that it has promised, without reporting them as committed', () => {
     let promised = 0
     const firstEntry = () => ({ kind: EntryKind.NoOp, data: new Uint8Array(0) })
     const lone = leader({
@@ -190,12 +190,12 @@ describe("a leader that receives a read index request", () => {
     assert.deepEqual(repliesIn(lone.receive(readIndex({ context: 7 }))), [{ ...reply, index: 2 }])
   })
 
-  it("does not reply to a request from an older term", () => {
+  it('does not reply to a request from an older term', () => {
     assert.deepEqual(leader().receive(readIndex({ term: 0 })), [])
   })
 })
 
-describe("a commit index that arrives without entries", () => {
+describe('a commit index that arrives without entries', () => {
   for (const [how, tell] of Object.entries({
     'with a forwarded write': (lone: Lone, term: number, index: number): void =>
       void lone.server.step({ type: 'committed', term, index }),
@@ -216,7 +216,7 @@ describe("a commit index that arrives without entries", () => {
     })
   }
 
-  it("is ignored if it is from a later term, whose leader may have different entries", () => {
+  it('is ignored if it is from a later term, whose leader may have different entries', () => {
     const lone = follower()
     lone.receive(append({ entries: ENTRIES }))
     lone.server.step({ type: 'committed', term: 2, index: 3 })

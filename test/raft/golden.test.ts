@@ -21,7 +21,7 @@ describe('golden scripts', () => {
     })
   }
 
-  it("an unknown command is rejected with a list of the valid ones", () => {
+  it('an unknown command is rejected with a list of the valid ones', () => {
     assert.throws(() => new Script().execute('dance n1'), /no command dance[^]*propose ID COMMAND/)
     assert.throws(() => new Script().execute('tick n1'), /no cluster yet/)
   })

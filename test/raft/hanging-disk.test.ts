@@ -63,7 +63,7 @@ function load(cluster: SlowCluster, leader: ModelServer, ticks: number): void {
 }
 
 describe('a leader whose disk hangs', () => {
-  it("steps down after two election timeouts, is replaced, and returns as a follower", () => {
+  it('steps down after two election timeouts, is replaced, and returns as a follower', () => {
     const cluster = new Cluster()
     const old = cluster.elect('n1')
     old.auto.persist = false
@@ -89,7 +89,7 @@ describe('a leader whose disk hangs', () => {
     )
   })
 
-  it("stays leader while there is nothing to write, or if the others cannot proceed without it", () => {
+  it('stays leader while there is nothing to write, or if the others cannot proceed without it', () => {
     const cluster = new Cluster()
     const leader = cluster.elect('n1')
     leader.auto.persist = false
@@ -106,7 +106,7 @@ describe('a leader whose disk hangs', () => {
     )
   })
 
-  it("stays leader in a single-node cluster, where there is no alternative", () => {
+  it('stays leader in a single-node cluster, where there is no alternative', () => {
     const cluster = new Cluster({ size: 1 })
     const leader = cluster.elect('n1')
     leader.auto.persist = false
@@ -119,7 +119,7 @@ describe('a leader whose disk hangs', () => {
 })
 
 describe('a leader whose disk is slow', () => {
-  it("steps down if the others are fast, after one write or several, and is not reelected", () => {
+  it('steps down if the others are fast, after one write or several, and is not reelected', () => {
     for (const ticks of [12, 25]) {
       for (let seed = 1; seed <= 5; seed++) {
         const cluster = new SlowCluster({ raft: { seed } })
@@ -135,7 +135,7 @@ describe('a leader whose disk is slow', () => {
     }
   })
 
-  it("stays leader if it is only slightly or occasionally slower than the others", () => {
+  it('stays leader if it is only slightly or occasionally slower than the others', () => {
     for (const [own, others] of [
       [4, 0],
       [25, 20],

@@ -24,8 +24,8 @@ class Recorder implements HeldWrites {
   }
 }
 
-describe("writes held outside the log", () => {
-  it("are sent with a vote, and only with a vote", () => {
+describe('writes held outside the log', () => {
+  it('are sent with a vote, and only with a vote', () => {
     const heldWrites = new Recorder()
     const lone = new Lone({ raft: { heldWrites }, log: [1, 1] })
     const [granted] = lone.receive(vote({ term: 2, lastLogTerm: 1, lastLogIndex: 2 }))

@@ -7,7 +7,7 @@ import { Lone } from './support/lone.ts'
 import { append, appendReply, appends, heartbeat } from './support/messages.ts'
 
 describe('rules for leaders (Figure 3.1)', () => {
-  it("upon election: AppendEntries to each server immediately, with a no-op of its term (§6.4)", () => {
+  it('upon election: AppendEntries to each server immediately, with a no-op of its term (§6.4)', () => {
     const lone = new Lone({ log: [1, 1] })
     const sent = appends(lone.lead())
     assert.deepEqual(
@@ -24,7 +24,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     assert.equal(lone.view.leader, 'n1')
   })
 
-  it("nextIndex starts at last log index + 1, matchIndex at 0", () => {
+  it('nextIndex starts at last log index + 1, matchIndex at 0', () => {
     const lone = new Lone({ log: [1, 1, 1] })
     lone.lead()
     assert.deepEqual(
@@ -36,7 +36,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     )
   })
 
-  it("sends heartbeats every heartbeat interval, idle or not (etcd: LeaderBcastBeat)", () => {
+  it('sends heartbeats every heartbeat interval, idle or not (etcd: LeaderBcastBeat)', () => {
     const lone = new Lone({ raft: { heartbeatTicks: 3 } })
     lone.lead()
     const types = [1, 2, 3, 4, 5, 6].map(() => lone.tick().map(({ type, to }) => `${type} ${to}`))
@@ -44,7 +44,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     assert.deepEqual(types, [[], [], beat, [], [], beat])
   })
 
-  it("a command is appended to the local log and replicated (etcd: LeaderStartReplication)", () => {
+  it('a command is appended to the local log and replicated (etcd: LeaderStartReplication)', () => {
     const lone = new Lone()
     lone.lead()
     lone.receive(appendReply({ matchIndex: 1 }), appendReply({ from: 'n3', matchIndex: 1 }))
@@ -89,7 +89,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     }
   })
 
-  it("committing an entry commits all earlier ones (§3.6.2; etcd: LeaderCommitPrecedingEntries)", () => {
+  it('committing an entry commits all earlier ones (§3.6.2; etcd: LeaderCommitPrecedingEntries)', () => {
     for (const log of [[], [2], [1, 2], [1]]) {
       const lone = new Lone({ log, term: 2 })
       lone.lead()
@@ -128,7 +128,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     )
   })
 
-  it("announces no commit that a follower is not known to have, since its log may differ there", () => {
+  it('announces no commit that a follower is not known to have, since its log may differ there', () => {
     const lone = new Lone({ raft: { heartbeatTicks: 1 } })
     lone.lead()
     lone.server.propose(command('set a 1'))
@@ -145,7 +145,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     )
   })
 
-  it("announces a commit to a follower once when the driver has nothing to append", () => {
+  it('announces a commit to a follower once when the driver has nothing to append', () => {
     const lone = new Lone()
     lone.lead()
     const told = (): [string, LogIndex][] => {
@@ -185,7 +185,7 @@ describe('rules for leaders (Figure 3.1)', () => {
     )
   })
 
-  it("an append or heartbeat from another leader in its term stops the node", () => {
+  it('an append or heartbeat from another leader in its term stops the node', () => {
     for (const message of [append(), heartbeat()]) {
       const lone = new Lone()
       lone.lead()
@@ -210,7 +210,7 @@ describe('parallel write (§10.2.1)', () => {
     return lone
   }
 
-  it("AppendEntries are sent before the leader’s own write is on disk", () => {
+  it('AppendEntries are sent before the leader’s own write is on disk', () => {
     const lone = slowLeader()
     lone.server.propose(command('set a 1'))
     assert.equal(appends(lone.sent()).length, 2)
@@ -235,7 +235,7 @@ describe('parallel write (§10.2.1)', () => {
     assert.deepEqual([lone.view.commitIndex, lone.view.lastApplied], [2, 2])
   })
 
-  it("each write makes only its own entries durable", () => {
+  it('each write makes only its own entries durable', () => {
     const lone = slowLeader()
     lone.server.propose(command('set a 1'))
     lone.server.propose(command('set b 1'))
@@ -246,7 +246,7 @@ describe('parallel write (§10.2.1)', () => {
     assert.equal(lone.view.commitIndex, 3)
   })
 
-  it("one completion covers all earlier writes", () => {
+  it('one completion covers all earlier writes', () => {
     const lone = slowLeader()
     for (const key of ['a', 'b', 'c']) lone.server.propose(command(`set ${key} 1`))
     const writeId = lone.server.pendingWrites.at(-1)!.id

@@ -10,7 +10,7 @@ function follower(): Lone {
   return lone
 }
 
-describe("a commit index learned without entries", () => {
+describe('a commit index learned without entries', () => {
   it('counts only as far as the log is known to match, in the response to a forwarded write', () => {
     const lone = follower()
     lone.server.step({ type: 'committed', term: 2, index: 3 })

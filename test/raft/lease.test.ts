@@ -38,7 +38,7 @@ function leader(options: LoneOptions = {}): Lone {
 }
 
 describe('a leader that reads under its lease (§6.4.1)', () => {
-  it("serves reads immediately while, by its clock, a majority has promised not to vote", () => {
+  it('serves reads immediately while, by its clock, a majority has promised not to vote', () => {
     const lone = leader()
     assert.equal(read(lone, 1001).served, false)
     lone.receive(heartbeatReply({ leaseUntil: 1090 }))
@@ -46,7 +46,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
     assert.equal(read(lone, 1090).served, false, 'no tick has passed, but the clock says that it is over')
   })
 
-  it("requests the promise only while clients use the lease", () => {
+  it('requests the promise only while clients use the lease', () => {
     const lone = leader()
     const asked = (now: number): unknown => {
       lone.server.step({ type: 'tick', now })
@@ -57,7 +57,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
     assert.equal(asked(1010), undefined)
   })
 
-  it("counts neither learners, nor itself if it is not a voter", () => {
+  it('counts neither learners, nor itself if it is not a voter', () => {
     const withLearner = leader({
       raft: { initialConfiguration: configurationOf(['n1', 'n2', 'n3'], ['n4']) },
     })
@@ -72,7 +72,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
     assert.equal(read(leaving, 1001).served, true)
   })
 
-  it("waits until everything committed when the read arrived is applied", () => {
+  it('waits until everything committed when the read arrived is applied', () => {
     const lone = leader()
     lone.receive(heartbeatReply({ leaseUntil: 1090 }))
     lone.server.auto.apply = false
@@ -95,7 +95,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
     assert.equal(read(lone, 1003).served, true)
   })
 
-  it("has no lease for the rest of its term after telling another node to campaign, even if that fails", () => {
+  it('has no lease for the rest of its term after telling another node to campaign, even if that fails', () => {
     const lone = leader()
     lone.receive(heartbeatReply({ leaseUntil: 1090 }))
     assert.equal(read(lone, 1001).served, true)
@@ -113,7 +113,7 @@ describe('a leader that reads under its lease (§6.4.1)', () => {
     assert.equal(read(lone, 1201).served, false)
   })
 
-  it("has a permanent lease if it is alone", () => {
+  it('has a permanent lease if it is alone', () => {
     const lone = new Lone({ voters: ['n1'] })
     lone.tick(20)
     assert.equal(read(lone, 1000).served, true)
@@ -130,8 +130,8 @@ function abstaining(options: LoneOptions = {}): Lone {
   return lone
 }
 
-describe("a node that has promised a leader not to vote (§6.4.1)", () => {
-  it("makes the promise only once it is recorded on disk", () => {
+describe('a node that has promised a leader not to vote (§6.4.1)', () => {
+  it('makes the promise only once it is recorded on disk', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     const ask = (): unknown => replies(lone.receive(heartbeat({ leaseFrom: 1000 })))[0]!.leaseUntil
@@ -143,7 +143,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
     assert.deepEqual(lone.server.pendingWrites, [], 'one note is enough')
   })
 
-  it("neither votes nor campaigns for an election timeout, even if the link to the leader breaks", () => {
+  it('neither votes nor campaigns for an election timeout, even if the link to the leader breaks', () => {
     const lone = abstaining()
     lone.server.step({ type: 'linkLost', peer: 'n2' })
     const asks = [preVote({ from: 'n3', term: 2 }), vote({ from: 'n3', term: 2 })]
@@ -153,7 +153,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
     assert.deepEqual(lone.receive(asks[1]!), [voteReply({ from: 'n1', to: 'n3', term: 2 })])
   })
 
-  it("does not vote even if it learned of the candidate’s term another way", () => {
+  it('does not vote even if it learned of the candidate’s term another way', () => {
     const lone = abstaining()
     lone.receive(voteReply({ from: 'n3', term: 2, granted: false }))
     assert.equal(lone.view.term, 2)
@@ -168,7 +168,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
     assert.deepEqual(lone.receive(request), [voteReply({ from: 'n1', to: 'n3', term: 2 })])
   })
 
-  it("keeps its promise after a restart, even if its timeout is now shorter", () => {
+  it('keeps its promise after a restart, even if its timeout is now shorter', () => {
     for (const [leaseMs, ticks] of [
       [90, 10],
       [45, 20],
@@ -184,7 +184,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
     }
   })
 
-  it("extends the recorded promise before promising more, if its timeout has increased", () => {
+  it('extends the recorded promise before promising more, if its timeout has increased', () => {
     const lone = new Lone({ raft: { leaseMs: 180, electionTicks: 20 } })
     lone.server.crash()
     lone.server.disk.hardState = { currentTerm: 1, votedFor: undefined, abstainsMs: 90 }
@@ -194,7 +194,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
     assert.deepEqual([reply!.leaseUntil, lone.server.disk.hardState.abstainsMs], [1180, 180])
   })
 
-  it("removes the record at the next term change, once the promise has expired", () => {
+  it('removes the record at the next term change, once the promise has expired', () => {
     const early = abstaining()
     early.receive(heartbeat({ from: 'n3', term: 2 }))
     assert.equal(early.server.disk.hardState.abstainsMs, 90)
@@ -206,7 +206,7 @@ describe("a node that has promised a leader not to vote (§6.4.1)", () => {
 })
 
 describe('a cluster whose leader had a lease', () => {
-  it("elects the next leader after an election timeout, on the first attempt", () => {
+  it('elects the next leader after an election timeout, on the first attempt', () => {
     const cluster = new Cluster({ size: 3, raft: { electionTicks: 100, heartbeatTicks: 5, leaseMs: 90 } })
     cluster.elect('n1')
     const old = cluster.server('n1')

@@ -21,7 +21,7 @@ function lose(lone: Lone, peer: string): void {
 }
 
 describe('a follower whose link to the leader breaks', () => {
-  it("campaigns in turn: in ID order, skipping the leader, one heartbeat apart", () => {
+  it('campaigns in turn: in ID order, skipping the leader, one heartbeat apart', () => {
     const lone = following()
     lose(lone, 'n1')
     assert.equal(lone.view.role, 'follower')
@@ -33,7 +33,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.equal(next.ticksToCampaign(), 1, 'nobody comes before n1')
   })
 
-  it("helps replace the leader by granting pre-votes immediately", () => {
+  it('helps replace the leader by granting pre-votes immediately', () => {
     const lone = following()
     const question = preVote({ from: 'n2', to: 'n3', term: 2 })
     assert.deepEqual(lone.receive(question), [], 'it hears a live leader')
@@ -41,7 +41,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.deepEqual(lone.receive(question), [preVoteReply({ from: 'n3', to: 'n2', term: 2 })])
   })
 
-  it("returns to normal if the leader makes contact again", () => {
+  it('returns to normal if the leader makes contact again', () => {
     const lone = following()
     lose(lone, 'n1')
     lone.receive(heartbeat({ from: 'n1', to: 'n3' }))
@@ -49,7 +49,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.ok(lone.ticksToCampaign() >= 100)
   })
 
-  it("does not restart its wait on a repeated notification", () => {
+  it('does not restart its wait on a repeated notification', () => {
     const lone = following()
     lose(lone, 'n1')
     lone.tick(5)
@@ -57,7 +57,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.equal(lone.ticksToCampaign(), 1)
   })
 
-  it("never waits longer than its election timeout", () => {
+  it('never waits longer than its election timeout', () => {
     const lone = following()
     const other = following()
     const all = other.ticksToCampaign()
@@ -66,7 +66,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.ok(lone.ticksToCampaign() <= 2)
   })
 
-  it("ignores the loss of other links, and of any link if no leader is known", () => {
+  it('ignores the loss of other links, and of any link if no leader is known', () => {
     const lone = following()
     lose(lone, 'n2')
     assert.deepEqual(lone.receive(preVote({ from: 'n2', to: 'n3', term: 2 })), [])
@@ -77,7 +77,7 @@ describe('a follower whose link to the leader breaks', () => {
     assert.ok(leaderless.ticksToCampaign() >= 100)
   })
 
-  it("does not campaign if it is not a voter", () => {
+  it('does not campaign if it is not a voter', () => {
     const initialConfiguration = configurationOf(['n1', 'n2'], ['n3'])
     const lone = following({ raft: { ...raft, initialConfiguration } })
     lose(lone, 'n1')
@@ -100,7 +100,7 @@ describe('a cluster whose leader dies', () => {
     return assert.fail('there is no leader')
   }
 
-  it("elects a new one in one tick and one term", () => {
+  it('elects a new one in one tick and one term', () => {
     for (const size of [3, 5, 7]) {
       const cluster = new Cluster({ size, raft })
       cluster.elect('n2')
@@ -109,7 +109,7 @@ describe('a cluster whose leader dies', () => {
     }
   })
 
-  it("elects a new one a heartbeat later if the first in turn lacks entries", () => {
+  it('elects a new one a heartbeat later if the first in turn lacks entries', () => {
     const cluster = new Cluster({ raft })
     cluster.elect('n2')
     cluster.cut('n2', 'n1')
@@ -119,7 +119,7 @@ describe('a cluster whose leader dies', () => {
     assert.deepEqual([cluster.leaders[0]!.id, cluster.leaders[0]!.view.term], ['n3', 2])
   })
 
-  it("elects a new one a heartbeat later if the only eligible node notices first", () => {
+  it('elects a new one a heartbeat later if the only eligible node notices first', () => {
     const cluster = new Cluster({ raft })
     cluster.elect('n2')
     cluster.cut('n2', 'n3')
@@ -138,8 +138,8 @@ describe('a cluster whose leader dies', () => {
   })
 })
 
-describe("a cluster whose leader is alive", () => {
-  it("keeps its leader and term if one link breaks", () => {
+describe('a cluster whose leader is alive', () => {
+  it('keeps its leader and term if one link breaks', () => {
     const cluster = new Cluster({ size: 3, raft })
     cluster.elect('n1')
     cluster.pass(5)

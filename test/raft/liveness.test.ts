@@ -15,7 +15,7 @@ import {
 } from './support/messages.ts'
 
 describe('PreVote (§9.6)', () => {
-  it("requests the next term without entering it or voting", () => {
+  it('requests the next term without entering it or voting', () => {
     const lone = new Lone({ term: 3 })
     const sent = lone.timeout()
     assert.deepEqual(
@@ -67,14 +67,14 @@ describe('PreVote (§9.6)', () => {
     assert.deepEqual([lone.view.role, lone.view.term], ['follower', 3])
   })
 
-  it("no replies: retries after an election timeout", () => {
+  it('no replies: retries after an election timeout', () => {
     const lone = new Lone()
     lone.timeout()
     assert.equal(lone.timeout().length, 2)
     assert.equal(lone.view.term, 0)
   })
 
-  it("a grant from an earlier round, for another term, does not count", () => {
+  it('a grant from an earlier round, for another term, does not count', () => {
     const lone = new Lone({ term: 1 })
     lone.timeout()
     lone.receive(append({ term: 2 }))
@@ -85,7 +85,7 @@ describe('PreVote (§9.6)', () => {
     assert.equal(lone.view.role, 'candidate')
   })
 
-  it("a partitioned server rejoins without disrupting the leader", () => {
+  it('a partitioned server rejoins without disrupting the leader', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.isolate('n3')
@@ -100,7 +100,7 @@ describe('PreVote (§9.6)', () => {
     assert.equal(cluster.server('n3').view.leader, 'n1')
   })
 
-  it("a server with a lower term learns the higher one, so that it is not locked out forever", () => {
+  it('a server with a lower term learns the higher one, so that it is not locked out forever', () => {
     const found = { n1: { log: [1, 1], term: 1 }, n2: { log: [1], term: 5 } }
     const cluster = new Cluster({ found })
     cluster.crash('n3')
@@ -112,7 +112,7 @@ describe('PreVote (§9.6)', () => {
     assert.ok(cluster.server('n1').view.term > 5)
   })
 
-  it("a returning server with a higher term moves the leader to that term, and follows again", () => {
+  it('a returning server with a higher term moves the leader to that term, and follows again', () => {
     const cluster = new Cluster({ found: { n3: { term: 8 } } })
     cluster.isolate('n3')
     cluster.elect('n1')
@@ -155,13 +155,13 @@ describe('leader stickiness (§4.2.3)', () => {
     })
   }
 
-  it("a server that just started knows of no leader, and replies", () => {
+  it('a server that just started knows of no leader, and replies', () => {
     assert.equal(new Lone().receive(vote({ term: 2 })).length, 1)
   })
 })
 
 describe('CheckQuorum (§6.2)', () => {
-  it("a leader without contact with a majority for an election timeout steps down", () => {
+  it('a leader without contact with a majority for an election timeout steps down', () => {
     const lone = new Lone({ voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })
     lone.lead()
     for (let i = 0; i < 5; i++) {
@@ -174,7 +174,7 @@ describe('CheckQuorum (§6.2)', () => {
     assert.deepEqual([lone.view.role, lone.view.term, lone.view.leader], ['follower', 1, undefined])
   })
 
-  it("many replies from one follower count once", () => {
+  it('many replies from one follower count once', () => {
     const lone = new Lone({ voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })
     lone.lead()
     for (let i = 0; i < 20; i++) {
@@ -184,7 +184,7 @@ describe('CheckQuorum (§6.2)', () => {
     assert.equal(lone.view.role, 'follower')
   })
 
-  it("a new leader gets a full election timeout", () => {
+  it('a new leader gets a full election timeout', () => {
     const lone = new Lone()
     lone.lead()
     lone.tick(10)
@@ -193,7 +193,7 @@ describe('CheckQuorum (§6.2)', () => {
     assert.equal(lone.view.role, 'follower')
   })
 
-  it("an isolated leader is replaced, and steps down on its own", () => {
+  it('an isolated leader is replaced, and steps down on its own', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.isolate('n1')
@@ -203,7 +203,7 @@ describe('CheckQuorum (§6.2)', () => {
     assert.notEqual(cluster.server('n1').view.role, 'leader')
   })
 
-  it("a leader that can send but not receive steps down", () => {
+  it('a leader that can send but not receive steps down', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     for (let i = 0; i < 30; i++) {
@@ -250,10 +250,10 @@ describe('CheckQuorum (§6.2)', () => {
   })
 })
 
-describe("a long message in transit", () => {
+describe('a long message in transit', () => {
   const alive = (lone: Lone, peer: string): void => void lone.server.step({ type: 'alive', peer })
 
-  it("from the leader: its chunks postpone the election, as heartbeats would", () => {
+  it('from the leader: its chunks postpone the election, as heartbeats would', () => {
     const lone = new Lone()
     lone.receive(heartbeat())
     for (let i = 0; i < 10; i++) {
@@ -264,7 +264,7 @@ describe("a long message in transit", () => {
     assert.ok(lone.ticksToCampaign() >= 10, 'nothing comes any more')
   })
 
-  it("from any other server: it implies nothing about the leader", () => {
+  it('from any other server: it implies nothing about the leader', () => {
     const lone = new Lone()
     lone.receive(heartbeat())
     lone.tick(9)
@@ -277,7 +277,7 @@ describe("a long message in transit", () => {
     assert.equal(candidate.view.role, 'candidate')
   })
 
-  it("to a follower: the follower counts as active, but confirms neither a read nor an entry", () => {
+  it('to a follower: the follower counts as active, but confirms neither a read nor an entry', () => {
     const lone = new Lone({ voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })
     lone.lead()
     for (const from of ['n2', 'n3']) lone.receive(appendReply({ from, matchIndex: 1 }))

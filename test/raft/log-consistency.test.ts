@@ -33,7 +33,7 @@ describe('log consistency (§3.5)', () => {
     })
   }
 
-  it("backtracking skips whole terms, so round trips scale with terms, not entries", () => {
+  it('backtracking skips whole terms, so round trips scale with terms, not entries', () => {
     const run = (length: number, term: Term): Term[] => Array.from({ length }, () => term)
     const shared = run(50, 1)
     const roundTrips = (mine: readonly Term[], theirs: readonly Term[]): number => {

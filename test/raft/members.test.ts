@@ -71,7 +71,7 @@ describe('a member whose disk was replaced', () => {
     assert.equal(matchIndex(), 0)
   })
 
-  it("keeps its progress if only its address changes", () => {
+  it('keeps its progress if only its address changes', () => {
     const lone = leading()
     change(lone, { type: 'update', id: 'n3', contact: contact(3) })
     const moved = { ...contact(3), peerAddress: 'elsewhere:1' }
@@ -82,7 +82,7 @@ describe('a member whose disk was replaced', () => {
 })
 
 describe('the configuration outlives its entry', () => {
-  it("when the log is trimmed", () => {
+  it('when the log is trimmed', () => {
     const lone = leading()
     change(lone, { type: 'remove', id: 'n3' })
     lone.server.propose({ kind: EntryKind.NoOp, data: Buffer.alloc(0) })
@@ -104,13 +104,13 @@ describe('a snapshot', () => {
   const checkpoint = { applied: 2, values: new Map([['k2', 't1']]) }
   const snapshot = { from: 'n2', term: 1, position: second!, checkpoint, entries }
 
-  it("provides its configuration if the log is discarded", () => {
+  it('provides its configuration if the log is discarded', () => {
     const lone = new Lone({ term: 1 })
     lone.server.receiveSnapshot(snapshot)
     assert.deepEqual(activeConfiguration(lone), { index: 1, configuration: older })
   })
 
-  it("does not revive an old configuration if the log continues after it", () => {
+  it('does not revive an old configuration if the log continues after it', () => {
     const lone = new Lone({ term: 1 })
     lone.receive(append({ entries: [...entries, third] }))
     lone.server.receiveSnapshot(snapshot)
@@ -118,7 +118,7 @@ describe('a snapshot', () => {
     assert.deepEqual(activeConfiguration(lone), { index: 3, configuration: newer })
   })
 
-  it("does not revive one if the snapshot is not needed", () => {
+  it('does not revive one if the snapshot is not needed', () => {
     const lone = new Lone({ term: 1 })
     lone.receive(append({ entries: [...entries, third], leaderCommit: 3 }))
     lone.server.receiveSnapshot(snapshot)
@@ -128,7 +128,7 @@ describe('a snapshot', () => {
 })
 
 describe('the data of a configuration entry', () => {
-  it("contains the whole configuration", () => {
+  it('contains the whole configuration', () => {
     const configuration: Configuration = {
       voters: ['n1', 'n2'],
       outgoing: ['n2', 'n3'],

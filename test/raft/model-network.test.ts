@@ -21,8 +21,8 @@ function elected(): Cluster {
   return cluster
 }
 
-describe("the model network: three in-memory servers", () => {
-  it("a set on the leader is invisible until replicated, and visible everywhere once messages are delivered", () => {
+describe('the model network: three in-memory servers', () => {
+  it('a set on the leader is invisible until replicated, and visible everywhere once messages are delivered', () => {
     const cluster = elected()
     const leader = cluster.server('n1')
 
@@ -60,7 +60,7 @@ describe("the model network: three in-memory servers", () => {
     assert.deepEqual(serverStates(cluster), Array(3).fill([2, 2, '1']), 'the heartbeat brings the commit')
   })
 
-  it("the same holds for a delete", () => {
+  it('the same holds for a delete', () => {
     const cluster = elected()
     cluster.write('n1', 'set x 1')
     const leader = cluster.server('n1')
@@ -80,7 +80,7 @@ describe("the model network: three in-memory servers", () => {
     assert.deepEqual(serverStates(cluster), Array(3).fill([3, 3, undefined]))
   })
 
-  it("the last entry before going idle is committed and applied on the followers, without another write", () => {
+  it('the last entry before going idle is committed and applied on the followers, without another write', () => {
     const cluster = elected()
     cluster.server('n1').propose(command('set x last'))
     cluster.pass(2)
@@ -94,7 +94,7 @@ describe("the model network: three in-memory servers", () => {
     assert.deepEqual(serverStates(cluster), Array(3).fill([1, 1, undefined]))
   })
 
-  it("nothing becomes visible without a majority, and everything does once it is back", () => {
+  it('nothing becomes visible without a majority, and everything does once it is back', () => {
     const cluster = elected()
     cluster.isolate('n1')
     cluster.server('n1').propose(command('set x 1'))

@@ -20,7 +20,7 @@ function replicating(matchIndex: LogIndex, limits = LIMITS): Progress {
 }
 
 describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
-  it("starts probing after the leader’s last entry, one probe at a time", () => {
+  it('starts probing after the leader’s last entry, one probe at a time', () => {
     const progress = new Progress(11, LIMITS)
     assert.deepEqual([progress.state, progress.nextIndex, progress.matchIndex], ['probe', 11, 0])
     assert.equal(progress.paused, false)
@@ -31,7 +31,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.equal(progress.paused, false)
   })
 
-  it("replicates once the logs agree, and optimistically advances past what it sent", () => {
+  it('replicates once the logs agree, and optimistically advances past what it sent', () => {
     const progress = replicating(10)
     assert.equal(progress.state, 'replicate')
     progress.sent(entries(11, 13))
@@ -39,7 +39,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.deepEqual([progress.nextIndex, progress.matchIndex, progress.paused], [15, 10, false])
   })
 
-  it("pauses at its entry limit, and resumes when replies arrive", () => {
+  it('pauses at its entry limit, and resumes when replies arrive', () => {
     const progress = replicating(0, { ...LIMITS, maxInFlightEntries: 4 })
     progress.sent(entries(1, 2))
     assert.equal(progress.paused, false)
@@ -51,7 +51,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.equal(progress.paused, false)
   })
 
-  it("pauses at its byte limit, and one reply acknowledges all earlier appends", () => {
+  it('pauses at its byte limit, and one reply acknowledges all earlier appends', () => {
     const bytes = entries(1, 6).reduce((sum, { encoded }) => sum + encoded.length, 0)
     const progress = replicating(0, { ...LIMITS, maxInFlightBytes: bytes })
     progress.sent(entries(1, 2))
@@ -64,7 +64,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.deepEqual([progress.inFlightBytes, progress.paused], [0, false])
   })
 
-  it("never decreases matchIndex", () => {
+  it('never decreases matchIndex', () => {
     const progress = replicating(10)
     assert.equal(progress.matched(12, 1), true)
     assert.equal(progress.matched(11, 1), false, 'an old answer is no news')
@@ -73,7 +73,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.equal(progress.nextIndex, 13, 'what is known to match is never sent again')
   })
 
-  it("backtracks to where the logs may agree when an append is rejected", () => {
+  it('backtracks to where the logs may agree when an append is rejected', () => {
     const progress = new Progress(21, LIMITS)
     progress.sent([])
     assert.equal(progress.rejected(20, 7), true)
@@ -83,7 +83,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.equal(progress.nextIndex, 7, 'it always goes back by one at least')
   })
 
-  it("probes again after a rejection, and forgets in-flight appends", () => {
+  it('probes again after a rejection, and forgets in-flight appends', () => {
     const progress = replicating(10)
     progress.sent(entries(11, 15))
     progress.sent(entries(16, 20))
@@ -94,7 +94,7 @@ describe("progress: a leader's view of a follower (§3.5, §10.2.2)", () => {
     assert.equal(progress.paused, true)
   })
 
-  it("ignores a stale rejection of entries known to match, in either state", () => {
+  it('ignores a stale rejection of entries known to match, in either state', () => {
     const streaming = replicating(10)
     assert.equal(streaming.rejected(10, 4), false)
     assert.equal(streaming.state, 'replicate')

@@ -57,7 +57,7 @@ function vote({ voters, outgoing, values }: Case): string {
 
 const { skip, files } = recordedCases('raft-quorum')
 
-describe("quorum arithmetic, in third-party test cases", { skip }, () => {
+describe('quorum arithmetic, in third-party test cases', { skip }, () => {
   for (const [file, recorded] of files) {
     const cases = recorded.map(parse)
     it(`${file}: ${cases.length} cases`, () => {

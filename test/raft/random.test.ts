@@ -17,7 +17,7 @@ function addRun(seed: number, options: ChaosOptions, totals: ChaosCounts): void 
   }
 }
 
-describe("random runs: invariants hold after every step, and the cluster settles once faults stop", () => {
+describe('random runs: invariants hold after every step, and the cluster settles once faults stop', () => {
   for (const options of [
     { size: 3 },
     { size: 4 },

@@ -25,7 +25,7 @@ function read(lone: Lone, id: number): Heartbeat[] {
 }
 
 describe('linearizable reads (ReadIndex, §6.4)', () => {
-  it("1: no reads before the term’s first commit, since the leader does not yet know what is committed", () => {
+  it('1: no reads before the term’s first commit, since the leader does not yet know what is committed', () => {
     const lone = new Lone({ log: [1] })
     lone.lead()
     assert.deepEqual(read(lone, 1), [], 'it does not even ask')
@@ -37,7 +37,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1])
   })
 
-  it("3: a round of heartbeats is sent immediately, and a majority of replies serves the read", () => {
+  it('3: a round of heartbeats is sent immediately, and a majority of replies serves the read', () => {
     const lone = new Lone({ voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })
     lone.lead()
     for (const from of ['n2', 'n3']) lone.receive(appendReply({ from, matchIndex: 1 }))
@@ -53,7 +53,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [7])
   })
 
-  it("only acknowledgments of messages sent after the read arrived count", () => {
+  it('only acknowledgments of messages sent after the read arrived count', () => {
     const lone = leader()
     const [before] = beats(lone.tick())
     const [after] = read(lone, 1)
@@ -64,7 +64,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1])
   })
 
-  it("reads that arrive during a round share the next round", () => {
+  it('reads that arrive during a round share the next round', () => {
     const lone = leader()
     const [first] = read(lone, 1)
     assert.deepEqual([...read(lone, 2), ...read(lone, 3)], [], 'no heartbeats of their own')
@@ -77,7 +77,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1, 2, 3])
   })
 
-  it("a lost round is retried with the next heartbeat", () => {
+  it('a lost round is retried with the next heartbeat', () => {
     const lone = leader()
     const [lost] = read(lone, 1)
     const [again] = beats(lone.tick())
@@ -99,7 +99,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1])
   })
 
-  it("entries committed after the read arrived do not delay it", () => {
+  it('entries committed after the read arrived do not delay it', () => {
     const lone = leader()
     lone.server.auto.apply = false
     const [beat] = read(lone, 1)
@@ -110,7 +110,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1])
   })
 
-  it("reads from all rounds are refused once each when the leader steps down", () => {
+  it('reads from all rounds are refused once each when the leader steps down', () => {
     for (const depose of [
       (lone: Lone) => void lone.tick(20),
       (lone: Lone) => void lone.receive(heartbeat({ term: 5 })),
@@ -131,7 +131,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     }
   })
 
-  it("contexts are never reused, and replies from an earlier leadership do not count", () => {
+  it('contexts are never reused, and replies from an earlier leadership do not count', () => {
     const lone = leader()
     const [old] = read(lone, 1)
     lone.tick(20)
@@ -145,7 +145,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [])
   })
 
-  it("a learner’s reply confirms nothing (§4.2.1)", () => {
+  it('a learner’s reply confirms nothing (§4.2.1)', () => {
     const initialConfiguration = configurationOf(['n1', 'n2', 'n3'], ['n4'])
     const lone = new Lone({ raft: { initialConfiguration } })
     lone.lead()
@@ -156,7 +156,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [])
   })
 
-  it("a leader that does not yet know it is deposed serves nothing stale", () => {
+  it('a leader that does not yet know it is deposed serves nothing stale', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.write('n1', 'set a old')
@@ -173,7 +173,7 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual([old.served, old.refused], [[], [1]])
   })
 
-  it("a single-node cluster serves a read immediately", () => {
+  it('a single-node cluster serves a read immediately', () => {
     const cluster = new Cluster({ size: 1 })
     cluster.elect('n1')
     assert.deepEqual(cluster.server('n1').step({ type: 'readIndex', id: 4 }).reads, [4])

@@ -8,14 +8,14 @@ const README = readFileSync(join(DIR, 'README.md'), 'utf8')
 const listed = [...README.matchAll(/^\| \[([\w./-]+)\]\(([\w./-]+)\)/gm)].map((match) => match[2]!)
 
 describe("the core's README", () => {
-  it("lists every file in the directory once", () => {
+  it('lists every file in the directory once', () => {
     const files = readdirSync(DIR, { recursive: true, encoding: 'utf8' }).filter((file) =>
       file.endsWith('.ts'),
     )
     assert.deepEqual([...listed].sort(), files.sort())
   })
 
-  it("lists each file after its dependencies", () => {
+  it('lists each file after its dependencies', () => {
     for (const [place, file] of listed.entries()) {
       const source = readFileSync(join(DIR, file), 'utf8')
       for (const [, path] of source.matchAll(/^import (?!type).* from '(\.[\w./-]+)'$/gm)) {

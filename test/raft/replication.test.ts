@@ -28,7 +28,7 @@ function follower(lone: Lone): {
 }
 
 describe('replication (§10.2.2)', () => {
-  it("pipelines: new entries are sent before earlier ones are acknowledged", () => {
+  it('pipelines: new entries are sent before earlier ones are acknowledged', () => {
     const lone = leader()
     for (const each of commands(3)) lone.server.propose(each)
     const sent = appends(lone.sent()).filter(({ to }) => to === 'n2')
@@ -53,7 +53,7 @@ describe('replication (§10.2.2)', () => {
     )
   })
 
-  it("in-flight appends stay within the entry and byte limits", () => {
+  it('in-flight appends stay within the entry and byte limits', () => {
     const size = entriesOfTerms([1])[0]!.encoded.length
     for (const raft of [{ maxInFlightEntries: 3 }, { maxInFlightBytes: 2.5 * size }]) {
       const lone = leader({ raft: { ...raft, maxAppendBytes: 1 } })
@@ -68,7 +68,7 @@ describe('replication (§10.2.2)', () => {
     }
   })
 
-  it("a probe without a reply is resent after the next heartbeat’s reply, not before", () => {
+  it('a probe without a reply is resent after the next heartbeat’s reply, not before', () => {
     const lone = new Lone()
     lone.lead()
     lone.server.propose(...commands(2))
@@ -79,7 +79,7 @@ describe('replication (§10.2.2)', () => {
     assert.deepEqual(appends(lone.receive(heartbeatReply())), [], 'once for each heartbeat')
   })
 
-  it("a resent probe omits large entries, which may still be in flight", () => {
+  it('a resent probe omits large entries, which may still be in flight', () => {
     for (const isLost of [false, true]) {
       const lone = new Lone({ log: [1] })
       lone.lead()
@@ -98,7 +98,7 @@ describe('replication (§10.2.2)', () => {
     }
   })
 
-  it("a lost append is detected by the next heartbeat’s reply, and repaired", () => {
+  it('a lost append is detected by the next heartbeat’s reply, and repaired', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.server('n1').propose(...commands(2))
@@ -109,7 +109,7 @@ describe('replication (§10.2.2)', () => {
     assert.equal(cluster.server('n2').view.lastIndex, 3)
   })
 
-  it("so is a lost acknowledgment", () => {
+  it('so is a lost acknowledgment', () => {
     const cluster = new Cluster()
     cluster.elect('n1')
     cluster.server('n1').propose(...commands(2))
@@ -120,13 +120,13 @@ describe('replication (§10.2.2)', () => {
     assert.equal(cluster.server('n1').view.commitIndex, 3)
   })
 
-  it("an up-to-date follower is not probed", () => {
+  it('an up-to-date follower is not probed', () => {
     const lone = leader()
     lone.tick()
     assert.deepEqual(appends(lone.receive(heartbeatReply())), [])
   })
 
-  it("late, duplicate and reordered acknowledgments do not decrease matchIndex", () => {
+  it('late, duplicate and reordered acknowledgments do not decrease matchIndex', () => {
     const lone = leader()
     lone.server.propose(...commands(4))
     lone.receive(
@@ -140,14 +140,14 @@ describe('replication (§10.2.2)', () => {
     assert.equal(lone.view.commitIndex, 4)
   })
 
-  it("an unsolicited reply is ignored", () => {
+  it('an unsolicited reply is ignored', () => {
     const lone = leader()
     lone.receive(appendReply({ from: 'n9', matchIndex: 1 }))
     assert.equal(lone.view.followers.length, 2)
   })
 })
 
-describe("entries evicted from memory", () => {
+describe('entries evicted from memory', () => {
   const small = { maxTailBytes: 1, maxAppendBytes: 100 }
 
   it('are read from disk for a follower that needs them', () => {
@@ -168,7 +168,7 @@ describe("entries evicted from memory", () => {
     assert.deepEqual(cluster.server('n3').values, leader.values)
   })
 
-  it("a fetch result that arrives after a term change is ignored", () => {
+  it('a fetch result that arrives after a term change is ignored', () => {
     const lone = new Lone({ log: [1, 1, 1, 1], tail: 0 })
     lone.server.auto.fetch = false
     lone.lead()
@@ -192,7 +192,7 @@ describe("entries evicted from memory", () => {
     assert.deepEqual(lone.server.step(replaced).messages, [], 'nor where the entries were replaced since')
   })
 
-  it("a fetch result for a position that is no longer needed is not sent", () => {
+  it('a fetch result for a position that is no longer needed is not sent', () => {
     const lone = new Lone({ log: [1, 1, 1, 1], tail: 0 })
     lone.server.auto.fetch = false
     lone.lead()
@@ -211,7 +211,7 @@ describe("entries evicted from memory", () => {
     )
   })
 
-  it("are read from disk in batches to be applied", () => {
+  it('are read from disk in batches to be applied', () => {
     const lone = new Lone({ log: [1, 1, 1, 1, 1], tail: 1, raft: { maxApplyBytes: 60 } })
     const fetched: LogIndex[][] = []
     const { server } = lone
@@ -229,7 +229,7 @@ describe("entries evicted from memory", () => {
     assert.equal(lone.view.lastApplied, 6)
   })
 
-  it("a full window of lost messages is detected, even if the preceding entry was evicted", () => {
+  it('a full window of lost messages is detected, even if the preceding entry was evicted', () => {
     const cluster = new Cluster({ raft: { maxTailBytes: 1, maxInFlightEntries: 2, maxAppendBytes: 1 } })
     cluster.elect('n1')
     cluster.isolate('n3')

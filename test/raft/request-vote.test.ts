@@ -10,7 +10,9 @@ function expectedReply(term: number, granted: boolean, to = 'n2'): object {
 describe('RequestVote, receiver implementation (Figure 3.1)', () => {
   it('1: replies false if term < currentTerm, with its own term', () => {
     const lone = new Lone({ term: 3 })
-    assert.deepEqual(lone.receive(vote({ term: 2, lastLogIndex: 9, lastLogTerm: 2 })), [expectedReply(3, false)])
+    assert.deepEqual(lone.receive(vote({ term: 2, lastLogIndex: 9, lastLogTerm: 2 })), [
+      expectedReply(3, false),
+    ])
     assert.equal(lone.view.hardState.votedFor, undefined)
   })
 
@@ -20,13 +22,13 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.server.disk.hardState, { currentTerm: 1, votedFor: 'n2' })
   })
 
-  it("2: grants again if votedFor is candidateId, so a repeated request gets the same reply", () => {
+  it('2: grants again if votedFor is candidateId, so a repeated request gets the same reply', () => {
     const lone = new Lone()
     lone.receive(vote())
     assert.deepEqual(lone.receive(vote()), [expectedReply(1, true)])
   })
 
-  it("2: at most one vote per term, first come, first served (§3.4; etcd: FollowerVote)", () => {
+  it('2: at most one vote per term, first come, first served (§3.4; etcd: FollowerVote)', () => {
     for (const [votedFor, candidate, granted] of [
       [undefined, 'n2', true],
       [undefined, 'n3', true],
@@ -70,13 +72,13 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     }
   })
 
-  it("a refused request with a higher term still updates the term", () => {
+  it('a refused request with a higher term still updates the term', () => {
     const lone = new Lone({ log: [1, 1] })
     assert.deepEqual(lone.receive(vote({ term: 5 })), [expectedReply(5, false)])
     assert.deepEqual(lone.server.disk.hardState, { currentTerm: 5, votedFor: undefined })
   })
 
-  it("§3.8: the vote is on disk before the reply is sent; a refusal promises nothing", () => {
+  it('§3.8: the vote is on disk before the reply is sent; a refusal promises nothing', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(vote()), [])
@@ -85,7 +87,7 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     assert.deepEqual(lone.sent(), [expectedReply(1, true)])
   })
 
-  it("§3.8: a repeated request waits for the same disk write", () => {
+  it('§3.8: a repeated request waits for the same disk write', () => {
     const lone = new Lone()
     lone.server.auto.persist = false
     assert.deepEqual(lone.receive(vote(), vote()), [])
@@ -98,7 +100,10 @@ describe('RequestVote, receiver implementation (Figure 3.1)', () => {
     lone.receive(vote())
     lone.server.crash()
     lone.server.start()
-    assert.deepEqual(lone.receive(vote({ from: 'n3' }), vote()), [expectedReply(1, false, 'n3'), expectedReply(1, true)])
+    assert.deepEqual(lone.receive(vote({ from: 'n3' }), vote()), [
+      expectedReply(1, false, 'n3'),
+      expectedReply(1, true),
+    ])
   })
 
   it('granting a vote resets the election timer; refusing one does not (rules for followers)', () => {

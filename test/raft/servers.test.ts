@@ -41,7 +41,7 @@ const ROLES = {
 }
 
 describe('state (Figure 3.1)', () => {
-  it("a server starts as a follower with no leader (§3.4)", () => {
+  it('a server starts as a follower with no leader (§3.4)', () => {
     const { view } = new Lone()
     assert.deepEqual(
       [view.role, view.term, view.leader, view.hardState.votedFor],
@@ -98,7 +98,7 @@ describe('rules for all servers (Figure 3.1)', () => {
     }
   })
 
-  it("a leader’s message immediately identifies the leader to a new follower", () => {
+  it('a leader’s message immediately identifies the leader to a new follower', () => {
     for (const make of Object.values(ROLES)) {
       const lone = make()
       const [reply] = lone
@@ -109,7 +109,7 @@ describe('rules for all servers (Figure 3.1)', () => {
     }
   })
 
-  it("messages with a lower term change nothing in any role (§3.3; etcd: RejectStaleTermMessage)", () => {
+  it('messages with a lower term change nothing in any role (§3.3; etcd: RejectStaleTermMessage)', () => {
     const lower: Message[] = [
       append({ term: 1, entries: entriesOfTerms([1]) }),
       appendReply({ term: 1, matchIndex: 1 }),
@@ -131,7 +131,7 @@ describe('rules for all servers (Figure 3.1)', () => {
     }
   })
 
-  it("an append, heartbeat, vote or pre-vote with a lower term gets a reply with the current term", () => {
+  it('an append, heartbeat, vote or pre-vote with a lower term gets a reply with the current term', () => {
     const lone = new Lone({ term: 5 })
     const types = {
       append: 'appendReply',
@@ -145,22 +145,22 @@ describe('rules for all servers (Figure 3.1)', () => {
     }
   })
 
-  it("a reply with a lower term is ignored", () => {
+  it('a reply with a lower term is ignored', () => {
     const lone = new Lone({ term: 5 })
     assert.deepEqual(lone.receive(voteReply(), appendReply(), heartbeatReply(), preVoteReply()), [])
   })
 
-  it("§4.1: a message from a non-member counts, since the entry that adds it may be missing here", () => {
+  it('§4.1: a message from a non-member counts, since the entry that adds it may be missing here', () => {
     const lone = new Lone()
     const [reply] = lone.receive(vote({ from: 'n9', term: 9 }))
     assert.deepEqual(reply, voteReply({ from: 'n1', to: 'n9', term: 9 }))
   })
 
-  it("a message addressed to another server stops the node", () => {
+  it('a message addressed to another server stops the node', () => {
     assert.throws(() => new Lone().receive(vote({ to: 'n3' })), /arrived at n1/)
   })
 
-  it("§3.3: the new term is written before anything that depends on it", () => {
+  it('§3.3: the new term is written before anything that depends on it', () => {
     const lone = new Lone()
     const { write } = lone.server.step({ type: 'message', message: append({ term: 3 }) })
     assert.deepEqual(write?.hardState, { currentTerm: 3, votedFor: undefined })
@@ -210,7 +210,7 @@ describe('rules for all servers (Figure 3.1)', () => {
 })
 
 describe('rules for followers (Figure 3.1)', () => {
-  it("responds to requests, and campaigns after an election timeout without any (etcd: FollowerStartElection)", () => {
+  it('responds to requests, and campaigns after an election timeout without any (etcd: FollowerStartElection)', () => {
     const lone = ROLES.follower()
     const [first, second, ...rest] = lone.timeout()
     const asked = { lastLogIndex: 0, lastLogTerm: 0, term: 2, from: 'n1' }
@@ -221,7 +221,7 @@ describe('rules for followers (Figure 3.1)', () => {
     assert.deepEqual(rest, [])
   })
 
-  it("does not campaign while it receives appends or heartbeats from the leader", () => {
+  it('does not campaign while it receives appends or heartbeats from the leader', () => {
     const lone = ROLES.follower()
     for (let i = 0; i < 20; i++) {
       lone.tick(9)
@@ -230,7 +230,7 @@ describe('rules for followers (Figure 3.1)', () => {
     }
   })
 
-  it("campaigns despite messages from an old leader", () => {
+  it('campaigns despite messages from an old leader', () => {
     const lone = new Lone({ term: 2 })
     for (let i = 0; i < 20; i++) {
       lone.tick()

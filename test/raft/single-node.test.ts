@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { command } from './support/entries.ts'
 import { Lone } from './support/lone.ts'
 
-describe("a single-node cluster", () => {
-  it("elects itself after an election timeout, once its vote is on disk", () => {
+describe('a single-node cluster', () => {
+  it('elects itself after an election timeout, once its vote is on disk', () => {
     const lone = new Lone({ voters: ['n1'] })
     lone.tick(9)
     assert.equal(lone.view.role, 'follower')
@@ -14,7 +14,7 @@ describe("a single-node cluster", () => {
     assert.deepEqual(lone.sent(), [])
   })
 
-  it("commits and applies entries only once they are on disk", () => {
+  it('commits and applies entries only once they are on disk', () => {
     const lone = new Lone({ voters: ['n1'] })
     lone.tick(20)
     lone.server.auto.persist = false
@@ -24,13 +24,13 @@ describe("a single-node cluster", () => {
     assert.deepEqual([lone.view.commitIndex, lone.view.lastApplied, lone.server.values.get('a')], [2, 2, '1'])
   })
 
-  it("stays leader, since it is its own quorum", () => {
+  it('stays leader, since it is its own quorum', () => {
     const lone = new Lone({ voters: ['n1'] })
     lone.tick(200)
     assert.deepEqual([lone.view.role, lone.view.term], ['leader', 1])
   })
 
-  it("becomes leader again after a restart, in a later term, with all its data", () => {
+  it('becomes leader again after a restart, in a later term, with all its data', () => {
     const lone = new Lone({ voters: ['n1'] })
     lone.tick(20)
     lone.server.propose(command('set a 1'))

@@ -27,7 +27,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     return [state, matchIndex, nextIndex]
   }
 
-  it("sends it a snapshot, then the entries after it", () => {
+  it('sends it a snapshot, then the entries after it', () => {
     const cluster = behind()
     cluster.heal()
     cluster.server('n1').tick()
@@ -41,7 +41,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.equal(cluster.server('n3').values.get('x'), 'd')
   })
 
-  it("sends it only heartbeats in the meantime, and requests only one snapshot", () => {
+  it('sends it only heartbeats in the meantime, and requests only one snapshot', () => {
     const cluster = behind()
     cluster.heal()
     const leader = cluster.server('n1')
@@ -55,7 +55,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.equal(leader.pendingSnapshots.length, 1)
   })
 
-  it("a lost snapshot is requested again when the follower shows that it is alive", () => {
+  it('a lost snapshot is requested again when the follower shows that it is alive', () => {
     const cluster = behind()
     cluster.heal()
     const leader = cluster.server('n1')
@@ -69,7 +69,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.deepEqual([progressOf(cluster, 'n3')[0], leader.pendingSnapshots.length], ['snapshot', 1])
   })
 
-  it("a report about a snapshot from an earlier leadership changes nothing", () => {
+  it('a report about a snapshot from an earlier leadership changes nothing', () => {
     const cluster = behind()
     cluster.heal()
     const leader = cluster.server('n1')
@@ -81,7 +81,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.equal(progressOf(cluster, 'n3')[0], 'snapshot')
   })
 
-  it("a snapshot that has fallen behind the log’s start is followed by another", () => {
+  it('a snapshot that has fallen behind the log’s start is followed by another', () => {
     const cluster = behind()
     cluster.heal()
     const leader = cluster.server('n1')
@@ -101,7 +101,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.equal(cluster.server('n3').values.get('x'), 'd')
   })
 
-  it("a follower that catches up on its own needs none: its acknowledgment ends the wait", () => {
+  it('a follower that catches up on its own needs none: its acknowledgment ends the wait', () => {
     const lead = new Lone({ log: [1, 1, 1] })
     lead.lead()
     const { term } = lead.view
@@ -124,7 +124,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.equal(late.view.followers.find(({ id }) => id === 'n3')?.state, 'replicate')
   })
 
-  it("entries trimmed while being read are replaced by a snapshot", () => {
+  it('entries trimmed while being read are replaced by a snapshot', () => {
     const lead = new Lone({ log: [1, 1, 1], tail: 1 })
     lead.lead()
     const { term } = lead.view
@@ -140,7 +140,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.deepEqual(lead.server.pendingSnapshots, [{ to: 'n3', term }])
   })
 
-  it("a follower waiting for its snapshot confirms reads like any other (§6.4)", () => {
+  it('a follower waiting for its snapshot confirms reads like any other (§6.4)', () => {
     const cluster = behind()
     cluster.heal()
     cluster.isolate('n2')
@@ -152,7 +152,7 @@ describe('a leader with a follower behind its log’s start (§5)', () => {
     assert.deepEqual(leader.served, [9])
   })
 
-  it("after a leader change mid-transfer, the new leader determines what the follower lacks", () => {
+  it('after a leader change mid-transfer, the new leader determines what the follower lacks', () => {
     const cluster = behind()
     for (const id of ['n2']) {
       cluster.server(id).checkpoint()

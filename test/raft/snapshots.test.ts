@@ -24,7 +24,7 @@ function lone(terms: readonly Term[], committed: number, tail?: number): Lone {
 }
 
 describe('log compaction (§5.1)', () => {
-  it("the log starts after an applied entry, whose term and checksum it keeps", () => {
+  it('the log starts after an applied entry, whose term and checksum it keeps', () => {
     const { server, view } = lone([1, 1, 2, 2, 3], 4)
     server.checkpoint()
     server.compact(3)
@@ -51,7 +51,7 @@ describe('log compaction (§5.1)', () => {
     assert.throws(() => one.receive(append({ term: 3, after: lying })), /a different checksum/)
   })
 
-  it("entries before the boundary are committed, so an old append is acknowledged up to the commit index", () => {
+  it('entries before the boundary are committed, so an old append is acknowledged up to the commit index', () => {
     const one = lone([1, 1, 1, 1], 3)
     one.server.checkpoint()
     one.server.compact(3)
@@ -59,7 +59,7 @@ describe('log compaction (§5.1)', () => {
     assert.deepEqual(reply, appendReply({ from: 'n1', to: 'n2', matchIndex: 3 }))
   })
 
-  it("votes compare against the boundary if the log is otherwise empty (§3.6.1)", () => {
+  it('votes compare against the boundary if the log is otherwise empty (§3.6.1)', () => {
     const one = lone([1, 4], 2)
     one.server.checkpoint()
     one.server.compact(2)
@@ -71,7 +71,7 @@ describe('log compaction (§5.1)', () => {
     assert.deepEqual(granted, voteReply({ from: 'n1', to: 'n2', term: 6, granted: true }))
   })
 
-  it("the search for a conflict stops at the boundary", () => {
+  it('the search for a conflict stops at the boundary', () => {
     const one = lone([1, 1, 1, 2, 2, 2], 3)
     one.server.checkpoint()
     one.server.compact(3)
@@ -92,7 +92,7 @@ describe('log compaction (§5.1)', () => {
     assert.deepEqual([further?.type === 'appendReply' && further.conflictIndex], [3])
   })
 
-  it("trimming to an unapplied or mismatched entry stops the node", () => {
+  it('trimming to an unapplied or mismatched entry stops the node', () => {
     const one = lone([1, 1, 1], 2)
     const cut = (upTo: LogPosition) => one.server.step({ type: 'compact', upTo })
     assert.throws(() => cut(one.server.disk.positionAt(3)), /only entries up to 2 are applied/)
@@ -100,7 +100,7 @@ describe('log compaction (§5.1)', () => {
     assert.throws(() => cut({ ...one.server.disk.positionAt(2), term: 7 }), /is not of term 7/)
   })
 
-  it("a restart finds the log as it was trimmed", () => {
+  it('a restart finds the log as it was trimmed', () => {
     const one = lone([1, 1, 2, 2, 2], 5)
     one.server.checkpoint()
     one.server.compact(3)
@@ -113,7 +113,7 @@ describe('log compaction (§5.1)', () => {
 })
 
 describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
-  it("1: a snapshot from an old term is still used, since it holds only committed data; the term is not entered", () => {
+  it('1: a snapshot from an old term is still used, since it holds only committed data; the term is not entered', () => {
     const one = lone([1, 1, 5], 2)
     one.sent()
     one.server.receiveSnapshot(snapshotOf([1, 1, 3, 3], 3))
@@ -129,7 +129,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.equal(one.server.disk.hardState.currentTerm, 7)
   })
 
-  it("2-5: it takes effect once the log reset, which names its directory, is on disk", () => {
+  it('2-5: it takes effect once the log reset, which names its directory, is on disk', () => {
     const one = lone([1, 1], 2)
     one.server.auto.persist = false
     const { write, install } = one.server.receiveSnapshot(snapshotOf([1, 1, 3, 3]))
@@ -147,7 +147,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.deepEqual([one.view.lastApplied, one.view.firstIndex, one.view.lastIndex], [4, 5, 4])
   })
 
-  it("a crash before that write keeps the old state and log", () => {
+  it('a crash before that write keeps the old state and log', () => {
     const one = lone([1, 1, 2], 2)
     one.server.auto.persist = false
     one.server.receiveSnapshot(snapshotOf([1, 1, 3, 3]))
@@ -156,7 +156,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.deepEqual([one.view.firstIndex, one.view.lastIndex, one.view.term], [1, 3, 2])
   })
 
-  it("a crash right after it keeps the new ones", () => {
+  it('a crash right after it keeps the new ones', () => {
     const one = lone([1, 1, 2], 2)
     one.server.auto.persist = one.server.auto.apply = false
     one.server.receiveSnapshot(snapshotOf([1, 1, 3, 3]))
@@ -166,7 +166,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.equal(one.server.values.get('k4'), 't3')
   })
 
-  it("6: if the log has the snapshot’s last entry, the entries after it are kept", () => {
+  it('6: if the log has the snapshot’s last entry, the entries after it are kept', () => {
     for (const tail of [undefined, 1]) {
       const one = lone([1, 1, 2, 2, 2], 2, tail)
       const { write } = one.server.receiveSnapshot(snapshotOf([1, 1, 2]))
@@ -180,7 +180,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     }
   })
 
-  it("6: an acknowledged entry is kept, as is one still being written", () => {
+  it('6: an acknowledged entry is kept, as is one still being written', () => {
     const one = lone([1], 1)
     const [second, third] = entriesOfTerms([1, 1, 1]).slice(1)
     one.server.auto.persist = false
@@ -192,7 +192,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.deepEqual(one.terms, [1, 1, 1])
   })
 
-  it("7: otherwise the whole log is discarded, since it conflicts with the snapshot", () => {
+  it('7: otherwise the whole log is discarded, since it conflicts with the snapshot', () => {
     const one = lone([1, 1, 2, 2, 2], 2)
     const { write } = one.server.receiveSnapshot(snapshotOf([1, 1, 3]))
     assert.equal(write?.reset?.keepSuffix, false)
@@ -200,7 +200,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.deepEqual(one.terms, [1, 1, 3])
   })
 
-  it("7: earlier pending writes do not make the replacement entries durable", () => {
+  it('7: earlier pending writes do not make the replacement entries durable', () => {
     const one = lone([1], 1)
     const stale = entriesOfTerms([1, 1, 1, 1]).slice(1)
     one.server.auto.persist = false
@@ -212,7 +212,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.equal(one.view.persistedIndex, 3)
   })
 
-  it("8: the state machine is replaced, and continues after the snapshot", () => {
+  it('8: the state machine is replaced, and continues after the snapshot', () => {
     const one = lone([1, 1], 1)
     const snapshot = snapshotOf([1, 2, 2])
     one.server.receiveSnapshot(snapshot)
@@ -222,7 +222,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.equal(one.server.values.get('k4'), 't2')
   })
 
-  it("nothing is applied between the snapshot’s arrival and its installation", () => {
+  it('nothing is applied between the snapshot’s arrival and its installation', () => {
     const one = lone([1, 1, 1, 1], 2)
     one.server.auto.apply = false
     one.server.receiveSnapshot(snapshotOf([1, 1, 1]))
@@ -236,7 +236,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     )
   })
 
-  it("the state machine is replaced once, however much is written in the meantime", () => {
+  it('the state machine is replaced once, however much is written in the meantime', () => {
     const one = lone([1, 1], 1)
     one.server.auto.apply = false
     const snapshot = snapshotOf([1, 1, 1])
@@ -273,7 +273,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     }
   })
 
-  it("a second snapshot waits for the first to be installed", () => {
+  it('a second snapshot waits for the first to be installed', () => {
     const one = lone([1], 1)
     one.server.auto.apply = false
     one.server.receiveSnapshot(snapshotOf([1, 1]))
@@ -282,14 +282,14 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.notEqual(one.server.receiveSnapshot(snapshotOf([1, 1, 1])).write, undefined)
   })
 
-  it("the same index and term with a different checksum stops the node: a disk is faulty", () => {
+  it('the same index and term with a different checksum stops the node: a disk is faulty', () => {
     const one = lone([1, 1, 1], 1)
     const snapshot = snapshotOf([1, 1])
     const lying = { ...snapshot, position: { ...snapshot.position, checksum: 5 } }
     assert.throws(() => one.server.receiveSnapshot(lying), /its checksum differs/)
   })
 
-  it("it counts as leader contact, and resets the election timer", () => {
+  it('it counts as leader contact, and resets the election timer', () => {
     const one = lone([1], 1)
     one.tick(9)
     one.server.receiveSnapshot(snapshotOf([1, 1]))
@@ -298,7 +298,7 @@ describe('InstallSnapshot, receiver implementation (Figure 5.3)', () => {
     assert.equal(one.view.role, 'follower')
   })
 
-  it("a candidate in its term follows its sender; a leader already has everything", () => {
+  it('a candidate in its term follows its sender; a leader already has everything', () => {
     const candidate = new Lone({ log: [1] })
     candidate.campaign()
     candidate.server.receiveSnapshot(snapshotOf([1, 1], 2))

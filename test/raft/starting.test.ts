@@ -8,7 +8,7 @@ import { heartbeat } from './support/messages.ts'
 const raft = { electionTicks: 100, heartbeatTicks: 5, firstElectionTicks: 10 }
 
 describe('a node that has just started', () => {
-  it("requests pre-votes in its turn, without waiting for an election timeout", () => {
+  it('requests pre-votes in its turn, without waiting for an election timeout', () => {
     for (const [voters, ticks] of [
       [['n1', 'n2', 'n3'], 10],
       [['n2', 'n1', 'n3'], 15],
@@ -18,14 +18,14 @@ describe('a node that has just started', () => {
     }
   })
 
-  it("waits for full election timeouts once it has had contact with a leader", () => {
+  it('waits for full election timeouts once it has had contact with a leader', () => {
     const lone = new Lone({ raft })
     lone.tick(9)
     lone.receive(heartbeat({ from: 'n2' }))
     assert.ok(lone.ticksToCampaign() >= 100)
   })
 
-  it("does not campaign if it is not a voter", () => {
+  it('does not campaign if it is not a voter', () => {
     const initialConfiguration = configurationOf(['n2', 'n3'], ['n1'])
     const lone = new Lone({ raft: { ...raft, initialConfiguration } })
     lone.tick(500)
@@ -33,7 +33,7 @@ describe('a node that has just started', () => {
   })
 })
 
-describe("a starting cluster", () => {
+describe('a starting cluster', () => {
   it('has a leader after its first turn, in term 1', () => {
     for (const size of [1, 3, 5, 7]) {
       const cluster = new Cluster({ size, raft })
@@ -46,7 +46,7 @@ describe("a starting cluster", () => {
     }
   })
 
-  it("has a leader as soon as a majority is up, because early nodes retry", () => {
+  it('has a leader as soon as a majority is up, because early nodes retry', () => {
     const cluster = new Cluster({ size: 3, raft })
     for (const id of ['n2', 'n3']) cluster.crash(id)
     cluster.pass(60)
@@ -59,7 +59,7 @@ describe("a starting cluster", () => {
     )
   })
 
-  it("does not wait for an election timeout if the first vote splits because all nodes connect simultaneously", () => {
+  it('does not wait for an election timeout if the first vote splits because all nodes connect simultaneously', () => {
     const cluster = new Cluster({ size: 3, raft })
     for (const id of cluster.ids) cluster.isolate(id)
     cluster.pass(60)
@@ -71,7 +71,7 @@ describe("a starting cluster", () => {
     )
   })
 
-  it("has a leader a few turns later if the first nodes in turn lack entries", () => {
+  it('has a leader a few turns later if the first nodes in turn lack entries', () => {
     const cluster = new Cluster({ size: 3, raft })
     cluster.elect('n3')
     cluster.isolate('n1')
@@ -87,8 +87,8 @@ describe("a starting cluster", () => {
   })
 })
 
-describe("a running cluster", () => {
-  it("is not disrupted by a starting node, even one that cannot reach the leader", () => {
+describe('a running cluster', () => {
+  it('is not disrupted by a starting node, even one that cannot reach the leader', () => {
     const cluster = new Cluster({ size: 3, raft })
     cluster.pass(10)
     for (let round = 0; round < 5; round++) {

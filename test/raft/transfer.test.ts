@@ -24,8 +24,8 @@ function elected(size = 3): Cluster {
   return cluster
 }
 
-describe("a leader that transfers leadership (§3.10)", () => {
-  it("is replaced by the named node in the next term, before any time has passed", () => {
+describe('a leader that transfers leadership (§3.10)', () => {
+  it('is replaced by the named node in the next term, before any time has passed', () => {
     for (const size of [2, 3, 5]) {
       const cluster = elected(size)
       transfer(cluster.server('n1'), 'n2')
@@ -34,7 +34,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     }
   })
 
-  it("first responds to waiting clients, leaving nothing that it appended uncommitted", () => {
+  it('first responds to waiting clients, leaving nothing that it appended uncommitted', () => {
     const cluster = elected()
     const leader = cluster.server('n1')
     leader.auto.persist = false
@@ -50,7 +50,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     assert.equal(cluster.server('n2').view.role, 'leader')
   })
 
-  it("accepts no proposals until it gives up after an election timeout", () => {
+  it('accepts no proposals until it gives up after an election timeout', () => {
     const cluster = elected()
     const leader = cluster.server('n1')
     cluster.isolate('n3')
@@ -62,7 +62,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     assert.deepEqual([leader.view.role, leader.view.term], ['leader', 1])
   })
 
-  it("picks a responsive node, so a dead one among several does not block it", () => {
+  it('picks a responsive node, so a dead one among several does not block it', () => {
     const cluster = elected()
     cluster.crash('n2')
     transfer(cluster.server('n1'), 'n2', 'n3')
@@ -70,7 +70,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     assert.equal(cluster.server('n3').view.role, 'leader')
   })
 
-  it("can retry with another node after giving up", () => {
+  it('can retry with another node after giving up', () => {
     const cluster = elected()
     cluster.crash('n2')
     transfer(cluster.server('n1'), 'n2')
@@ -84,7 +84,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     assert.equal(cluster.server('n3').view.role, 'leader')
   })
 
-  it("gives up immediately if the link to its successor breaks, before or after notifying it", () => {
+  it('gives up immediately if the link to its successor breaks, before or after notifying it', () => {
     for (const told of [false, true]) {
       const cluster = elected()
       const leader = cluster.server('n1')
@@ -99,7 +99,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     }
   })
 
-  it("ignores itself and nodes that cannot become leader", () => {
+  it('ignores itself and nodes that cannot become leader', () => {
     const initialConfiguration = configurationOf(['n1', 'n2'], ['n3'])
     const lone = new Lone({ voters: ['n1', 'n2'], raft: { initialConfiguration } })
     lone.lead()
@@ -108,7 +108,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
     assert.notEqual(lone.server.propose(command('set x 1')), undefined)
   })
 
-  it("is the only node that can: a follower ignores the request", () => {
+  it('is the only node that can: a follower ignores the request', () => {
     const cluster = elected()
     transfer(cluster.server('n2'), 'n3')
     assert.deepEqual(cluster.pool, [])
@@ -116,7 +116,7 @@ describe("a leader that transfers leadership (§3.10)", () => {
 })
 
 describe('a node that is told to campaign (§3.10)', () => {
-  it("requests votes immediately, flagged as a transfer", () => {
+  it('requests votes immediately, flagged as a transfer', () => {
     const lone = new Lone({ term: 1 })
     lone.receive(heartbeat())
     const request = { from: 'n1', term: 2, transfer: true } as const
@@ -133,7 +133,7 @@ describe('a node that is told to campaign (§3.10)', () => {
     assert.deepEqual([lone.view.role, lone.view.term], ['candidate', 2])
   })
 
-  it("falls back to pre-votes if the election fails", () => {
+  it('falls back to pre-votes if the election fails', () => {
     const lone = new Lone({ term: 1 })
     lone.receive(timeoutNow())
     lone.sent()
@@ -141,14 +141,14 @@ describe('a node that is told to campaign (§3.10)', () => {
     assert.equal('transfer' in request!, false)
   })
 
-  it("does not campaign if it is not a voter", () => {
+  it('does not campaign if it is not a voter', () => {
     const initialConfiguration = configurationOf(['n2', 'n3'], ['n1'])
     const lone = new Lone({ term: 1, raft: { initialConfiguration } })
     lone.receive(timeoutNow())
     assert.equal(lone.view.role, 'follower')
   })
 
-  it("gets votes from nodes in contact with the leader, unlike any other candidate (§4.2.3)", () => {
+  it('gets votes from nodes in contact with the leader, unlike any other candidate (§4.2.3)', () => {
     const lone = new Lone({ term: 1 })
     lone.receive(heartbeat({ from: 'n3' }))
     assert.deepEqual(lone.receive(vote({ term: 2 })), [])

@@ -9,8 +9,8 @@ import { recorded, unpackDirectory } from './recording.ts'
 import { putOnce, withNode } from './small-cluster.ts'
 
 // If this fails, this version cannot use the data of an earlier version with the same format.
-describe("the recorded data directory for this format", () => {
-  it("is intact, and a node started on it has all the data and keeps working", async () => {
+describe('the recorded data directory for this format', () => {
+  it('is intact, and a node started on it has all the data and keeps working', async () => {
     const parent = temporaryFolder()
     const directory = join(parent, 'n1')
     unpackDirectory(FORMAT_VERSION, directory)

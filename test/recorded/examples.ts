@@ -45,7 +45,10 @@ import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 const { Backup, StateDigests } = clusterMethods()
 
 /** The response codec of a method served by grpc-js. */
-function responseCodecOf<Answer>({ responseSerialize, responseDeserialize }: MethodDefinition<object, Answer>) {
+function responseCodecOf<Answer>({
+  responseSerialize,
+  responseDeserialize,
+}: MethodDefinition<object, Answer>) {
   return { encode: responseSerialize, decode: (bytes: Uint8Array) => responseDeserialize(bytes as Buffer) }
 }
 

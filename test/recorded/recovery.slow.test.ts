@@ -81,7 +81,7 @@ describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
     assert.deepEqual(await restored(build, [ARCHIVE]), expected.promoted)
   })
 
-  it("continues an archive in its directory, including changes that were not yet archived", async () => {
+  it('continues an archive in its directory, including changes that were not yet archived', async () => {
     await using build = install('archive')
     const folders = () => new Set(Array.from(build.objects.keys(), (key) => dirname(key)))
     const before = folders()
@@ -103,7 +103,7 @@ describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
     assert.deepEqual(await restored(build, [ARCHIVE], ROOT), latest)
   })
 
-  it("lets a standby resume following, and promotes it", async () => {
+  it('lets a standby resume following, and promotes it', async () => {
     await using build = install()
     const source = await build.start(directoryOf('source'), 'source')
     await build.offerAsSource(source)

@@ -92,7 +92,7 @@ for (const format of [2, 3]) {
       })
     }
 
-    it("accepts a new node, which assigns the same revisions", async () => {
+    it('accepts a new node, which assigns the same revisions', async () => {
       const dir = temporaryFolder()
       unpackDirectory(format, dir, 'young')
       await using cluster = await LiveCluster.start(dir, 3, 'recorded')

@@ -38,10 +38,10 @@ async function decoded(bytes: Buffer, span = SPAN): Promise<RevisionRecord[]> {
   return structuredClone(records)
 }
 
-describe("a recorded archive segment", () => {
+describe('a recorded archive segment', () => {
   const recorded = readFileSync(new URL(`archive-1/${NAME}`, import.meta.url))
 
-  it("decodes to what was written", async () => {
+  it('decodes to what was written', async () => {
     const object = { name: NAME, bytes: recorded.length }
     assert.deepEqual(catalogOf([object]).segments, [{ ...object, ...SPAN, timeMs: 1_798_000_000_000 }])
     // Versions of zlib compress differently, so the bytes themselves are not compared.
@@ -49,7 +49,7 @@ describe("a recorded archive segment", () => {
       assert.deepEqual(await decoded(bytes), structuredClone(RECORDS))
   })
 
-  it("is rejected if truncated, modified, renamed, or in a newer format", async () => {
+  it('is rejected if truncated, modified, renamed, or in a newer format', async () => {
     for (let at = 0; at < recorded.length; at++) {
       await assert.rejects(decoded(recorded.subarray(0, at)), DamagedDataError)
       await assert.rejects(decoded(Buffer.from(recorded).fill(recorded[at]! ^ 2, at, at + 1)), StopError)

@@ -29,18 +29,20 @@ class Fixture {
   /** The cluster records an address. */
   record(id: string, peerAddress: string): void {
     const contact = { incarnation: 0, peerAddress, clientAddress: `${id}:7001` }
-    const next = nextConfiguration(this.members.configuration, [{ type: 'update', id, contact }]) as Configuration
+    const next = nextConfiguration(this.members.configuration, [
+      { type: 'update', id, contact },
+    ]) as Configuration
     this.members.changed([{ index: this.members.index + 1, configuration: next }])
   }
 }
 
 describe('the address that a node announces', () => {
-  it("is unset if the node has never moved: peers may reach it by a route that only they know", () => {
+  it('is unset if the node has never moved: peers may reach it by a route that only they know', () => {
     assert.equal(new Fixture('n1:8001').addresses.announced, '')
     assert.equal(new Fixture('n1:8001', 'n1:8001').addresses.announced, '')
   })
 
-  it("is the new address after a move, across restarts and after it is recorded", () => {
+  it('is the new address after a move, across restarts and after it is recorded', () => {
     const moved = new Fixture('new:8001', 'n1:8001')
     assert.equal(moved.addresses.announced, 'new:8001')
     assert.equal(moved.memory.address, 'n1:8001')
@@ -48,15 +50,15 @@ describe('the address that a node announces', () => {
     assert.deepEqual([moved.addresses.announced, moved.memory.address], ['new:8001', 'new:8001'])
   })
 
-  it("is unset if an operator has recorded another route to the node", () => {
+  it('is unset if an operator has recorded another route to the node', () => {
     const fixture = new Fixture('n1:8001', 'n1:8001')
     fixture.record('n1', 'gateway:8001')
     assert.deepEqual([fixture.addresses.announced, fixture.addresses.updates()], ['', []])
   })
 })
 
-describe("the recorded addresses", () => {
-  it("need updating while a connected member announces a different address", () => {
+describe('the recorded addresses', () => {
+  it('need updating while a connected member announces a different address', () => {
     const fixture = new Fixture('n1:8001')
     const { addresses } = fixture
     const n2 = { ...CALLER, id: 'n2', incarnation: 22, clientAddress: 'n2:7001' }
@@ -78,7 +80,7 @@ describe("the recorded addresses", () => {
     assert.deepEqual(addresses.updates(), [])
   })
 
-  it("need updating for this node too", () => {
+  it('need updating for this node too', () => {
     const [update] = new Fixture('new:8001', 'n1:8001').addresses.updates()
     assert.deepEqual([update?.id, update?.incarnation, update?.peerAddress], ['n1', 11, 'new:8001'])
   })

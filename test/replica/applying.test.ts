@@ -27,8 +27,8 @@ function slow({ machine, clock }: DriverFixture, milliseconds: number, first = (
   }
 }
 
-describe("applying entries", () => {
-  it("runs in time slices of at least one entry, in log order", () => {
+describe('applying entries', () => {
+  it('runs in time slices of at least one entry, in log order', () => {
     const clock = new ManualClock()
     const applied: number[] = []
     let milliseconds = 8
@@ -40,7 +40,10 @@ describe("applying entries", () => {
     assert.equal(applying.runTurn(), undefined)
     applying.enqueue(entries(6))
     assert.deepEqual([applying.runTurn()?.index, applying.waiting], [3, true])
-    assert.throws(() => applying.enqueue(entries(1)), /previous entries must be applied before new ones are queued/)
+    assert.throws(
+      () => applying.enqueue(entries(1)),
+      /previous entries must be applied before new ones are queued/,
+    )
     milliseconds = 1000
     assert.equal(applying.runTurn()?.index, 4)
     milliseconds = 0
@@ -51,7 +54,7 @@ describe("applying entries", () => {
     assert.deepEqual([applying.runTurn(), applying.waiting], [undefined, false])
   })
 
-  it("yields to the driver between slow entries, and responds to each once it is applied", async () => {
+  it('yields to the driver between slow entries, and responds to each once it is applied', async () => {
     const driven = await DriverFixture.leading()
     const writes = Array.from({ length: 5 }, (_, i) => new RecordedWrite(`k${i}`))
     const answered = (): number => writes.filter(({ responses }) => responses.length > 0).length
@@ -68,7 +71,7 @@ describe("applying entries", () => {
     assert.deepEqual(driven.failures, [])
   })
 
-  it("stops when a snapshot replaces the remaining entries", async () => {
+  it('stops when a snapshot replaces the remaining entries', async () => {
     const driven = await DriverFixture.create(['n1', 'n2', 'n3'])
     const log = entries(12)
     const snapshot = {

@@ -86,7 +86,7 @@ async function auditedReplica() {
 }
 
 describe('the audit log', () => {
-  it("records every kind of change, but never a value or a password", async () => {
+  it('records every kind of change, but never a value or a password', async () => {
     const { replica, ask: applyAs, text, lines } = await auditedReplica()
     for (const operation of Object.values(OPERATIONS).flat()) {
       const before = text.length
@@ -124,7 +124,7 @@ describe('the audit log', () => {
     )
   })
 
-  it("records what changed and who requested it", async () => {
+  it('records what changed and who requested it', async () => {
     const { ask: applyAs, lines } = await auditedReplica()
     applyAs(OPERATIONS.putMany[0]!, 'ann')
     applyAs(OPERATIONS.transaction[0]!)
@@ -150,7 +150,7 @@ describe('the audit log', () => {
     })
   })
 
-  it("omits changes that did not happen", async () => {
+  it('omits changes that did not happen', async () => {
     const { replica, ask: applyAs, lines } = await auditedReplica()
     const session = replica.open()
     for (let tries = 0; tries < 3; tries++) applyAs(put('a', '1'), undefined, session, 1)
@@ -163,7 +163,7 @@ describe('the audit log', () => {
     assert.deepEqual(lines(), [])
   })
 
-  it("records refusals with their codes", async () => {
+  it('records refusals with their codes', async () => {
     const { replica, ask: applyAs, lines } = await auditedReplica()
     for (const operation of OPERATIONS.rights) applyAs(operation)
     lines()
@@ -179,7 +179,7 @@ describe('the audit log', () => {
     ])
   })
 
-  it("records expired leases with their keys, and membership changes", async () => {
+  it('records expired leases with their keys, and membership changes', async () => {
     const { replica, ask: applyAs, lines } = await auditedReplica()
     applyAs({ type: 'grantLease', lease: 7n, ttlMs: 1000 })
     applyAs({ type: 'put', key: bytes('leased'), value, lease: 7n })
@@ -209,7 +209,7 @@ describe('the audit log', () => {
     ])
   })
 
-  it("attributes each fast write that a new leader recovers to its user", async () => {
+  it('attributes each fast write that a new leader recovers to its user', async () => {
     const { replica, lines } = await auditedReplica()
     const open = (user: string) =>
       succeeded(
@@ -232,7 +232,7 @@ describe('the audit log', () => {
     )
   })
 
-  it("truncates long key lists and long keys, and shows binary keys in hex", async () => {
+  it('truncates long key lists and long keys, and shows binary keys in hex', async () => {
     const { ask: applyAs, lines } = await auditedReplica()
     const keys = [
       Buffer.of(0xff, 0),

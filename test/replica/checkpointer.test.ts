@@ -33,7 +33,7 @@ async function setUp() {
 const settled = () => new Promise<void>((resolve) => setImmediate(resolve))
 
 describe('a checkpoint up to an entry', () => {
-  it("waits for the checkpoint in progress, then writes the rest", async () => {
+  it('waits for the checkpoint in progress, then writes the rest', async () => {
     const { store, checkpointer, apply } = await setUp()
     apply('a')
     const due = checkpointer.writeIfDue()
@@ -50,7 +50,7 @@ describe('a checkpoint up to an entry', () => {
     assert.equal(store.waiting.length, 0)
   })
 
-  it("is safely refused while the store is being replaced", async () => {
+  it('is safely refused while the store is being replaced', async () => {
     const { store, checkpointer, apply } = await setUp()
     apply('a')
     const wanted = checkpointer.writeUpTo(1)
@@ -62,7 +62,7 @@ describe('a checkpoint up to an entry', () => {
     await assert.rejects(checkpointer.writeUpTo(2), UnavailableError)
   })
 
-  it("fails if the write fails, and does not loop forever afterward", async () => {
+  it('fails if the write fails, and does not loop forever afterward', async () => {
     const { store, checkpointer, apply } = await setUp()
     apply('a')
     const failing = assert.rejects(checkpointer.writeUpTo(1), DiskError)
@@ -92,7 +92,7 @@ describe('a snapshot', () => {
   })
 })
 
-describe("the space used by deleted rows", () => {
+describe('the space used by deleted rows', () => {
   async function reclaiming(settings: { maxUnwrittenBytes?: number; isLow?: () => boolean } = {}) {
     const steps: { allowedBytes: number; end(more: boolean): void }[] = []
     const store = Object.assign(new MemoryStateStore(), {
@@ -111,7 +111,7 @@ describe("the space used by deleted rows", () => {
     return { steps, checkpointer, put10K }
   }
 
-  it("is reclaimed in alternation with checkpoints, and continuously while none is due", async () => {
+  it('is reclaimed in alternation with checkpoints, and continuously while none is due', async () => {
     const { steps, checkpointer, put10K } = await reclaiming()
     await put10K('a')
     assert.equal(steps.length, 1)
@@ -131,7 +131,7 @@ describe("the space used by deleted rows", () => {
     assert.equal(steps.length, 3, 'there is nothing more to free')
   })
 
-  it("does not delay a checkpoint once changes use a quarter of their memory budget", async () => {
+  it('does not delay a checkpoint once changes use a quarter of their memory budget', async () => {
     const { checkpointer, put10K } = await reclaiming({ maxUnwrittenBytes: 100_000 })
     for (const key of ['a', 'b', 'c']) await put10K(key)
     assert.equal(checkpointer.index, 1)
@@ -139,7 +139,7 @@ describe("the space used by deleted rows", () => {
     assert.equal(checkpointer.index, 4)
   })
 
-  it("is fully reclaimed when the disk is nearly full", async () => {
+  it('is fully reclaimed when the disk is nearly full', async () => {
     let isLow = false
     const { steps, put10K } = await reclaiming({ isLow: () => isLow })
     await put10K('a')
@@ -152,7 +152,7 @@ describe("the space used by deleted rows", () => {
     assert.equal(low, 0)
   })
 
-  it("is not reclaimed while the store is being replaced", async () => {
+  it('is not reclaimed while the store is being replaced', async () => {
     const { steps, checkpointer, put10K } = await reclaiming()
     await put10K('a')
     let paused = false
@@ -166,7 +166,7 @@ describe("the space used by deleted rows", () => {
   })
 })
 
-describe("checkpoints on nodes that apply the same entries", () => {
+describe('checkpoints on nodes that apply the same entries', () => {
   /**
    * Makes `writes` equal puts, `everyMs` apart, and returns those after which a node with this head start
    * checkpointed.
@@ -190,7 +190,7 @@ describe("checkpoints on nodes that apply the same entries", () => {
     return written
   }
 
-  it("are evenly spaced when triggered by size", async () => {
+  it('are evenly spaced when triggered by size', async () => {
     const [first, second, third] = await Promise.all([0, 1 / 3, 2 / 3].map((start) => rhythm(start, 100, 1)))
     const period = first![1]! - first![0]!
     assert.ok(period > 25 && period < 35, `${period} puts a period`)
@@ -204,7 +204,7 @@ describe("checkpoints on nodes that apply the same entries", () => {
     }
   })
 
-  it("are written in a fixed number of batches, even with a large backlog", async () => {
+  it('are written in a fixed number of batches, even with a large backlog', async () => {
     const pieces: number[] = []
     const store = Object.assign(new MemoryStateStore(), {
       async writeCheckpoint(_: Checkpoint, pieceBytes: number): Promise<void> {
@@ -224,13 +224,13 @@ describe("checkpoints on nodes that apply the same entries", () => {
     assert.ok(pieces[1]! > 80_000 && pieces[1]! < 85_000, `${pieces[1]}`)
   })
 
-  it("are evenly spaced when triggered by time", async () => {
+  it('are evenly spaced when triggered by time', async () => {
     assert.deepEqual(await rhythm(0, 30, 100), [11, 21])
     assert.deepEqual(await rhythm(0.3, 30, 100), [8, 18, 28])
     assert.deepEqual(await rhythm(0.6, 30, 100), [5, 15, 25])
   })
 
-  it("are due when pending changes use half of their memory budget", async () => {
+  it('are due when pending changes use half of their memory budget', async () => {
     const store = new MemoryStateStore()
     await store.open()
     const machine = await KvStateMachine.restore(store)
@@ -246,7 +246,7 @@ describe("checkpoints on nodes that apply the same entries", () => {
     assert.ok(most > 150_000 && most < 152_000, `${most}`)
   })
 
-  it("restart with the head start after an idle period that triggered a timed checkpoint", async () => {
+  it('restart with the head start after an idle period that triggered a timed checkpoint', async () => {
     const store = new MemoryStateStore()
     await store.open()
     const machine = await KvStateMachine.restore(store)

@@ -20,7 +20,12 @@ function routerAt({ clock, diagnosis, driver, slowLog }: DriverFixture): Router 
 
 function put(node: DriverFixture): void {
   const operation = { type: 'put', key, value: key } as const
-  routerAt(node).submit(KV_METHODS.Put, { session: 0, sequence: 0, firstUnacked: 0, operation }, {}, IGNORED_RESPONSE)
+  routerAt(node).submit(
+    KV_METHODS.Put,
+    { session: 0, sequence: 0, firstUnacked: 0, operation },
+    {},
+    IGNORED_RESPONSE,
+  )
 }
 
 async function wait({ clock }: DriverFixture, ms: number): Promise<void> {
@@ -28,8 +33,8 @@ async function wait({ clock }: DriverFixture, ms: number): Promise<void> {
   await clock.advance(ms)
 }
 
-describe("driver diagnostics", () => {
-  it("log quick puts only at the debug level", async () => {
+describe('driver diagnostics', () => {
+  it('log quick puts only at the debug level', async () => {
     const node = await DriverFixture.leading()
     put(node)
     await wait(node, 500)
@@ -44,7 +49,7 @@ describe("driver diagnostics", () => {
     )
   })
 
-  it("report a slow disk", async () => {
+  it('report a slow disk', async () => {
     const node = await DriverFixture.leading()
     node.log.held = true
     put(node)
@@ -62,7 +67,7 @@ describe("driver diagnostics", () => {
     assert.deepEqual(request!.stagesMs, { queue: 0, commit: 40, apply: 0 })
   })
 
-  it("name a slow follower", async () => {
+  it('name a slow follower', async () => {
     const node = await DriverFixture.leading(THREE)
     put(node)
     await wait(node, 40)
@@ -72,7 +77,7 @@ describe("driver diagnostics", () => {
     assert.deepEqual(request!.disksMs, { n1: 0, n2: 40 })
   })
 
-  it("report a read that waits for confirmation", async () => {
+  it('report a read that waits for confirmation', async () => {
     const node = await DriverFixture.leading(THREE)
     routerAt(node).submit(
       KV_METHODS.Get,
@@ -86,7 +91,7 @@ describe("driver diagnostics", () => {
     assert.deepEqual(node.lines[0]!.stagesMs, { confirm: 40, read: 0 })
   })
 
-  it("report a slow failure", async () => {
+  it('report a slow failure', async () => {
     const node = await DriverFixture.leading(THREE)
     put(node)
     await wait(node, 40)
@@ -94,7 +99,7 @@ describe("driver diagnostics", () => {
     assert.deepEqual([node.lines[0]!.ms, typeof node.lines[0]!.error], [40, 'string'])
   })
 
-  it("distinguish a busy process from one that was not scheduled", async () => {
+  it('distinguish a busy process from one that was not scheduled', async () => {
     const node = await DriverFixture.leading()
     for (const cpuMs of [2000, 0]) {
       node.cpuMs += cpuMs
@@ -110,7 +115,7 @@ describe("driver diagnostics", () => {
     )
   })
 
-  it("log one line of each kind per second, and count the rest", async () => {
+  it('log one line of each kind per second, and count the rest', async () => {
     const node = await DriverFixture.leading()
     const synced = (): void => node.events.synced.listeners.forEach((listener) => listener(50))
     for (let i = 0; i < 100; i++) synced()

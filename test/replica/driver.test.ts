@@ -14,7 +14,7 @@ function writes(count: number): RecordedWrite[] {
 }
 
 describe('the followers', () => {
-  it("are notified of a commit immediately when idle, and otherwise with the next entries", async () => {
+  it('are notified of a commit immediately when idle, and otherwise with the next entries', async () => {
     const driven = await DriverFixture.leading(THREE)
     const { term } = driven.driver.status
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
@@ -60,7 +60,7 @@ describe('the followers', () => {
       return { driven, commit, wasTold }
     }
 
-    it("are notified with the next entries, and of the last commit after a pause", async () => {
+    it('are notified with the next entries, and of the last commit after a pause', async () => {
       const { driven, commit, wasTold } = await inBurst()
       assert.equal(await commit(), false)
       await driven.clock.advance(PAUSE_MS)
@@ -68,7 +68,7 @@ describe('the followers', () => {
       assert.equal(await commit(), true, 'the burst is over')
     })
 
-    it("are notified immediately of a write that one of them forwarded, because its client is waiting", async () => {
+    it('are notified immediately of a write that one of them forwarded, because its client is waiting', async () => {
       const { commit } = await inBurst()
       for (let i = 0; i < 2 * BURST_WRITES; i++) assert.equal(await commit(true), true)
     })
@@ -85,7 +85,7 @@ describe("the core's clock", () => {
     readContext: 0,
   } as const
 
-  it("wakes a leader for its next heartbeat, regardless of input since the last one", async () => {
+  it('wakes a leader for its next heartbeat, regardless of input since the last one', async () => {
     const driven = await DriverFixture.leading(THREE)
     await driven.clock.advance(10 * TICK_MS + 2)
     const untilTimer = (): number => Math.min(...driven.clock.timers)
@@ -109,7 +109,7 @@ describe("the core's clock", () => {
     }
   })
 
-  it("counts elapsed time before handling a message, so that a promise lasts its full duration", async () => {
+  it('counts elapsed time before handling a message, so that a promise lasts its full duration', async () => {
     const driven = await DriverFixture.create(THREE)
     await driven.receive(heartbeat)
     await driven.clock.advance(TICK_MS / 2)
@@ -134,7 +134,7 @@ describe("the core's clock", () => {
 })
 
 describe('group commit', () => {
-  it("batches writes from one turn into one append, and those that arrive during it into the next", async () => {
+  it('batches writes from one turn into one append, and those that arrive during it into the next', async () => {
     const driven = await DriverFixture.leading()
     driven.log.held = true
     const before = driven.log.appends.length
@@ -147,7 +147,11 @@ describe('group commit', () => {
     driven.driver.write(d!)
     await driven.clock.settle()
     assert.equal(driven.log.appends.length, before + 1, 'one append at a time')
-    assert.equal(a!.responses.length + b!.responses.length, 0, 'nothing is answered before its write is durable')
+    assert.equal(
+      a!.responses.length + b!.responses.length,
+      0,
+      'nothing is answered before its write is durable',
+    )
 
     driven.log.release()
     await driven.clock.settle()
@@ -180,7 +184,7 @@ describe('group commit', () => {
     assert.equal(appended().slice(before).join(''), 'LsLLLLLLL', 'and goes at once when there was one')
   })
 
-  it("responds to each write once, with its own result, in log order", async () => {
+  it('responds to each write once, with its own result, in log order', async () => {
     const driven = await DriverFixture.leading()
     const all = writes(50)
     for (const write of all) driven.driver.write(write)
@@ -205,7 +209,7 @@ describe('promises', () => {
     assert.deepEqual(driven.takeSent(), [{ type: 'voteReply', from: 'n1', to: 'n2', term: 5, granted: true }])
   })
 
-  it("a promise made during a write waits for the write that persists it, not the one in progress", async () => {
+  it('a promise made during a write waits for the write that persists it, not the one in progress', async () => {
     const driven = await DriverFixture.create(THREE)
     driven.log.held = true
     const lastLog = { lastLogIndex: 0, lastLogTerm: 0 }
@@ -226,7 +230,7 @@ describe('promises', () => {
     )
   })
 
-  it("a heartbeat is acknowledged without waiting for the disk", async () => {
+  it('a heartbeat is acknowledged without waiting for the disk', async () => {
     const driven = await DriverFixture.create(THREE)
     await driven.depose()
     await driven.clock.settle()
@@ -248,8 +252,8 @@ describe('promises', () => {
   })
 })
 
-describe("a failed write", () => {
-  it("stops the driver: in-flight writes have an unknown outcome, and queued ones were not executed", async () => {
+describe('a failed write', () => {
+  it('stops the driver: in-flight writes have an unknown outcome, and queued ones were not executed', async () => {
     const driven = await DriverFixture.leading()
     driven.log.held = true
     const [underWay, queued, late] = writes(3)
@@ -272,7 +276,7 @@ describe("a failed write", () => {
     assert.equal(driven.clock.timerCount, 0)
   })
 
-  it("does not send its promises", async () => {
+  it('does not send its promises', async () => {
     const driven = await DriverFixture.create(THREE)
     driven.log.held = true
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term: 5, lastLogIndex: 0, lastLogTerm: 0 })
@@ -282,7 +286,7 @@ describe("a failed write", () => {
     assert.equal(driven.failures.length, 1)
   })
 
-  it("during shutdown is reported as an unclean stop", async () => {
+  it('during shutdown is reported as an unclean stop', async () => {
     const driven = await DriverFixture.leading()
     driven.log.held = true
     const [write] = writes(1)
@@ -298,7 +302,7 @@ describe("a failed write", () => {
 })
 
 describe('stop', () => {
-  it("responds to everything immediately, waits for the write in progress, then sends nothing", async () => {
+  it('responds to everything immediately, waits for the write in progress, then sends nothing', async () => {
     const driven = await DriverFixture.leading()
     driven.log.held = true
     const [underWay, queued] = writes(2)
@@ -319,7 +323,7 @@ describe('stop', () => {
     assert.equal(driven.clock.timerCount, 0)
   })
 
-  it("refuses stale reads too, and ignores messages", async () => {
+  it('refuses stale reads too, and ignores messages', async () => {
     const driven = await DriverFixture.leading()
     await driven.driver.stop()
     const read = new RecordedRead('k', new DiskError('the state is closed'))
@@ -331,7 +335,7 @@ describe('stop', () => {
 })
 
 describe('limits', () => {
-  it("refuses proposals beyond the count and byte limits as not executed", async () => {
+  it('refuses proposals beyond the count and byte limits as not executed', async () => {
     const driven = await DriverFixture.leading(['n1'], { maxWaitingProposals: 3, maxWaitingBytes: 1000 })
     driven.log.held = true
     const all = writes(4)
@@ -361,7 +365,7 @@ describe('limits', () => {
     assert.ok(after.succeeded, 'what was answered waits no longer')
   })
 
-  it("refuses reads beyond the limit, and stops counting completed ones", async () => {
+  it('refuses reads beyond the limit, and stops counting completed ones', async () => {
     const driven = await DriverFixture.leading(THREE, { maxWaitingProposals: 2 })
     const reads = [1, 2, 3].map(() => new RecordedRead('k'))
     for (const read of reads) driven.driver.read(read)
@@ -383,7 +387,7 @@ describe('limits', () => {
     assert.equal(next.code, undefined)
   })
 
-  it("serves stale reads in time slices, and refuses those beyond the limit", async () => {
+  it('serves stale reads in time slices, and refuses those beyond the limit', async () => {
     const driven = await DriverFixture.leading(['n1'], { maxWaitingProposals: 2 })
     const get = driven.machine.get.bind(driven.machine)
     driven.machine.get = (key) => (driven.clock.spend(10), get(key))
@@ -400,7 +404,7 @@ describe('limits', () => {
     )
   })
 
-  it("refuses proposals while too much state is waiting for a checkpoint", async () => {
+  it('refuses proposals while too much state is waiting for a checkpoint', async () => {
     const driven = await DriverFixture.leading(['n1'], { maxUnwrittenBytes: 30 })
     const [first, second, third] = writes(3)
     driven.driver.write(first!)
@@ -413,7 +417,7 @@ describe('limits', () => {
     assert.ok(third!.succeeded, 'the checkpoint made room')
   })
 
-  it("stops applying while too much state is waiting for a checkpoint, whichever node is leader", async () => {
+  it('stops applying while too much state is waiting for a checkpoint, whichever node is leader', async () => {
     const driven = await DriverFixture.create(['n1', 'n2', 'n3'], { maxUnwrittenBytes: 500 })
     const leads = { term: 1, from: 'n2', to: 'n1' } as const
     const commands = Array.from({ length: 4 }, (_, i) => new RecordedWrite(`k${i}`, 'v'.repeat(800)))
@@ -438,7 +442,7 @@ describe('limits', () => {
 })
 
 describe('a leader that steps down', () => {
-  it("fails queued writes as not executed and logged writes as unknown, and refuses reads in a round", async () => {
+  it('fails queued writes as not executed and logged writes as unknown, and refuses reads in a round', async () => {
     const driven = await DriverFixture.leading(THREE)
     driven.log.held = true
     const [inLog, queued] = writes(2)
@@ -461,7 +465,7 @@ describe('a leader that steps down', () => {
     assert.deepEqual(driven.failures, [])
   })
 
-  it("then redirects to the new leader at its reported address", async () => {
+  it('then redirects to the new leader at its reported address', async () => {
     const driven = await DriverFixture.leading(THREE)
     await driven.depose()
     await driven.depose()
@@ -475,8 +479,8 @@ describe('a leader that steps down', () => {
   })
 })
 
-describe("an unreadable state", () => {
-  it("fails every read in the round once, and stops the node", async () => {
+describe('an unreadable state', () => {
+  it('fails every read in the round once, and stops the node', async () => {
     const driven = await DriverFixture.leading()
     const error = new DiskError('the state is broken')
     const reads = [new RecordedRead('k'), new RecordedRead('k', error), new RecordedRead('k')]
@@ -493,7 +497,7 @@ describe("an unreadable state", () => {
     assert.deepEqual(driven.failures, [error])
   })
 
-  it("treats any error other than a disk failure as a broken invariant", async () => {
+  it('treats any error other than a disk failure as a broken invariant', async () => {
     const driven = await DriverFixture.leading()
     const read = new RecordedRead('k', new TypeError('a mistake'))
     driven.driver.readApplied(read)
@@ -502,8 +506,8 @@ describe("an unreadable state", () => {
   })
 })
 
-describe("a flood of writes alongside an occasional write", () => {
-  it("is appended batch by batch, even with high latency to the followers", async () => {
+describe('a flood of writes alongside an occasional write', () => {
+  it('is appended batch by batch, even with high latency to the followers', async () => {
     const driven = await DriverFixture.leading(['n1', 'n2', 'n3'], { maxWaitingProposals: 1000 })
     const { data, kind } = new RecordedWrite('k')
     for (let i = 0; i <= 500; i++) driven.driver.write({ data, kind, session: i < 500 ? 1 : 2 })

@@ -57,7 +57,7 @@ describe('a follower', () => {
     return driven
   }
 
-  it("holds a write for its leader once it is on disk, but not another with the same key", async () => {
+  it('holds a write for its leader once it is on disk, but not another with the same key', async () => {
     const driven = await following()
     const client = new Client()
     driven.log.held = true
@@ -120,7 +120,9 @@ describe('a follower', () => {
 
 describe('a leader', () => {
   /** A leader that has committed, with the session of a client. */
-  async function leading(voters?: string[]): Promise<{ driven: DriverFixture; client: Client; session: number }> {
+  async function leading(
+    voters?: string[],
+  ): Promise<{ driven: DriverFixture; client: Client; session: number }> {
     const driven = await DriverFixture.leading(voters)
     const client = new Client()
     const data = encodeSessionChange({ type: 'open', ttlMs: 0 })
@@ -131,7 +133,7 @@ describe('a leader', () => {
     return { driven, client, session: client.session }
   }
 
-  it("reports holding a write once it is in the log on disk, and responds when it is applied", async () => {
+  it('reports holding a write once it is in the log on disk, and responds when it is applied', async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     driven.driver.write(client.write(1, session, 'a'))
@@ -143,7 +145,7 @@ describe('a leader', () => {
     assert.equal(client.holdings[0]?.quorum, 1)
   })
 
-  it("does not hold a write while an earlier entry may end its session", async () => {
+  it('does not hold a write while an earlier entry may end its session', async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const data = encodeSessionChange({ type: 'close', session })
@@ -155,11 +157,16 @@ describe('a leader', () => {
     assert.deepEqual(client.received, ['1 written at 1', '2 refused: SESSION_EXPIRED'])
   })
 
-  it("does not hold a write while an earlier entry may revoke permission for it", async () => {
+  it('does not hold a write while an earlier entry may revoke permission for it', async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const { data } = fastPut(session, 1, 'b')
-    driven.driver.write({ request: client.request(1), kind: EntryKind.Command, data, changesPermissions: true })
+    driven.driver.write({
+      request: client.request(1),
+      kind: EntryKind.Command,
+      data,
+      changesPermissions: true,
+    })
     driven.driver.write(client.write(2, session, 'a'))
     await driven.clock.settle()
     driven.log.release()
@@ -183,7 +190,7 @@ describe('a leader', () => {
     assert.deepEqual(client.received, ['0 written at 1', '1 refused: SESSION_EXPIRED'])
   })
 
-  it("promises nothing to a session that has no room for the response", async () => {
+  it('promises nothing to a session that has no room for the response', async () => {
     const { driven, client, session } = await leading()
     const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
     for (let sequence = 1; sequence <= KV_LIMITS.maxResponsesPerSession; sequence++) {
@@ -211,7 +218,7 @@ describe('a leader', () => {
     assert.equal(driven.fastWrites.entryBefore({ ...call, leases: { ...leases, keys: false } }), 0)
   })
 
-  it("delays reads of the key until the write is applied, and serves other reads immediately", async () => {
+  it('delays reads of the key until the write is applied, and serves other reads immediately', async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
@@ -240,7 +247,7 @@ describe('a leader', () => {
     assert.deepEqual([client.received, reply.index], [['1 held'], reply.leaderCommit + 1])
   })
 
-  it("does not serve a read of a held key that is confirmed in the cycle in which it steps down", async () => {
+  it('does not serve a read of a held key that is confirmed in the cycle in which it steps down', async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
@@ -252,7 +259,7 @@ describe('a leader', () => {
     assert.deepEqual([held.code, held.responses.length, other.responses], ['NOT_LEADER', 1, [undefined]])
   })
 
-  it("refuses waiting reads when another node becomes leader: only that node knows the outcome", async () => {
+  it('refuses waiting reads when another node becomes leader: only that node knows the outcome', async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()

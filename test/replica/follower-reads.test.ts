@@ -27,7 +27,7 @@ async function replyWith(driven: DriverFixture, index: number): Promise<void> {
 }
 
 describe("a follower's driver", () => {
-  it("sends one request for all reads in a turn, and serves them once it has applied the index", async () => {
+  it('sends one request for all reads in a turn, and serves them once it has applied the index', async () => {
     const driven = await following()
     const reads = [new RecordedRead('a'), new RecordedRead('b')]
     for (const read of reads) driven.driver.read(read)
@@ -54,7 +54,7 @@ describe("a follower's driver", () => {
     assert.deepEqual([gathered.code, later.code, driven.takeSent()], ['NOT_LEADER', 'NOT_LEADER', []])
   })
 
-  it("leaves lease TTLs to the leader", async () => {
+  it('leaves lease TTLs to the leader', async () => {
     const driven = await following()
     const codes: string[] = []
     const leases = { leases: [7n], renew: false, keys: false }

@@ -26,7 +26,7 @@ describe('a node with an empty disk', () => {
     return took === 2
   }
 
-  it("founds a cluster only once all other nodes report that they are new too", async () => {
+  it('founds a cluster only once all other nodes report that they are new too', async () => {
     const [two, three] = [
       { id: 'n2', isNew: true },
       { id: 'n3', isNew: true },
@@ -35,7 +35,7 @@ describe('a node with an empty disk', () => {
     assert.equal(await participates([two, three]), true)
   })
 
-  it("reports which nodes it is waiting for, and again when one of them connects", async () => {
+  it('reports which nodes it is waiting for, and again when one of them connects', async () => {
     const fixture = new Fixture()
     fixture.isNew = true
     await fixture.restart()
@@ -45,11 +45,11 @@ describe('a node with an empty disk', () => {
     assert.deepEqual(missing, ['waiting for n2, n3', 'waiting for n3'])
   })
 
-  it("participates if a node that has participated knows its disk", async () => {
+  it('participates if a node that has participated knows its disk', async () => {
     assert.equal(await participates([{ id: 'n2', isNew: false }]), true)
   })
 
-  it("participates if a node that knows its disk does so later: n3 may have left since meeting that node", async () => {
+  it('participates if a node that knows its disk does so later: n3 may have left since meeting that node', async () => {
     assert.equal(await participates([{ id: 'n2', isNew: true }], 1), true)
   })
 })

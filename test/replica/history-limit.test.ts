@@ -16,8 +16,8 @@ function limitOf(flags: Record<string, string>, ...disks: number[]) {
   return { limit: new HistoryLimit(config, parts), warnings, state }
 }
 
-describe("the history limit", () => {
-  it("is a tenth of the smallest disk, up to 1 GiB, and 64 MiB of index, regardless of age", () => {
+describe('the history limit', () => {
+  it('is a tenth of the smallest disk, up to 1 GiB, and 64 MiB of index, regardless of age', () => {
     const kept = { historyRevisions: Infinity, historyMs: Infinity, maxIndexBytes: 64 * MIB }
     for (const [disks, maxHistoryBytes] of [
       [[500 * GIB, 5 * GIB, 20 * GIB], 512 * MIB],
@@ -27,7 +27,7 @@ describe("the history limit", () => {
       assert.deepEqual(limitOf({}, ...disks).limit.policy, { ...kept, maxHistoryBytes })
   })
 
-  it("can be configured, and the index memory grows with it", () => {
+  it('can be configured, and the index memory grows with it', () => {
     const { limit } = limitOf({ maxHistoryBytes: '5GiB' }, GIB)
     const forEver = { historyRevisions: Infinity, historyMs: Infinity }
     assert.deepEqual(limit.policy, { ...forEver, maxHistoryBytes: 5 * GIB, maxIndexBytes: 320 * MIB })
@@ -41,7 +41,7 @@ describe("the history limit", () => {
     }
   })
 
-  it("is five minutes and 10,000 revisions while a disk is nearly full, so that deleting keys frees space", () => {
+  it('is five minutes and 10,000 revisions while a disk is nearly full, so that deleting keys frees space', () => {
     for (const flags of [{}, { maxHistoryBytes: '5GiB' }] as Record<string, string>[]) {
       const { limit, state } = limitOf(flags, 500 * GIB)
       const usual = limit.policy
@@ -53,7 +53,7 @@ describe("the history limit", () => {
     assert.equal(limit.policy.historyMs, 600_000)
   })
 
-  it("is logged once, before any history is discarded", () => {
+  it('is logged once, before any history is discarded', () => {
     const { limit, warnings } = limitOf({}, 10 * GIB)
     const use = { bytes: 900 * MIB, indexBytes: 0, nextRevision: 77 }
     assert.ok(Math.abs(limit.usedRatio(use) - 0.879) < 0.001)

@@ -67,8 +67,8 @@ function queue() {
 
 const COMPACTED: ErrorDetail = { ...refusal('COMPACTED', 'in words'), oldestRevision: 5 }
 
-describe("historical reads", () => {
-  it("complete immediately if they cost nothing, and refusals include the oldest revision", () => {
+describe('historical reads', () => {
+  it('complete immediately if they cost nothing, and refusals include the oldest revision', () => {
     const { reads } = queue()
     const [one, other] = [new Call(), new Call()]
     reads.submit(new SlowRead(0), one)
@@ -78,7 +78,7 @@ describe("historical reads", () => {
     assert.deepEqual(other.responses, [{ ...detail, oldestRevision: 5 }])
   })
 
-  it("take turns, so a long one does not block the others", async () => {
+  it('take turns, so a long one does not block the others', async () => {
     const { clock, reads } = queue()
     const order: string[] = []
     const begin = (name: string, pieces: number): void => {
@@ -94,7 +94,7 @@ describe("historical reads", () => {
     assert.deepEqual(order, ['shorter', 'short', 'middling', 'long'])
   })
 
-  it("are refused when too many are waiting or the node stops", async () => {
+  it('are refused when too many are waiting or the node stops', async () => {
     const { clock, reads } = queue()
     const waiting = Array.from({ length: 1000 }, () => new Call())
     for (const reply of waiting) reads.submit(new SlowRead(2, COMPACTED), reply)
@@ -120,7 +120,7 @@ describe("historical reads", () => {
     assert.equal(before, 0)
   })
 
-  it("stop when their client disconnects", async () => {
+  it('stop when their client disconnects', async () => {
     const { clock, failures, reads } = queue()
     const call = Object.assign(new Call(), { congested: false })
     reads.submit(new SlowRead(2, new Error('it was read to its end')), call)
@@ -129,7 +129,7 @@ describe("historical reads", () => {
     assert.deepEqual([failures, call.responses.length], [[], 1])
   })
 
-  it("stop the node if history is unreadable, and get a response when it stops", async () => {
+  it('stop the node if history is unreadable, and get a response when it stops', async () => {
     const { clock, failures, reads } = queue()
     const error = new Error('damaged')
     const [one, other] = [new Call(), new Call()]
@@ -164,7 +164,7 @@ describe('compaction by the leader', () => {
     }
   }
 
-  it("runs periodically if there is something to compact", async () => {
+  it('runs periodically if there is something to compact', async () => {
     const { clock, machine, schedule: compaction } = schedule()
     assert.equal(compaction.due(), undefined)
     await clock.advance(COMPACTION_INTERVAL_MS)
@@ -177,7 +177,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 7)
   })
 
-  it("runs sooner if history far exceeds its space limit", async () => {
+  it('runs sooner if history far exceeds its space limit', async () => {
     const { clock, machine, schedule: compaction } = schedule({ maxHistoryBytes: 100 })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 7)
@@ -189,7 +189,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 9)
   })
 
-  it("keeps a revision that a client is paging through, for a limited time and within bounds", async () => {
+  it('keeps a revision that a client is paging through, for a limited time and within bounds', async () => {
     const { clock, machine, schedule: compaction } = schedule({ maxHistoryBytes: 100 })
     const asked: RetentionPolicy[] = []
     let forced: number | undefined
@@ -215,7 +215,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 7)
   })
 
-  it("waits for the archive as long as space allows", async () => {
+  it('waits for the archive as long as space allows', async () => {
     const { clock, machine, schedule: compaction } = schedule()
     let forced = 0
     machine.compactionTarget = ({ historyMs }: RetentionPolicy) => (historyMs === Infinity ? forced : 7)
@@ -242,7 +242,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), undefined)
   })
 
-  it("goes through the log, with a timestamp", async () => {
+  it('goes through the log, with a timestamp', async () => {
     const driven = await DriverFixture.leading()
     for (let i = 0; i < 5; i++) driven.driver.write(new RecordedWrite('k', `${i}`))
     driven.compactTo = 3

@@ -34,7 +34,7 @@ function write(operation: Operation): RecordedWrite {
 }
 
 describe('a deletion of many keys', () => {
-  it("yields to other work, but blocks reads and writes until it completes", async () => {
+  it('yields to other work, but blocks reads and writes until it completes', async () => {
     const driven = await DriverFixture.leading()
     const { clock, driver, machine } = driven
     driver.write(write(putMany('k')))
@@ -79,7 +79,7 @@ describe('a deletion of many keys', () => {
     assert.ok(most > maxUnwrittenBytes && most < 1.5 * maxUnwrittenBytes, `${most} bytes`)
   })
 
-  it("is not in any snapshot until it completes, although its rows are in the store", async () => {
+  it('is not in any snapshot until it completes, although its rows are in the store', async () => {
     const store = new MemoryStateStore()
     await store.open()
     const machine = await KvStateMachine.restore(store)
@@ -103,7 +103,7 @@ describe('a deletion of many keys', () => {
     await verifySnapshot((await checkpointer.snapshot())!, 'here', async () => {})
   })
 
-  it("does not expire a lease whose renewal is waiting for it", async () => {
+  it('does not expire a lease whose renewal is waiting for it', async () => {
     const clock = new ManualClock()
     const replica = await Replica.create()
     const status = () => ({ role: 'leader' as const, term: 1, leader: undefined })

@@ -51,8 +51,8 @@ class Fixture {
   }
 }
 
-describe("a leadership transfer", () => {
-  it("completes when the new leader is known", async () => {
+describe('a leadership transfer', () => {
+  it('completes when the new leader is known', async () => {
     const fixture = new Fixture('n2', 'n3')
     const transfer = new Outcome(fixture.leadership.transferTo('n2'))
     assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2'] }])
@@ -65,7 +65,7 @@ describe("a leadership transfer", () => {
     assert.deepEqual(transfer.value, { leader: 'n2', term: 4 })
   })
 
-  it("offers all eligible nodes if the operator names none", async () => {
+  it('offers all eligible nodes if the operator names none', async () => {
     const fixture = new Fixture('n2', 'n3', 'n4', 'n5')
     fixture.alter('n3', { connected: false })
     fixture.alter('n4', { features: [] })
@@ -73,13 +73,13 @@ describe("a leadership transfer", () => {
     assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2', 'n5'] }])
   })
 
-  it("is already complete if the target is the leader", async () => {
+  it('is already complete if the target is the leader', async () => {
     const fixture = new Fixture('n2')
     assert.deepEqual(await fixture.leadership.transferTo('n1'), { leader: 'n1', term: 3 })
     assert.deepEqual(fixture.inputs, [])
   })
 
-  it("fails if the leader stays in place, another node wins, or no node wins", async () => {
+  it('fails if the leader stays in place, another node wins, or no node wins', async () => {
     const ends: [RoleStatus, string][] = [
       [LEADING, 'n2 has not taken over in time: n1 leads'],
       [{ ...DEPOSED, leader: 'n3' }, 'n2 has not taken over in time: n3 leads'],
@@ -117,7 +117,7 @@ describe("a leadership transfer", () => {
 })
 
 describe('a node that leaves', () => {
-  it("does so immediately if it is the only node or is not the leader", async () => {
+  it('does so immediately if it is the only node or is not the leader', async () => {
     for (const [fixture, status] of [
       [new Fixture(), LEADING],
       [new Fixture('n2', 'n3'), { ...DEPOSED, leader: 'n2' }],
@@ -128,7 +128,7 @@ describe('a node that leaves', () => {
     }
   })
 
-  it("waits for its successor, unless all other nodes are stopping too", async () => {
+  it('waits for its successor, unless all other nodes are stopping too', async () => {
     const fixture = new Fixture('n2', 'n3')
     const left = new Outcome(fixture.leadership.drain())
     fixture.become({ ...LEADING, transferring: true })
@@ -141,7 +141,7 @@ describe('a node that leaves', () => {
     assert.equal(left.settled, true)
   })
 
-  it("lets in-flight requests finish, for at most a few seconds", async () => {
+  it('lets in-flight requests finish, for at most a few seconds', async () => {
     const fixture = new Fixture()
     fixture.driver.waiting = 2
     const left = new Outcome(fixture.leadership.drain())

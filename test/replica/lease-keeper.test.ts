@@ -93,7 +93,7 @@ class Leader {
 }
 
 describe('the leader and its leases', () => {
-  it("expires a lease shortly after its TTL elapses, never before", async () => {
+  it('expires a lease shortly after its TTL elapses, never before', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     leader.grant(8n, 2 * TTL)
@@ -105,7 +105,7 @@ describe('the leader and its leases', () => {
     assert.deepEqual(leader.pass(TTL - 2 * CHECK_MS), [])
   })
 
-  it("restores the full TTL on each renewal, and reports the remaining time", async () => {
+  it('restores the full TTL on each renewal, and reports the remaining time', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     leader.replica.run({ type: 'put', key: bytes('k'), value: bytes('x'), lease: 7n })
@@ -124,7 +124,7 @@ describe('the leader and its leases', () => {
     assert.equal(leader.pass(TTL - 1000 + CHECK_MS).length, 1)
   })
 
-  it("collects no more keys than one lease may have, however often a request lists it", async () => {
+  it('collects no more keys than one lease may have, however often a request lists it', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     leader.replica.run({ type: 'put', key: bytes('k'), value: bytes('x'), lease: 7n })
@@ -136,7 +136,7 @@ describe('the leader and its leases', () => {
     assert.match(leader.reason, /request fewer leases at a time/)
   })
 
-  it("defers a renewal while an expiry is in the log: its outcome decides", async () => {
+  it('defers a renewal while an expiry is in the log: its outcome decides', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     const [expire] = leader.pass(TTL + 2 * CHECK_MS)
@@ -148,7 +148,7 @@ describe('the leader and its leases', () => {
     assert.deepEqual(leader.responses.at(-1), [{ ttlMs: 0, leftMs: 0, keys: [] }])
   })
 
-  it("refuses waiting and later renewals after losing leadership", async () => {
+  it('refuses waiting and later renewals after losing leadership', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     leader.clock.pass(1)
@@ -163,7 +163,7 @@ describe('the leader and its leases', () => {
     assert.deepEqual(leader.pass(TTL), [])
   })
 
-  it("starts over in each term, once an entry of that term is applied", async () => {
+  it('starts over in each term, once an entry of that term is applied', async () => {
     const leader = await Leader.create()
     leader.grant(7n)
     assert.equal(leader.pass(TTL + 2 * CHECK_MS).length, 1)
@@ -177,7 +177,7 @@ describe('the leader and its leases', () => {
     assert.equal(leader.pass(2 * CHECK_MS).length, 1)
   })
 
-  it("expires many leases in entries of bounded size, which record its applied index", async () => {
+  it('expires many leases in entries of bounded size, which record its applied index', async () => {
     const leader = await Leader.create()
     for (let id = 1n; id <= 2500n; id++) leader.grant(id, 1)
     leader.clock.pass(1)
@@ -193,7 +193,7 @@ describe('the leader and its leases', () => {
 })
 
 describe('many leases', () => {
-  it("expire in order, regardless of renewals and revocations", async () => {
+  it('expire in order, regardless of renewals and revocations', async () => {
     const leader = await Leader.create()
     const ttlOf = (id: bigint): number => 1000 * (1 + ((Number(id) * 7) % 10))
     const ids = Array.from({ length: 200 }, (_, i) => BigInt(i + 1))
@@ -212,7 +212,7 @@ describe('many leases', () => {
     }
   })
 
-  it("are taken over in steps, and not checked again while idle", async () => {
+  it('are taken over in steps, and not checked again while idle', async () => {
     const leader = await Leader.create()
     const { leases } = leader.replica.machine
     for (let id = 1n; id <= MAX_LEASES_PER_CHECK + 10; id++) leases.grant(id, TTL, 0)
@@ -257,7 +257,7 @@ describe('many leases', () => {
     )
   })
 
-  it("are listed once if an older leader ignores pagination", async () => {
+  it('are listed once if an older leader ignores pagination', async () => {
     const lease = (id: bigint): LeaseStatus => ({ id, ttlMs: 1, leftMs: 1, keys: [] })
     const responses = [{ leases: [lease(2n)], more: true }, { leases: [lease(9n), lease(2n), lease(4n)] }]
     const listed = []

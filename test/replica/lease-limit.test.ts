@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { leaseLimitWarning } from '../../src/replica/lease-limit.ts'
 
-it("warns once when the lease count nears its limit, and logs when it recovers", () => {
+it('warns once when the lease count nears its limit, and logs when it recovers', () => {
   const lines: string[] = []
   let count = 0
   const check = leaseLimitWarning({

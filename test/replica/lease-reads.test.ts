@@ -21,8 +21,8 @@ async function promise(driven: DriverFixture, { term, readContext, leaseFrom }: 
   await driven.receive({ ...reply, leaseUntil: leaseFrom! + 90 })
 }
 
-describe("a lease read", () => {
-  it("needs a round the first time, and none while the lease is valid", async () => {
+describe('a lease read', () => {
+  it('needs a round the first time, and none while the lease is valid', async () => {
     const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     const first = await read(driven)
     assert.deepEqual([first.answered, first.sent.length], [false, 2])
@@ -35,7 +35,7 @@ describe("a lease read", () => {
     assert.equal(ordinary.responses.length, 0, 'others are confirmed by a majority as ever')
   })
 
-  it("needs a round after a process pause, before any timer has fired", async () => {
+  it('needs a round after a process pause, before any timer has fired', async () => {
     const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     const { sent } = await read(driven)
     await promise(driven, sent[0]!)
@@ -46,7 +46,7 @@ describe("a lease read", () => {
     assert.deepEqual([late.answered, new Set(late.sent.map(({ to }) => to)).size], [false, 2])
   })
 
-  it("suffices for keys and ranges if the client opts in, but never for key leases", async () => {
+  it('suffices for keys and ranges if the client opts in, but never for key leases', async () => {
     const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     await promise(driven, (await read(driven)).sent[0]!)
     const keys = [Buffer.from('k')]

@@ -45,15 +45,15 @@ class Fixture {
   }
 }
 
-describe("log trimming", () => {
-  it("stays behind the checkpoint by the configured amount, and runs once per checkpoint", () => {
+describe('log trimming', () => {
+  it('stays behind the checkpoint by the configured amount, and runs once per checkpoint', () => {
     const setting = new Fixture()
     assert.equal(setting.trimAt(5), undefined)
     assert.equal(setting.trimAt(100), 90)
     assert.equal(setting.cutter.due(), undefined)
   })
 
-  it("keeps the entries needed by a follower that is receiving a snapshot, until it catches up", () => {
+  it('keeps the entries needed by a follower that is receiving a snapshot, until it catches up', () => {
     const setting = new Fixture()
     setting.heldIndex = 40
     assert.equal(setting.trimAt(100), 40)
@@ -68,7 +68,7 @@ describe("log trimming", () => {
     assert.equal(setting.trimAt(500), 490, 'and is a follower like any other')
   })
 
-  it("gives up on a follower that makes no progress, rather than fill the disk for it", () => {
+  it('gives up on a follower that makes no progress, rather than fill the disk for it', () => {
     const setting = new Fixture()
     setting.follower.matchIndex = 40
     setting.cutter.snapshotSent('n2')
@@ -85,13 +85,13 @@ describe("log trimming", () => {
     assert.equal(setting.trimAt(700), 690)
   })
 
-  it("does not wait for a follower that was not sent a snapshot", () => {
+  it('does not wait for a follower that was not sent a snapshot', () => {
     const setting = new Fixture()
     setting.follower.matchIndex = 1
     assert.equal(setting.trimAt(100), 90)
   })
 
-  it("stops waiting if this node is no longer leader or already retains too much", () => {
+  it('stops waiting if this node is no longer leader or already retains too much', () => {
     for (const change of [{ leads: false }, { bytes: 513 * MiB }]) {
       const setting = new Fixture()
       setting.follower.matchIndex = 40

@@ -55,7 +55,7 @@ function writerOn(log: SlowLog): { writer: LogWriter; told: { id: number | undef
 }
 
 describe('the log writer', () => {
-  it("sends a promise once its write is on disk, or immediately if no write is in flight", async () => {
+  it('sends a promise once its write is on disk, or immediately if no write is in flight', async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     assert.deepEqual(writer.deferUntilDurable([promise(1)]), [promise(1)])
@@ -68,7 +68,7 @@ describe('the log writer', () => {
     assert.deepEqual(told, [{ id: 1, terms: [1, 1] }])
   })
 
-  it("batches the writes that arrived meanwhile, writes a reset separately, and sends promises with the last", async () => {
+  it('batches the writes that arrived meanwhile, writes a reset separately, and sends promises with the last', async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     writer.add(write(1, 1))
@@ -89,7 +89,7 @@ describe('the log writer', () => {
     )
   })
 
-  it("drops the promises of a term that ends within their batch, which may overwrite what they acknowledge", async () => {
+  it('drops the promises of a term that ends within their batch, which may overwrite what they acknowledge', async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     writer.add(write(1, 1))

@@ -26,8 +26,8 @@ function placed(index: number, configuration: Configuration) {
   return { index, configuration }
 }
 
-describe("the member list", () => {
-  it("keeps a node that is being removed until the removal is committed", () => {
+describe('the member list', () => {
+  it('keeps a node that is being removed until the removal is committed', () => {
     const members = founded()
     let changes = 0
     members.onChange(() => changes++)
@@ -104,8 +104,8 @@ class LeaderFixture {
   }
 }
 
-describe("membership changes", () => {
-  it("complete when they are committed", async () => {
+describe('membership changes', () => {
+  it('complete when they are committed', async () => {
     const leading = new LeaderFixture()
     let answered = false
     const answer = leading.request('remove', 'n3').finally(() => (answered = true))
@@ -118,7 +118,7 @@ describe("membership changes", () => {
     assert.equal(await answer, undefined)
   })
 
-  it("have an unknown outcome if the leader steps down", async () => {
+  it('have an unknown outcome if the leader steps down', async () => {
     const leading = new LeaderFixture()
     const answer = leading.request('remove', 'n3')
     await new Promise(setImmediate)
@@ -144,7 +144,7 @@ describe("membership changes", () => {
     assert.equal(leading.requested.length, 1)
   })
 
-  it("are refused with an explanation", async () => {
+  it('are refused with an explanation', async () => {
     const leading = new LeaderFixture()
     const messages = [
       leading.request('dance', 'n2'),
@@ -170,7 +170,7 @@ describe("membership changes", () => {
     )
   })
 
-  it("wait until all nodes support them: an older node would stop at their log entry", async () => {
+  it('wait until all nodes support them: an older node would stop at their log entry', async () => {
     const leading = new LeaderFixture()
     leading.machine.featureLevel = 0
     leading.old = ['n2']
@@ -186,7 +186,7 @@ describe("membership changes", () => {
     assert.equal(leading.requested.length, 1)
   })
 
-  it("do not admit a node that cannot apply entries the log may contain", async () => {
+  it('do not admit a node that cannot apply entries the log may contain', async () => {
     const leading = new LeaderFixture()
     const given = { incarnation: 5, peerAddress: 'n4:8001' }
     const refusal = await leading.request('learner', 'n4', { ...given, featureLevel: 0 })
@@ -197,7 +197,7 @@ describe("membership changes", () => {
     assert.equal(leading.requested.length, 1)
   })
 
-  it("replace the old data directory with a new one, as a learner", async () => {
+  it('replace the old data directory with a new one, as a learner', async () => {
     const leading = new LeaderFixture()
     void leading.request('replace', 'n3')
     await new Promise(setImmediate)

@@ -57,7 +57,7 @@ describe('the memory guard', () => {
     assert.match(refusal(put('old'))!.message, /until history is compacted/)
   })
 
-  it("respects the smallest connected member", async () => {
+  it('respects the smallest connected member', async () => {
     const { peer, use, refusal } = await guarded(4096 * MIB, 256 * MIB)
     await use(SMALL.liveBytes)
     assert.match(refusal(put('new'))!.message, /n2's 256.0 MiB/)
@@ -74,7 +74,7 @@ describe('the memory limit', () => {
     assert.deepEqual([cacheBytes, maxUnwrittenBytes, responseBytes], [20 * MIB, 16 * MIB, 16 * MIB])
   })
 
-  it("can be set, and above 4 GiB affects only the number of watches", () => {
+  it('can be set, and above 4 GiB affects only the number of watches', () => {
     const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { memory: '4GiB' } })
     const unlimited = resolveConfig({}).config
     assert.deepEqual({ ...config, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)

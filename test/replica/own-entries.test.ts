@@ -31,8 +31,8 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   return { due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
 }
 
-describe("the cluster identity", () => {
-  it("is proposed once per term, as soon as a node is leader and all members support the level", () => {
+describe('the cluster identity', () => {
+  it('is proposed once per term, as soon as a node is leader and all members support the level', () => {
     const levels = { common: Level.EtcdRules as number }
     const own = ownEntries(
       new ManualClock(),
@@ -53,7 +53,7 @@ describe("the cluster identity", () => {
 })
 
 describe("a leader's timestamps", () => {
-  it("continue from the last one in the log, frequently when busy and rarely when idle", () => {
+  it('continue from the last one in the log, frequently when busy and rarely when idle', () => {
     const { stamp, pass } = leader(100)
     pass(BUSY_STAMP_MS)
     assert.equal(stamp(false), 100 + BUSY_STAMP_MS, 'a new leader takes itself for busy')
@@ -75,7 +75,7 @@ describe("a leader's timestamps", () => {
     assert.equal(stamp(true), 100 + MAX_STAMP_STEP_MS + BUSY_STAMP_MS)
   })
 
-  it("carry compactions that are due, and stop when leadership is lost", () => {
+  it('carry compactions that are due, and stop when leadership is lost', () => {
     const { due, pass } = leader(0, 7)
     pass(IDLE_STAMP_MS)
     const [, compaction] = due()
@@ -86,7 +86,7 @@ describe("a leader's timestamps", () => {
 })
 
 describe('the feature level', () => {
-  it("is raised once when all members support a higher one, and by the next leader if that entry was lost", () => {
+  it('is raised once when all members support a higher one, and by the next leader if that entry was lost', () => {
     const n2 = { id: 'n2', connected: true, featureLevel: 0 }
     const n3 = { id: 'n3', connected: false, featureLevel: 1 }
     const levels = new FeatureLevels(1, { machine: {} as StateMachine }, () => [n2, n3])

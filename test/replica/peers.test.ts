@@ -8,14 +8,14 @@ import type { Start } from '../../src/wire/hello.ts'
 import { ELECTION_MS, Fixture, n2, PROMISE, REPLY, starts } from './support/peers-of-n1.ts'
 
 describe('peers', () => {
-  it("are admitted and remembered on first contact, and recognized later", async () => {
+  it('are admitted and remembered on first contact, and recognized later', async () => {
     const { peers, incarnations } = await Fixture.create()
     assert.equal(await peers.admit(n2(7)), undefined)
     assert.deepEqual([...incarnations], [['n2', 7]])
     assert.equal(await peers.admit(n2(7)), undefined)
   })
 
-  it("running an older release are refused once the log may have entries they do not support", async () => {
+  it('running an older release are refused once the log may have entries they do not support', async () => {
     const { machine, peers } = await Fixture.create()
     const older = { ...n2(7), featureLevel: 0 }
     assert.equal(await peers.admit(older), undefined)
@@ -37,7 +37,7 @@ describe('peers', () => {
     assert.deepEqual([...incarnations], [['n2', 7]], 'and the old one stays known')
   })
 
-  it("that lost their disk take their old place once that is committed, and their old starts are forgotten", async () => {
+  it('that lost their disk take their old place once that is committed, and their old starts are forgotten', async () => {
     const fixture = await Fixture.create()
     const { clock, incarnations, members, peers } = fixture
     await clock.advance(ELECTION_MS)
@@ -62,7 +62,7 @@ describe('peers', () => {
     assert.notEqual(await peers.admit(n2(7, starts(1, 2, 3))), undefined, 'the old disk does not come back')
   })
 
-  it("that have their old disk back are not displaced by the new disk they used for a while", async () => {
+  it('that have their old disk back are not displaced by the new disk they used for a while', async () => {
     const fixture = await Fixture.create()
     const { clock, peers } = fixture
     await clock.advance(ELECTION_MS)
@@ -72,7 +72,7 @@ describe('peers', () => {
     assert.equal(peers.newIdentityOf('n2'), undefined)
   })
 
-  it("that took their old place are recognized after a restart, before the commit is confirmed again", async () => {
+  it('that took their old place are recognized after a restart, before the commit is confirmed again', async () => {
     const fixture = await Fixture.create()
     const { members, incarnations } = fixture
     const [before, after] = [7, 8].map((incarnation, place) => {
@@ -90,7 +90,7 @@ describe('peers', () => {
     assert.notEqual(await fixture.peers.admit(n2(7)), undefined)
   })
 
-  it("that connect concurrently under one name are not both treated as the first", async () => {
+  it('that connect concurrently under one name are not both treated as the first', async () => {
     const { peers } = await Fixture.create()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
     assert.equal(first, undefined)
@@ -119,7 +119,7 @@ describe('peers', () => {
     assert.deepEqual(taken.join(), '1,2,3')
   })
 
-  it("that cannot be persisted do not count, and stop the node", async () => {
+  it('that cannot be persisted do not count, and stop the node', async () => {
     const { peers, failures, disk, clock } = await Fixture.create()
     await clock.advance(ELECTION_MS)
     disk.replaceFile = () => Promise.reject(new DiskError('the disk has failed'))
@@ -130,25 +130,25 @@ describe('peers', () => {
   })
 })
 
-describe("a data directory is an older copy", () => {
+describe('a data directory is an older copy', () => {
   const known: Start = { count: 2, random: 2, logBatch: 15 }
 
-  it("if it never reached the known start", () => {
+  it('if it never reached the known start', () => {
     assert.equal(isOlderCopy(starts(1), known), true)
   })
 
-  it("if its start with the same count differs, however often it has started since", () => {
+  it('if its start with the same count differs, however often it has started since', () => {
     assert.equal(isOlderCopy(starts(1, 3), known), true)
     assert.equal(isOlderCopy(starts(1, 3, 4, 5), known), true)
   })
 
-  it("if its log was shorter than known at the next start, as with a snapshot of a machine that kept running", () => {
+  it('if its log was shorter than known at the next start, as with a snapshot of a machine that kept running', () => {
     const next = { count: 3, random: 3 }
     assert.equal(isOlderCopy([...starts(1, 2), { ...next, logBatch: 14 }], known), true)
     assert.equal(isOlderCopy([...starts(1, 2), { ...next, logBatch: 15 }], known), false)
   })
 
-  it("but not if it continued from there or does not record starts", () => {
+  it('but not if it continued from there or does not record starts', () => {
     assert.equal(isOlderCopy(starts(1, 2), known), false)
     assert.equal(isOlderCopy(starts(1, 2, 3, 4), known), false)
     assert.equal(isOlderCopy(starts(1, 2, 3, 4, 5).slice(3), known), false)
@@ -157,7 +157,7 @@ describe("a data directory is an older copy", () => {
 })
 
 describe('a peer on an older copy', () => {
-  it("is refused with an explanation of the consequences", async () => {
+  it('is refused with an explanation of the consequences', async () => {
     const fixture = await Fixture.create()
     await fixture.meet(starts(1, 2))
     for (const copy of [starts(1), starts(1, 3)]) {
@@ -179,7 +179,7 @@ describe('a peer on an older copy', () => {
     assert.equal(await fixture.refusal([...starts(1), { count: 2, random: 2, logBatch: 12 }]), undefined)
   })
 
-  it("is left alone if a majority continued with it while this node was down: this node stops", async () => {
+  it('is left alone if a majority continued with it while this node was down: this node stops', async () => {
     const fixture = await Fixture.create()
     await fixture.meet(starts(1, 2))
     await fixture.restart()
@@ -192,7 +192,7 @@ describe('a peer on an older copy', () => {
     )
   })
 
-  it("is refused permanently only once it is clear who has the majority", async () => {
+  it('is refused permanently only once it is clear who has the majority', async () => {
     const fixture = await Fixture.create()
     const { peers, clock } = fixture
     await fixture.meet(starts(1, 2))
@@ -208,7 +208,7 @@ describe('a peer on an older copy', () => {
 })
 
 describe('a node on an older copy', () => {
-  it("stops when a peer reports it, and explains what to do", async () => {
+  it('stops when a peer reports it, and explains what to do', async () => {
     const { peers, failures, clock } = await Fixture.create()
     await clock.advance(ELECTION_MS)
     peers.handleVerdict('n3', 'olderCopy')
@@ -220,7 +220,7 @@ describe('a node on an older copy', () => {
     )
   })
 
-  it("rolls back its start if nothing from it has counted, so the newest copy is still accepted", async () => {
+  it('rolls back its start if nothing from it has counted, so the newest copy is still accepted', async () => {
     const fixture = await Fixture.create()
     assert.equal(fixture.peers.finalMessage(1)?.verdict, 'withdrawn')
     assert.equal(fixture.peers.finalMessage(2), undefined, 'it may have voted')
@@ -240,7 +240,7 @@ describe('a node on an older copy', () => {
     )
   })
 
-  it("with which the cluster has continued reports this until the node left behind returns", async () => {
+  it('with which the cluster has continued reports this until the node left behind returns', async () => {
     const fixture = await Fixture.create()
     assert.equal(fixture.peers.alarm, undefined)
     fixture.peers.handleVerdict('n3', 'leftBehind')
@@ -257,7 +257,7 @@ describe('a node on an older copy', () => {
     assert.equal(fixture.peers.alarm, undefined)
   })
 
-  it("neither makes nor accepts promises until every running peer has had time to report it", async () => {
+  it('neither makes nor accepts promises until every running peer has had time to report it', async () => {
     const { peers } = await Fixture.create()
     const takesPart = (): boolean => {
       let heard = false

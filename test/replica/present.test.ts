@@ -29,14 +29,14 @@ function read(keys: readonly string[], maxBytes: number) {
   return { entries, looks: machine.lookups }
 }
 
-describe("a read of many current values", () => {
-  it("stops as soon as the response is too large, without reading further", () => {
+describe('a read of many current values', () => {
+  it('stops as soon as the response is too large, without reading further', () => {
     const { entries, looks: lookups } = read(Array<string>(10_000).fill('k'), 4 * MiB)
     assert.equal(entries, undefined)
     assert.ok(lookups > 1000 && lookups < 1050, `${lookups} of 10,000 keys were read`)
   })
 
-  it("may be exactly the size limit, even with missing keys", () => {
+  it('may be exactly the size limit, even with missing keys', () => {
     const keys = ['a', 'none', 'b', 'none']
     const { entries } = read(keys, MiB)
     assert.deepEqual(
@@ -48,7 +48,7 @@ describe("a read of many current values", () => {
     assert.equal(read(keys, size - 1).entries, undefined)
   })
 
-  it("always succeeds for a single key, whatever its size", () => {
+  it('always succeeds for a single key, whatever its size', () => {
     assert.equal(read(['k'], 10).entries?.[0]?.value.length, 4000)
     assert.equal(read(['none'], 0).entries?.length, 1)
   })
@@ -81,7 +81,7 @@ describe('a write of many pairs', () => {
     return { proposed, refused }
   }
 
-  it("accepts up to the per-request limit, and no more", () => {
+  it('accepts up to the per-request limit, and no more', () => {
     const { proposed, refused } = write(MAX_REQUEST_ITEMS)
     assert.deepEqual([proposed.map(({ kind }) => kind), refused], [[EntryKind.Command], []])
     const more = write(MAX_REQUEST_ITEMS + 1)

@@ -44,7 +44,7 @@ function entry(index: number): LogEntry {
 const ANY: PendingWrite = { kind: EntryKind.Command, data: new Uint8Array(0) }
 
 describe('proposals', () => {
-  it("complete in log order, each with its own entry", () => {
+  it('complete in log order, each with its own entry', () => {
     const ended: string[] = []
     const waiting = proposals()
     for (const name of ['a', 'b']) waiting.add(call(name, ended))
@@ -67,7 +67,7 @@ describe('proposals', () => {
     assert.deepEqual(ended, ['a: not executed'])
   })
 
-  it("pending when leadership is lost have an unknown outcome if logged, and were otherwise not executed", () => {
+  it('pending when leadership is lost have an unknown outcome if logged, and were otherwise not executed', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('in the log', ended))
@@ -77,7 +77,7 @@ describe('proposals', () => {
     assert.deepEqual(ended, ['in the log: unknown', 'queued: not executed'])
   })
 
-  it("complete with their own entries, even across a membership change", () => {
+  it('complete with their own entries, even across a membership change', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('before', ended))
@@ -89,7 +89,7 @@ describe('proposals', () => {
     assert.equal(waiting.waiting, 0)
   })
 
-  it("pending when leadership is lost are not proposed again when it is regained", () => {
+  it('pending when leadership is lost are not proposed again when it is regained', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('in the log', ended))
@@ -118,7 +118,7 @@ describe('proposals', () => {
     assert.deepEqual(ended.slice(2), ['queued: not executed'])
   })
 
-  it("that were dequeued but had no index when leadership was lost were not executed", () => {
+  it('that were dequeued but had no index when leadership was lost were not executed', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('a', ended))
@@ -128,7 +128,7 @@ describe('proposals', () => {
     assert.equal(waiting.waiting, 0)
   })
 
-  it("wait while the log has enough in flight to delay a small proposal", () => {
+  it('wait while the log has enough in flight to delay a small proposal', () => {
     const waiting = proposals(100, 64 * MiB)
     for (let i = 0; i < 8; i++) waiting.add(call('large', [], MiB, i))
     let last = 0
@@ -141,7 +141,7 @@ describe('proposals', () => {
     assert.ok(waiting.due, 'what stood in the log of an earlier term counts no longer')
   })
 
-  it("are limited in count and bytes, including those in the log", () => {
+  it('are limited in count and bytes, including those in the log', () => {
     const few = proposals(2)
     few.add(call('a', []))
     place(few, 1)
@@ -155,7 +155,7 @@ describe('proposals', () => {
     assert.equal(large.hasRoomFor(ANY), false)
   })
 
-  it("go in one batch, but in small batches for a while after an occasional client appears", () => {
+  it('go in one batch, but in small batches for a while after an occasional client appears', () => {
     const waiting = proposals(10_000, MiB)
     const flood = (): void => {
       for (let i = 0; i < 500; i++) waiting.add(call('', [], 100, 1))
@@ -215,7 +215,7 @@ describe('a batch', () => {
     assert.equal(chosen(MiB, ['a', 4, 100], ...large, ['b', 5, 100]), 'a b')
   })
 
-  it("never reorders the writes of a session", () => {
+  it('never reorders the writes of a session', () => {
     const sizes = [10, 900, 20, 5, 700, 1]
     for (let maxBytes = 0; maxBytes < 2000; maxBytes += 50) {
       const calls = sizes.flatMap((bytes, i): [string, number, number][] => [
@@ -233,12 +233,12 @@ describe('a batch', () => {
     }
   })
 
-  it("has room for light clients alongside a heavy one", () => {
+  it('has room for light clients alongside a heavy one', () => {
     const many = Array.from({ length: 100 }, (_, i): [string, number, number] => [`m${i}`, 1, 100])
     assert.equal(chosen(500, ...many, ['a', 2, 100], ['b', 3, 100]), 'm0 m1 m2 m3 a b')
   })
 
-  it("never exceeds its size limit, except for the oldest write", () => {
+  it('never exceeds its size limit, except for the oldest write', () => {
     const calls = Array.from({ length: 50 }, (_, i): [string, undefined, number] => [`${i}`, undefined, 100])
     assert.equal(chosen(1000, ['L', 1, 5000], ...calls).split(' ').length, 11)
   })

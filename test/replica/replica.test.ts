@@ -92,7 +92,7 @@ class Fixture {
 }
 
 describe('a replica that stops', () => {
-  it("writes a final checkpoint and reports no error", async () => {
+  it('writes a final checkpoint and reports no error', async () => {
     const { replica, clock } = await Fixture.serving()
     assert.equal(replica.view().checkpointIndex, 0)
     const { lastApplied } = replica.view()
@@ -102,7 +102,7 @@ describe('a replica that stops', () => {
     assert.equal(clock.timerCount, 0)
   })
 
-  it("reports a disk error if the final checkpoint cannot be written", async () => {
+  it('reports a disk error if the final checkpoint cannot be written', async () => {
     const { replica, disk, clock } = await Fixture.serving()
     disk.state = 'fails'
     await replica.stop()
@@ -119,7 +119,7 @@ describe('a replica whose disk fails', () => {
     assert.ok((await replica.stopped) instanceof DiskError)
   })
 
-  it("stops promptly even if the disk then hangs", async () => {
+  it('stops promptly even if the disk then hangs', async () => {
     const { replica, disk, clock } = await Fixture.serving()
     disk.state = 'failsOnce'
     let reason: unknown
@@ -129,7 +129,7 @@ describe('a replica whose disk fails', () => {
     assert.ok(reason instanceof DiskError)
   })
 
-  it("stops if it cannot persist a peer, whose messages must not count", async () => {
+  it('stops if it cannot persist a peer, whose messages must not count', async () => {
     const { replica, disk, handler, clock } = await Fixture.start('n1=127.0.0.1:8001,n2=127.0.0.1:8002')
     disk.state = 'fails'
     const peer = {
@@ -148,7 +148,7 @@ describe('a replica whose disk fails', () => {
   })
 })
 
-describe("an implausibly high term", () => {
+describe('an implausibly high term', () => {
   const BOUND = 2 ** 40
   const TYPES = [
     ...(['vote', 'preVote', 'voteReply', 'preVoteReply'] as const),
@@ -156,7 +156,7 @@ describe("an implausibly high term", () => {
     ...(['readIndex', 'readIndexReply'] as const),
   ]
 
-  it("is rejected in every message and snapshot, and never stored", async () => {
+  it('is rejected in every message and snapshot, and never stored', async () => {
     const { replica, handler, clock } = await Fixture.start('n1=127.0.0.1:8001,n2=127.0.0.1:8002')
     const term = BOUND + 1
     for (const type of TYPES) {
@@ -170,7 +170,7 @@ describe("an implausibly high term", () => {
     await replica.stop()
   })
 
-  it("is far beyond any term that a node could have missed", async () => {
+  it('is far beyond any term that a node could have missed', async () => {
     const { replica, handler, clock } = await Fixture.start('n1=127.0.0.1:8001,n2=127.0.0.1:8002')
     // From here on the node participates.
     handler.connected({

@@ -46,8 +46,8 @@ class Fixture {
   }
 }
 
-describe("the disk space guard", () => {
-  it("stops a fast writer close to the limit, whenever it starts", async () => {
+describe('the disk space guard', () => {
+  it('stops a fast writer close to the limit, whenever it starts', async () => {
     const mib = 2 ** 20
     for (const idleMs of [0, 250, 990]) {
       const guarded = new Fixture(128 * mib)
@@ -64,7 +64,7 @@ describe("the disk space guard", () => {
     }
   })
 
-  it("refuses below the limit, reports the node and bytes, and recovers a quarter above it", async () => {
+  it('refuses below the limit, reports the node and bytes, and recovers a quarter above it', async () => {
     const guarded = new Fixture()
     const { guard } = guarded
     await guard.start()
@@ -93,7 +93,7 @@ describe("the disk space guard", () => {
     )
   })
 
-  it("detects low space on the first check, before the node participates", async () => {
+  it('detects low space on the first check, before the node participates', async () => {
     const guarded = new Fixture()
     guarded.free = 0
     await guarded.guard.start()
@@ -101,7 +101,7 @@ describe("the disk space guard", () => {
     assert.equal(guarded.guard.lowSpaceBytes, 1, 'nothing left is still a report')
   })
 
-  it("is disabled by 0, and refuses nothing if the file system does not report free space", async () => {
+  it('is disabled by 0, and refuses nothing if the file system does not report free space', async () => {
     const off = new Fixture(0)
     off.free = 0
     await off.guard.start()
@@ -114,7 +114,7 @@ describe("the disk space guard", () => {
     assert.equal(mute.lines.length, 1, 'said once')
   })
 
-  it("stops checking once it is stopped", async () => {
+  it('stops checking once it is stopped', async () => {
     const guarded = new Fixture()
     await guarded.guard.start()
     guarded.guard.stop()
@@ -123,7 +123,7 @@ describe("the disk space guard", () => {
     assert.equal(guarded.clock.timerCount, 0)
   })
 
-  it("lets a leader continue while a majority has space, and refuses if it would need a node that is low", async () => {
+  it('lets a leader continue while a majority has space, and refuses if it would need a node that is low', async () => {
     const guarded = new Fixture()
     const { guard } = guarded
     await guard.start()
@@ -141,7 +141,7 @@ describe("the disk space guard", () => {
 })
 
 describe('low on space', () => {
-  it("a leader definitively refuses writes that use space, while deletes and reads continue", async () => {
+  it('a leader definitively refuses writes that use space, while deletes and reads continue', async () => {
     const driven = await DriverFixture.leading()
     driven.guard.refused = lowSpace([['n1', 1]], LIMIT)
     const [put, deletion] = [new RecordedWrite('a', 'b', true), new RecordedWrite('a', 'b', false)]
@@ -160,7 +160,7 @@ describe('low on space', () => {
     assert.ok(again.succeeded)
   })
 
-  it("a follower reports it in heartbeat replies, and the leader records it", async () => {
+  it('a follower reports it in heartbeat replies, and the leader records it', async () => {
     const driven = await DriverFixture.create(['n1', 'n2', 'n3'])
     driven.guard.lowSpaceBytes = 77
     const heartbeat = { type: 'heartbeat', from: 'n2', to: 'n1', term: 1, leaderCommit: 0 } as const
@@ -180,7 +180,7 @@ describe('low on space', () => {
     ])
   })
 
-  it("puts and compare-and-sets use space, but deletes, sessions and invalid commands do not", () => {
+  it('puts and compare-and-sets use space, but deletes, sessions and invalid commands do not', () => {
     const calls: PendingWrite[] = []
     const replication = {
       write: (call: PendingWrite) => void calls.push(call),

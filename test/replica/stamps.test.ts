@@ -4,7 +4,7 @@ import { BUSY_STAMP_MS, IDLE_STAMP_MS } from '../../src/replica/writes/own-entri
 import { DriverFixture, RecordedWrite } from './support/driven.ts'
 
 describe("the leader's timestamps", () => {
-  it("go through the log, frequently when busy and rarely when idle", async () => {
+  it('go through the log, frequently when busy and rarely when idle', async () => {
     const driven = await DriverFixture.leading()
     driven.driver.write(new RecordedWrite('k'))
     await driven.clock.advance(BUSY_STAMP_MS + 100)
@@ -16,7 +16,7 @@ describe("the leader's timestamps", () => {
     assert.ok(driven.machine.clusterTimeMs >= first + IDLE_STAMP_MS)
   })
 
-  it("are not written by a former leader", async () => {
+  it('are not written by a former leader', async () => {
     const driven = await DriverFixture.leading(['n1', 'n2', 'n3'])
     await driven.depose()
     const appends = driven.log.appends.length

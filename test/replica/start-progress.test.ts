@@ -4,8 +4,8 @@ import { pino } from 'pino'
 import { startProgress } from '../../src/replica/loading.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-describe("startup progress", () => {
-  it("is silent for the first second, then logs changes once per second", async () => {
+describe('startup progress', () => {
+  it('is silent for the first second, then logs changes once per second', async () => {
     const lines: string[] = []
     const clock = new ManualClock()
     const stream = { write: (line: string) => void lines.push((JSON.parse(line) as { msg: string }).msg) }

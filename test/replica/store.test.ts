@@ -27,7 +27,7 @@ function outcomeOf(operation: Operation, session = 7): string {
 describe("a node's store", () => {
   const key = Buffer.from('k')
 
-  it("never logs a command that it does not understand", () => {
+  it('never logs a command that it does not understand', () => {
     const commands: Operation[] = [
       { type: 'put', key, value: key },
       { type: 'transaction', conditions: [], then: [], otherwise: [], maxAnswerBytes: 1000 },
@@ -51,7 +51,7 @@ describe("a node's store", () => {
     }
   })
 
-  it("refuses commands that could not be read back from the log, from any API", () => {
+  it('refuses commands that could not be read back from the log, from any API', () => {
     const nested = (levels: number): Transaction => {
       const then = levels > 1 ? [{ type: 'transaction', ...nested(levels - 1) } as const] : []
       return { conditions: [], then, otherwise: [] }
@@ -83,7 +83,7 @@ describe("a node's store", () => {
     for (const [operation, words] of refused) assert.match(logged(operation) as string, words)
   })
 
-  it("looks up keys of any length that fits in a request, even if too long to put", () => {
+  it('looks up keys of any length that fits in a request, even if too long to put', () => {
     const long = Buffer.alloc(LIMITS.maxKeyBytes + 1)
     const taken: unknown[] = []
     const refused: string[] = []
@@ -105,7 +105,7 @@ describe("a node's store", () => {
     assert.deepEqual([taken.length, refused], [3, ['REQUEST_TOO_LARGE', 'REQUEST_TOO_LARGE']])
   })
 
-  it("treats a write as fast only if its result is known before it is ordered", () => {
+  it('treats a write as fast only if its result is known before it is ordered', () => {
     assert.equal(outcomeOf({ type: 'put', key, value: key }), 'written fast')
     const others: [Operation, number?][] = [
       [{ type: 'put', key, value: key, previous: true }],

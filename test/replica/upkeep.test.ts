@@ -42,7 +42,7 @@ class InstantClock implements Clock {
   }
 }
 
-describe("state comparison", () => {
+describe('state comparison', () => {
   const digests = (text: string): StateDigest[] =>
     text.split(' ').map((part) => ({ index: Number(part.slice(1)), hash: part[0]! }))
   const compare = (own: string, peers: Record<string, string>, members: number) =>
@@ -52,13 +52,13 @@ describe("state comparison", () => {
       members,
     )
 
-  it("finds nothing if the states match or have no entry in common", () => {
+  it('finds nothing if the states match or have no entry in common', () => {
     assert.equal(compare('a1 b2 c3', { n2: 'a1 b2', n3: 'b2 c3 d4' }, 3), undefined)
     assert.equal(compare('a1 b2', { n2: 'x7', n3: '' }, 3), undefined)
     assert.equal(compare('a1', {}, 1), undefined)
   })
 
-  it("identifies the divergent node when a majority agrees", () => {
+  it('identifies the divergent node when a majority agrees', () => {
     assert.deepEqual(compare('a1 x2', { n2: 'a1 b2', n3: 'b2 c3' }, 3), {
       index: 2,
       others: ['n2', 'n3'],
@@ -71,7 +71,7 @@ describe("state comparison", () => {
     })
   })
 
-  it("blames no node without a cluster majority", () => {
+  it('blames no node without a cluster majority', () => {
     assert.equal(compare('a1', { n2: 'b1' }, 3)?.wrong, undefined)
     assert.equal(compare('a1', { n2: 'b1' }, 2)?.wrong, undefined)
     assert.equal(compare('a1', { n2: 'b1', n3: 'b1' }, 5)?.wrong, undefined)
@@ -79,13 +79,13 @@ describe("state comparison", () => {
     assert.deepEqual(compare('a1', { n2: 'b1' }, 3)?.others, ['n2'])
   })
 
-  it("uses the newest entry that both nodes know", () => {
+  it('uses the newest entry that both nodes know', () => {
     assert.equal(compare('a1 b2 c3', { n2: 'a1 x3' }, 3)?.index, 3)
     assert.equal(compare('a1 x2 c3', { n2: 'a1 b2 c3' }, 3), undefined)
   })
 })
 
-describe("a node that monitors state hashes", () => {
+describe('a node that monitors state hashes', () => {
   function watching(own: string, answers: Record<string, readonly StateDigest[] | Error>) {
     const digests = new StateDigests()
     digests.add(10, own)
@@ -112,14 +112,14 @@ describe("a node that monitors state hashes", () => {
   }
   const at10 = (hash: string): StateDigest[] => [{ index: 10, hash }]
 
-  it("stops if a majority contradicts it", async () => {
+  it('stops if a majority contradicts it', async () => {
     const { watch, told } = watching('x', { n2: at10('a'), n3: at10('a') })
     await watch.check()
     assert.equal(told.length, 1)
     assert.match(told[0]!, /n2 and n3 after entry 10.*balsa recover --data DIR --rebuild/)
   })
 
-  it("raises an alarm while another node differs", async () => {
+  it('raises an alarm while another node differs', async () => {
     const answers = { n2: at10('x'), n3: at10('a') }
     const { watch, told } = watching('a', answers)
     await watch.check()
@@ -129,14 +129,14 @@ describe("a node that monitors state hashes", () => {
     assert.deepEqual([watch.alarm, told], [undefined, []])
   })
 
-  it("verifies its own state if it is unclear which node is wrong", async () => {
+  it('verifies its own state if it is unclear which node is wrong', async () => {
     const { watch, told } = watching('a', { n2: at10('x'), n3: new Error('unreachable') })
     await watch.check()
     assert.deepEqual(told, ['suspicious'])
     assert.match(watch.alarm!, /cannot determine which state is damaged/)
   })
 
-  it("keeps only the newest digests", () => {
+  it('keeps only the newest digests', () => {
     const digests = new StateDigests()
     for (let index = 1; index <= 5000; index++) digests.add(index, 'a')
     assert.equal(digests.list.at(-1)!.index, 5000)
@@ -192,7 +192,7 @@ describe('scrubbing', () => {
     }
   }
 
-  it("finds nothing in intact data, and respects its rate limit", async () => {
+  it('finds nothing in intact data, and respects its rate limit', async () => {
     const { error, milliseconds, bytes } = await pass(() => {}, 100_000)
     assert.equal(error, undefined)
     assert.ok(bytes > 300_000, `${bytes} bytes, of which the first 256 KiB need not wait`)
@@ -200,7 +200,7 @@ describe('scrubbing', () => {
     assert.ok(milliseconds >= fastest && milliseconds < (bytes / 100_000) * 1000 + 1000, `${milliseconds} ms`)
   })
 
-  it("finds a flipped bit in log and state tables, and names the file", async () => {
+  it('finds a flipped bit in log and state tables, and names the file', async () => {
     for (const database of ['log', 'state-1']) {
       let table = ''
       const { error } = await pass((directory) => {
@@ -215,7 +215,7 @@ describe('scrubbing', () => {
     }
   })
 
-  it("finds missing records even if every file is intact", async () => {
+  it('finds missing records even if every file is intact', async () => {
     const { error } = await pass(async (_, { directory: { stateStore } }) => {
       for await (const page of stateStore.scan(prefixBytes(Prefix.Row))) {
         await stateStore.write([[page[0]![0], undefined]])

@@ -5,7 +5,7 @@ import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/d
 
 const THREE = ['n1', 'n2', 'n3']
 
-describe("requests to a leader during a leadership transfer", () => {
+describe('requests to a leader during a leadership transfer', () => {
   async function inTransfer(): Promise<{ driven: DriverFixture; write: RecordedWrite }> {
     const driven = await DriverFixture.leading(THREE)
     driven.driver.input({ type: 'transferLeadership', to: ['n2'] })
@@ -25,7 +25,7 @@ describe("requests to a leader during a leadership transfer", () => {
     assert.equal(driven.driver.status.role, 'follower')
   }
 
-  it("wait for the transfer to end, and are executed if this node stays leader", async () => {
+  it('wait for the transfer to end, and are executed if this node stays leader', async () => {
     const { driven, write } = await inTransfer()
     await driven.clock.advance(11 * TICK_MS)
     const { term, transferring } = driven.driver.status
@@ -35,7 +35,7 @@ describe("requests to a leader during a leadership transfer", () => {
     assert.ok(write.succeeded)
   })
 
-  it("wait until the new leader is known, then fail as not executed so that clients can retry there", async () => {
+  it('wait until the new leader is known, then fail as not executed so that clients can retry there', async () => {
     const { driven, write } = await inTransfer()
     const [early, late] = [new RecordedRead('k'), new RecordedRead('k')]
     driven.driver.read(early)
@@ -53,7 +53,7 @@ describe("requests to a leader during a leadership transfer", () => {
     assert.deepEqual([early.responses, late.responses], [[undefined], [undefined]], 'reads are served here')
   })
 
-  it("also wait if this node learns of the next term before the vote request", async () => {
+  it('also wait if this node learns of the next term before the vote request', async () => {
     const { driven, write } = await inTransfer()
     const term = driven.driver.status.term + 1
     await driven.receive({ type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext: 0 })
@@ -62,7 +62,7 @@ describe("requests to a leader during a leadership transfer", () => {
     assert.equal(write.failure?.code, 'NOT_LEADER')
   })
 
-  it("wait at most one election timeout if no leader is elected", async () => {
+  it('wait at most one election timeout if no leader is elected', async () => {
     const { driven, write } = await inTransfer()
     await stepDown(driven)
     const read = new RecordedRead('k')
@@ -72,8 +72,8 @@ describe("requests to a leader during a leadership transfer", () => {
   })
 })
 
-describe("requests to a successor", () => {
-  it("wait until it is elected, and are appended with its first entry", async () => {
+describe('requests to a successor', () => {
+  it('wait until it is elected, and are appended with its first entry', async () => {
     const driven = await DriverFixture.create(THREE)
     await driven.depose()
     const { term } = driven.driver.status

@@ -73,14 +73,14 @@ class Fixture {
 }
 
 describe('confirmed reads', () => {
-  it("that are cheap are all served immediately", () => {
+  it('that are cheap are all served immediately', () => {
     const stage = new Fixture()
     stage.confirmed(...Array.from({ length: 1000 }, () => stage.call('read', 0)))
     assert.equal(stage.take().length, 1000)
     assert.equal(stage.reads.count, 0)
   })
 
-  it("that are slow are served in order over several turns, each after all other work", async () => {
+  it('that are slow are served in order over several turns, each after all other work', async () => {
     const stage = new Fixture()
     const { clock, reads } = stage
     stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
@@ -116,7 +116,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), ['h3', 'light', 'h4', 'h5'])
   })
 
-  it("are served at least one per turn, however long each takes", async () => {
+  it('are served at least one per turn, however long each takes', async () => {
     const stage = new Fixture()
     stage.confirmed(stage.call('a', 100), stage.call('b', 100), stage.call('c', 0))
     assert.deepEqual(stage.take(), ['a'])
@@ -124,7 +124,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), ['b', 'c'])
   })
 
-  it("are each refused once if the node stops before their turn", async () => {
+  it('are each refused once if the node stops before their turn', async () => {
     const stage = new Fixture()
     stage.confirmed(stage.call('a', 9), stage.call('b', 9))
     stage.reads.add(stage.call('c', 9))
@@ -134,7 +134,7 @@ describe('confirmed reads', () => {
     assert.deepEqual([stage.take(), stage.reads.count], [['a', ...refused], 0])
   })
 
-  it("are refused if historical and served if current when the state is replaced", async () => {
+  it('are refused if historical and served if current when the state is replaced', async () => {
     const stage = new Fixture()
     stage.confirmed(stage.call('past', 0, undefined, 5), stage.call('present', 0))
     assert.deepEqual(stage.take(), ['present'])
@@ -142,7 +142,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), [`past: ${stateReplaced().message}`])
   })
 
-  it("are refused in any turn if the state is unreadable, and the node is notified", async () => {
+  it('are refused in any turn if the state is unreadable, and the node is notified', async () => {
     const stage = new Fixture()
     const error = new Error('damaged')
     stage.confirmed(stage.call('a', 9), stage.call('b', 0, error), stage.call('c', 0))

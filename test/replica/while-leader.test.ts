@@ -102,7 +102,7 @@ describe('whileLeader', () => {
     assert.deepEqual(node.taken(), ['start c', 'abort c'])
   })
 
-  it("can be stopped permanently", () => {
+  it('can be stopped permanently', () => {
     const node = started()
     node.become('leader', 1)
     node.setArchive('a')

@@ -6,8 +6,8 @@ import { Accepted, frame, GREETING, REQUEST, settings, turn, uint32 } from './ht
 
 const MiB = 1024 * 1024
 
-describe("unread responses", () => {
-  it("count against their client, up to 16 MiB for reads and 64 MiB in total", () => {
+describe('unread responses', () => {
+  it('count against their client, up to 16 MiB for reads and 64 MiB in total', () => {
     const client = new Backlog(new NodeBacklog())
     const seen = [16 * MiB, 1, 48 * MiB - 1, 1].map((bytes) => {
       client.add(bytes)
@@ -34,7 +34,7 @@ describe("unread responses", () => {
     assert.equal(client.isFull, true)
   })
 
-  it("trigger a notification once much of the backlog has drained, not on every send", () => {
+  it('trigger a notification once much of the backlog has drained, not on every send', () => {
     const client = new Backlog(new NodeBacklog())
     const left: number[] = []
     let bytes = 0
@@ -46,7 +46,7 @@ describe("unread responses", () => {
     assert.deepEqual(left, [7, 1, 0])
   })
 
-  it("count toward a node-wide total, which penalizes only clients with a large backlog", () => {
+  it('count toward a node-wide total, which penalizes only clients with a large backlog', () => {
     const node = new NodeBacklog()
     const many = Array.from({ length: 33 }, () => new Backlog(node))
     const [modest, late] = [new Backlog(node), new Backlog(node)]
@@ -71,7 +71,7 @@ describe("unread responses", () => {
     return accepted
   }
 
-  it("are counted with their overhead until they are sent or abandoned", async () => {
+  it('are counted with their overhead until they are sent or abandoned', async () => {
     const node = new NodeBacklog()
     const [one, other] = [stalledServer(node, 1000), stalledServer(node, 100_000)]
     for (const id of [1, 3, 5]) {

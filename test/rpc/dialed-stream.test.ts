@@ -15,7 +15,7 @@ import { Acceptor, closeAll, closeLater, dial } from './support.ts'
 
 afterEach(closeAll)
 
-describe("a dialed stream", () => {
+describe('a dialed stream', () => {
   /** A listener with custom socket handling. */
   async function listener(
     connected: (socket: Socket) => void,
@@ -39,7 +39,7 @@ describe("a dialed stream", () => {
     return `127.0.0.1:${(server.address() as AddressInfo).port}`
   }
 
-  it("reports why the connection failed", async () => {
+  it('reports why the connection failed', async () => {
     const { server, address } = await listener(() => {})
     server.close()
     await once(server, 'close')
@@ -50,7 +50,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details, unprocessed: true }])
   })
 
-  it("detects a service that is not gRPC", async () => {
+  it('detects a service that is not gRPC', async () => {
     const address = await http2((stream) => stream.respond({ ':status': 404 }, { endStream: true }))
     const { ear } = dial(address)
     await ear.until(() => ear.ends.length > 0)
@@ -59,7 +59,7 @@ describe("a dialed stream", () => {
     assert.match(details, /^HTTP status 404 \(Not Found\): /)
   })
 
-  it("detects a service that does not speak HTTP/2", async () => {
+  it('detects a service that does not speak HTTP/2', async () => {
     const { address } = await listener((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'))
     const { ear } = dial(address)
     await ear.until(() => ear.ends.length > 0)
@@ -68,7 +68,7 @@ describe("a dialed stream", () => {
     assert.match(details, /^HTTP\/1\.1 \(status 400\) instead of gRPC: /)
   })
 
-  it("skips an interim response", async () => {
+  it('skips an interim response', async () => {
     const address = await http2((stream) => {
       stream.additionalHeaders({ ':status': 103, link: '</style.css>' })
       stream.respond({ ':status': 200, 'grpc-status': '0' }, { endStream: true })
@@ -78,7 +78,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(ear.ends, [undefined])
   })
 
-  it("accepts a response that is only an error", async () => {
+  it('accepts a response that is only an error', async () => {
     const headers = { ':status': 200, 'grpc-status': '8', 'grpc-message': 'too%20much, 100%' }
     const address = await http2((stream) => stream.respond(headers, { endStream: true }))
     const { ear } = dial(address)
@@ -87,7 +87,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(ear.ends, [{ code: status.RESOURCE_EXHAUSTED, details: 'too%20much, 100%' }])
   })
 
-  it("maps a reset to the status that gRPC specifies", async () => {
+  it('maps a reset to the status that gRPC specifies', async () => {
     const { NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_INADEQUATE_SECURITY } = constants
     const { NGHTTP2_REFUSED_STREAM, NGHTTP2_STREAM_CLOSED } = constants
     const expected = new Map([
@@ -109,7 +109,7 @@ describe("a dialed stream", () => {
     }
   })
 
-  it("signals to the server that the rest of a request is unneeded, not an error", async () => {
+  it('signals to the server that the rest of a request is unneeded, not an error', async () => {
     const ended = new Promise<number>((resolve) => {
       void http2((stream) => {
         stream.on('close', () => resolve(stream.rstCode)).on('error', () => {})
@@ -119,7 +119,7 @@ describe("a dialed stream", () => {
     assert.equal(await ended, constants.NGHTTP2_NO_ERROR)
   })
 
-  it("can be aborted at any point while dialing", async () => {
+  it('can be aborted at any point while dialing', async () => {
     const acceptor = await Acceptor.start()
     const options = {
       windowBytes: 1 << 20,
@@ -135,7 +135,7 @@ describe("a dialed stream", () => {
     }
   })
 
-  it("reports invalid addresses and unknown hosts", async () => {
+  it('reports invalid addresses and unknown hosts', async () => {
     for (const address of [
       'nowhere',
       'db.1:7001',
@@ -156,7 +156,7 @@ describe("a dialed stream", () => {
     }
   })
 
-  it("reaches an IPv6 address and a host name, and sends the target", async (t) => {
+  it('reaches an IPv6 address and a host name, and sends the target', async (t) => {
     const authorities: unknown[] = []
     const server = createHttp2Server().on('stream', (stream: ServerHttp2Stream, headers) => {
       authorities.push(headers[':authority'])
@@ -175,7 +175,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(authorities, [`[::1]:${port}`, `localhost:${port}`, `127.0.0.1:${port}`])
   })
 
-  it("closes if the other side ends it without a status", async () => {
+  it('closes if the other side ends it without a status', async () => {
     const address = await http2((stream) => {
       stream.on('error', () => {})
       stream.respond({ ':status': 200 })
@@ -186,7 +186,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details: 'the connection was lost' }])
   })
 
-  it("leaks no connection when aborted, even if the server never responded", async () => {
+  it('leaks no connection when aborted, even if the server never responded', async () => {
     const sockets: Socket[] = []
     const { address } = await listener((socket) => void sockets.push(socket.resume()))
     const { stream, ear } = dial(address)
@@ -199,7 +199,7 @@ describe("a dialed stream", () => {
     assert.deepEqual(ear.ends, [])
   })
 
-  it("leaks no connection once both sides have ended it", async () => {
+  it('leaks no connection once both sides have ended it', async () => {
     const acceptor = await Acceptor.start()
     const { near, far } = { near: dial(acceptor.address), far: await acceptor.accepted() }
     near.stream.end()
@@ -209,8 +209,8 @@ describe("a dialed stream", () => {
     await far.ear.until(() => far.ear.ends.length > 1)
   })
 
-  describe("with keepalive pings", () => {
-    it("stays open while the peer responds, and stops pinging once the stream closes", async () => {
+  describe('with keepalive pings', () => {
+    it('stays open while the peer responds, and stops pinging once the stream closes', async () => {
       const acceptor = await Acceptor.start()
       const clock = new ManualClock({ realTurns: true })
       const { stream, ear } = dial(acceptor.address, { keepalive: { everyMs: 100, timeoutMs: 300, clock } })
@@ -225,7 +225,7 @@ describe("a dialed stream", () => {
       assert.deepEqual(ear.ends, [])
     })
 
-    it("aborts if the peer does not respond, after processing received data", async () => {
+    it('aborts if the peer does not respond, after processing received data', async () => {
       const acceptor = await Acceptor.start()
       const target = Number(acceptor.address.split(':')[1])
       const front = new TcpProxy()
@@ -248,7 +248,7 @@ describe("a dialed stream", () => {
       await front.close()
     })
 
-    it("keeps a connection that ignores pings but still delivers data", async () => {
+    it('keeps a connection that ignores pings but still delivers data', async () => {
       const clock = new ManualClock({ realTurns: true })
       const watched = { bytesWritten: 0, sendPing: () => {} }
       let silent = 0
@@ -265,7 +265,7 @@ describe("a dialed stream", () => {
       assert.deepEqual(clock.timers, [])
     })
 
-    it("pings only when nothing was received, or nothing sent, for a whole interval", () => {
+    it('pings only when nothing was received, or nothing sent, for a whole interval', () => {
       const clock = new ManualClock()
       let pings = 0
       const watched = { bytesWritten: 0, sendPing: (answered: () => void) => (pings++, answered()) }
@@ -336,7 +336,7 @@ describe("a dialed stream", () => {
       return { acceptor: started, port: Number(started.address.split(':')[1]) }
     }
 
-    it("tries the next address in parallel if one drops packets, and starts with the working one next time", async () => {
+    it('tries the next address in parallel if one drops packets, and starts with the working one next time', async () => {
       const { acceptor: server, port } = await acceptor()
       const name = new FakeHost({ a: 'drops packets', b: 'drops packets', c: port, d: port })
       const reached = name.reach(server)
@@ -354,15 +354,20 @@ describe("a dialed stream", () => {
       assert.deepEqual(await name.reach(server), ['c', 'd'])
     })
 
-    it("moves on immediately after a refusal, alternates address families, and reports every outcome", async () => {
-      const name = new FakeHost({ '::1': 'refuses', '::2': 'refuses', '::3': 'refuses', '127.0.0.1': 'refuses' })
+    it('moves on immediately after a refusal, alternates address families, and reports every outcome', async () => {
+      const name = new FakeHost({
+        '::1': 'refuses',
+        '::2': 'refuses',
+        '::3': 'refuses',
+        '127.0.0.1': 'refuses',
+      })
       const { ear } = dial('name:7001', { hosts: name.hosts })
       await ear.until(() => ear.ends.length > 0)
       const details = '::1 refuses; 127.0.0.1 refuses; ::2 refuses; ::3 refuses'
       assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details, unprocessed: true }])
     })
 
-    it("starts with another address if the first accepted the connection but never responded", async () => {
+    it('starts with another address if the first accepted the connection but never responded', async () => {
       const { acceptor: server, port } = await acceptor()
       const silent = await listener(() => {})
       const name = new FakeHost({ a: Number(silent.address.split(':')[1]), b: port })
@@ -374,7 +379,7 @@ describe("a dialed stream", () => {
       assert.deepEqual(await name.reach(server), ['b'])
     })
 
-    it("uses the last working address while DNS is unavailable", async () => {
+    it('uses the last working address while DNS is unavailable', async () => {
       const { acceptor: server, port } = await acceptor()
       const name = new FakeHost({ a: 'refuses', b: port })
       assert.deepEqual(await name.reach(server), ['a', 'b'])
@@ -384,7 +389,7 @@ describe("a dialed stream", () => {
       assert.deepEqual(await reached, ['b'])
     })
 
-    it("leaks no connection when aborted", async () => {
+    it('leaks no connection when aborted', async () => {
       const name = new FakeHost({ a: 'drops packets', b: 'drops packets' })
       const early = dial('name:7001', { hosts: name.hosts })
       early.stream.abort()

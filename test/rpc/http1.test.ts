@@ -61,7 +61,7 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
     return { text: Buffer.concat(pieces).toString(), reused: outgoing.reusedSocket }
   }
 
-  it("receives large and small bodies in full, in sequence on one connection", async () => {
+  it('receives large and small bodies in full, in sequence on one connection', async () => {
     for (const [round, bytes] of [0, 1, 4 * MiB, 10, 100_000].entries()) {
       const body = randomBytes(bytes)
       assert.deepEqual(await ask('POST', body), { text: expected('POST', body), reused: round > 0 })
@@ -88,7 +88,7 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
     })
   }
 
-  it("accepts pipelined requests that arrive together", async () => {
+  it('accepts pipelined requests that arrive together', async () => {
     const socket = connect({ host: '127.0.0.1', port })
     const one = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n'
     socket.write(one.repeat(99) + one.replace('\r\n\r\n', '\r\nConnection: close\r\n\r\n'))
@@ -97,7 +97,7 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
     assert.equal(Buffer.concat(pieces).toString().split('HTTP/1.1 200').length - 1, 100)
   })
 
-  it("completes in-flight requests when the server closes", async () => {
+  it('completes in-flight requests when the server closes', async () => {
     let answer = (): void => {}
     const pages = createServer((_, response) => (answer = () => response.end('late')))
     const server = testServer({ pages })
@@ -115,7 +115,7 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
     await closed
   })
 
-  it("serves gRPC on the same port", async () => {
+  it('serves gRPC on the same port', async () => {
     const stream = dialByGrpc(`127.0.0.1:${port}`)
     const [error] = (await once(stream, 'error')) as [Error]
     assert.match(error.message, /UNIMPLEMENTED: Unknown method/)

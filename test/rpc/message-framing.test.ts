@@ -21,8 +21,8 @@ class Recorder {
   }
 }
 
-describe("gRPC-framed messages", () => {
-  it("are reassembled from chunks split at any position", () => {
+describe('gRPC-framed messages', () => {
+  it('are reassembled from chunks split at any position', () => {
     const messages = ['one', '', 'three', '', 'x'.repeat(300)].map((text) => Buffer.from(text))
     const bytes = Buffer.concat(messages.map(framed))
     for (let size = 1; size <= bytes.length; size++) {
@@ -33,7 +33,7 @@ describe("gRPC-framed messages", () => {
     }
   })
 
-  it("own their memory, so retaining one does not retain adjacent data", () => {
+  it('own their memory, so retaining one does not retain adjacent data', () => {
     const heard = new Recorder()
     const bytes = Buffer.concat([framed(Buffer.from('first')), framed(Buffer.from('second'))])
     heard.read(bytes)
@@ -41,14 +41,14 @@ describe("gRPC-framed messages", () => {
     assert.deepEqual(heard.messages.map(String), ['first', 'second'])
   })
 
-  it("are rejected by length alone if too large, and nothing after them is delivered", () => {
+  it('are rejected by length alone if too large, and nothing after them is delivered', () => {
     const heard = new Recorder(10)
     heard.read(framed(Buffer.alloc(10)), framed(Buffer.alloc(11)).subarray(0, 5), framed(Buffer.alloc(1)))
     assert.equal(heard.messages.length, 1)
     assert.deepEqual(heard.tooLong, [11])
   })
 
-  it("allocate memory as data arrives, not by their declared length", () => {
+  it('allocate memory as data arrives, not by their declared length', () => {
     const MiB = 1024 * 1024
     const before = process.memoryUsage().arrayBuffers
     const readers = Array.from({ length: 100 }, () => new Recorder(100 * MiB))

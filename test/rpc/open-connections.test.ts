@@ -100,14 +100,14 @@ describe('the connections to a port', () => {
     assert.equal(connections.refusalOf((await client()).far), undefined)
   })
 
-  it("are closed immediately, with a message, when there is no room left", async () => {
+  it('are closed immediately, with a message, when there is no room left', async () => {
     await limited({ max: 1, spare: 1 })
     const [first, second, third] = [await client(), await client(), await client()]
     await second.closed
     assert.deepEqual([first.farewell, second.farewell, third.farewell], [[], ['full'], []])
   })
 
-  it("give way to others if silent, and are closed after ten seconds", async () => {
+  it('give way to others if silent, and are closed after ten seconds', async () => {
     await limited({ max: 2, spare: 1 })
     const [oldest, ...others] = [await silent(), await silent(), await silent()]
     const { far } = await client()
@@ -124,7 +124,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.closedConnections.includes(far), false)
   })
 
-  it("are kept if they are always allowed, however many others connect", async () => {
+  it('are kept if they are always allowed, however many others connect', async () => {
     const peers = new Set<AcceptedConnection>()
     await limited({ max: 0, spare: 2, alwaysAdmitted: (guest) => peers.has(guest) })
     const peer = await client()
@@ -136,7 +136,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.closedConnections.includes(peer.far), false)
   })
 
-  it("are refused with one log line per minute, and survive running out of file descriptors", async () => {
+  it('are refused with one log line per minute, and survive running out of file descriptors', async () => {
     await limited({ max: 1, spare: 1 })
     const { far } = await client()
     for (let i = 0; i < 5; i++) connections.exhausted('accept EMFILE')
@@ -148,7 +148,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.closedConnections.includes(far), false)
   })
 
-  it("leave enough of the open file limit for the node itself", () => {
+  it('leave enough of the open file limit for the node itself', () => {
     const room = (openFiles: number, peers: number, wanted = 10_000) => {
       const { max, spare } = rulesForClients(wanted, openFiles, peers)
       return [max, spare]

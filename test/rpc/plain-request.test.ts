@@ -12,7 +12,7 @@ import { closeAll, closeLater, testServer } from './support.ts'
 
 const MiB = 1024 * 1024
 
-describe("non-gRPC HTTP/2 requests", () => {
+describe('non-gRPC HTTP/2 requests', () => {
   let session: ClientHttp2Session
   let handler: PlainHandler
   let last: { readonly request: PlainRequest; readonly response: PlainResponse }
@@ -56,7 +56,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     ])
   })
 
-  it("and their responses carry bodies of any size, concurrently", async () => {
+  it('and their responses carry bodies of any size, concurrently', async () => {
     const sizes = [0, 1, 100_000, 5 * MiB, 10, 3 * MiB]
     await Promise.all(
       sizes.map(async (size) => {
@@ -67,7 +67,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     )
   })
 
-  it("get only headers in response to HEAD", async () => {
+  it('get only headers in response to HEAD', async () => {
     handler = (_, response) => {
       response.writeHead(200, { 'Content-Length': 4 })
       response.end('text')
@@ -76,7 +76,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.deepEqual([status, headers['content-length'], body.length], [200, '4', 0])
   })
 
-  it("apply backpressure for a slow handler or a slow client", async () => {
+  it('apply backpressure for a slow handler or a slow client', async () => {
     handler = () => {}
     const stream = session.request({ ':method': 'POST' })
     const sent = Buffer.alloc(4 * MiB, 'x')
@@ -92,7 +92,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     )
   })
 
-  it("can get a response before they end, which ends them", async () => {
+  it('can get a response before they end, which ends them', async () => {
     handler = (_, response) => response.end('enough')
     const stream = session.request({ ':method': 'POST' })
     stream.write(Buffer.alloc(MiB))
@@ -102,7 +102,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.ok(last.response.writableFinished)
   })
 
-  it("notify the handler when the client disconnects", async () => {
+  it('notify the handler when the client disconnects', async () => {
     handler = (request, response) => {
       request.resume()
       response.write('one')
@@ -118,7 +118,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.equal((await http2Request(session, { ':method': 'POST' }, 'x')).status, 200)
   })
 
-  it("are aborted for the client if the handler aborts", async () => {
+  it('are aborted for the client if the handler aborts', async () => {
     handler = (_, response) => {
       response.write('one')
       setImmediate(() => response.destroy())
@@ -129,27 +129,24 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.equal(stream.rstCode, constants.NGHTTP2_CANCEL)
   })
 
-  it("get 100 Continue if they wait for it before sending a body", async () => {
+  it('get 100 Continue if they wait for it before sending a body', async () => {
     const stream = session.request({ ':method': 'POST', expect: '100-continue' })
     await once(stream, 'continue')
     stream.end('body')
     assert.equal(Buffer.concat((await stream.toArray()) as Buffer[]).toString(), 'body')
   })
 
-  it("are rejected individually if their headers are too large", async () => {
+  it('are rejected individually if their headers are too large', async () => {
     const beside = session.request({ ':method': 'POST' })
     const large = await http2Request(session, { ':path': '/x', cookie: 'x'.repeat(20_000) })
-    assert.deepEqual(
-      [large.status, large.body.toString()],
-      [431, 'The request headers are too large.\n'],
-    )
+    assert.deepEqual([large.status, large.body.toString()], [431, 'The request headers are too large.\n'])
     // Without their path, too.
     assert.equal((await http2Request(session, { ':path': `/${'x'.repeat(20_000)}` })).status, 431)
     beside.end('well')
     assert.equal(Buffer.concat((await beside.toArray()) as Buffer[]).toString(), 'well')
   })
 
-  it("are drained even if they were rejected before their body arrived", async () => {
+  it('are drained even if they were rejected before their body arrived', async () => {
     const stream = session.request({ ':method': 'POST', ':path': kvMethods.Put.path, 'content-length': 1 })
     const closed = new Promise((resolve) => stream.on('error', () => {}).on('close', resolve))
     await once(stream, 'data')
@@ -158,7 +155,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.equal(stream.rstCode, constants.NGHTTP2_PROTOCOL_ERROR)
   })
 
-  it("are not served by gRPC methods", async () => {
+  it('are not served by gRPC methods', async () => {
     const asked = { ':method': 'POST', ':path': kvMethods.Put.path, 'content-type': 'application/json' }
     const { status, body } = await http2Request(session, asked, '{}')
     assert.deepEqual([status, body.toString()], [415, `${kvMethods.Put.path} speaks gRPC only.\n`])

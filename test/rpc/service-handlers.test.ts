@@ -43,7 +43,7 @@ interface Client {
 
 const Client = makeGenericClientConstructor(echoService, 'Echo')
 
-describe("a service written for grpc-js", () => {
+describe('a service written for grpc-js', () => {
   let echo: Echo
   let backlog: NodeBacklog
   let port: number
@@ -84,7 +84,7 @@ describe("a service written for grpc-js", () => {
     })
   }
 
-  it("serves unary calls", async () => {
+  it('serves unary calls', async () => {
     assert.equal((await say('hello')).outcome, 'hello')
     assert.equal((await say('')).outcome, '')
     assert.equal((await say('headers')).outcome, 'somebody')
@@ -103,14 +103,14 @@ describe("a service written for grpc-js", () => {
     }
   })
 
-  it("fails with a status, message and metadata", async () => {
+  it('fails with a status, message and metadata', async () => {
     const { outcome, error } = await say('fail')
     assert.equal(outcome, 'ABORTED: as “asked”')
     assert.deepEqual(error!.metadata.get('raw-bin'), [Buffer.from([0, 255])])
     assert.equal((await say('half')).outcome, 'ABORTED: \ufffd')
   })
 
-  it("silently omits invalid metadata", async (t) => {
+  it('silently omits invalid metadata', async (t) => {
     const complaints = t.mock.method(console, 'error', () => {})
     const call = open(echoService.Say.path, { 'a!b': 'c', odd: 'é', name: 'somebody' })
     call.end(grpcFrame(Buffer.from('headers')))
@@ -119,7 +119,7 @@ describe("a service written for grpc-js", () => {
     assert.equal(complaints.mock.callCount(), 0)
   })
 
-  it("fails only the affected call if a handler throws or a message cannot be decoded or encoded", async () => {
+  it('fails only the affected call if a handler throws or a message cannot be decoded or encoded', async () => {
     assert.equal((await say('throw')).outcome, 'UNKNOWN: Server method handler threw error thrown')
     assert.equal(
       (await say('undecodable')).outcome,
@@ -159,7 +159,7 @@ describe("a service written for grpc-js", () => {
     assert.deepEqual(lengths, new Array(500).fill(10_000))
   })
 
-  it("writes responses no faster than the client reads them", async () => {
+  it('writes responses no faster than the client reads them', async () => {
     const call = open(echoService.Repeat.path)
     call.end(grpcFrame(Buffer.from('500')))
     await once(call, 'readable')
@@ -215,7 +215,7 @@ describe("a service written for grpc-js", () => {
     assert.equal(why(1001), 'EnhanceYourCalm')
   })
 
-  it("streams in both directions, and ends with an emitted error", async () => {
+  it('streams in both directions, and ends with an emitted error', async () => {
     const call = client.chat()
     const heard: string[] = []
     call.on('data', (word: string) => heard.push(word))
@@ -235,7 +235,7 @@ describe("a service written for grpc-js", () => {
     assert.equal(code, status.OK)
   })
 
-  it("is notified when a client cancels", async () => {
+  it('is notified when a client cancels', async () => {
     const call = client.say('wait', new Metadata(), {}, () => {})
     await echo.waitFor('say waits')
     call.cancel()
@@ -262,7 +262,7 @@ describe("a service written for grpc-js", () => {
     await echo.waitFor('say cancelled')
   })
 
-  it("ends a call at its deadline even if the client does not", async () => {
+  it('ends a call at its deadline even if the client does not', async () => {
     const stream = open(echoService.Chat.path, { 'grpc-timeout': '30m' })
     stream.write(grpcFrame(Buffer.from('hello')))
     stream.resume()
@@ -272,7 +272,7 @@ describe("a service written for grpc-js", () => {
     await echo.waitFor('chat cancelled')
   })
 
-  it("accepts compressed messages", async () => {
+  it('accepts compressed messages', async () => {
     const zipping = dial({ 'grpc.default_compression_algorithm': compressionAlgorithms.gzip })
     const long = 'long '.repeat(10_000)
     assert.equal((await say(long, {}, zipping)).outcome, long)
@@ -284,7 +284,7 @@ describe("a service written for grpc-js", () => {
     assert.equal(collected, `a b ${long} c`)
   })
 
-  it("requires an implementation of each method", () => {
+  it('requires an implementation of each method', () => {
     const { collect, repeat, chat } = echo.methods
     assert.throws(
       () => testServer().addService(echoService, { collect, repeat, chat }),

@@ -14,7 +14,7 @@ type Call = (request: Uint8Array) => Promise<Uint8Array>
 
 afterEach(closeAll)
 
-describe("a connection that runs out of stream IDs", () => {
+describe('a connection that runs out of stream IDs', () => {
   const connections = new Set<AcceptedConnection>()
 
   /** A server whose connections last for eight calls, or a few more if they are concurrent. */

@@ -29,7 +29,7 @@ describe('a stream to a server', () => {
     assert.deepEqual([near.stream.unsentBytes, far.stream.unsentBytes], [0, 0])
   })
 
-  it("closes on both sides once both have ended it, after delivering what was sent", async () => {
+  it('closes on both sides once both have ended it, after delivering what was sent', async () => {
     const { near, far } = await pair()
     near.stream.send(Buffer.from('last question'))
     near.stream.end()
@@ -44,7 +44,7 @@ describe('a stream to a server', () => {
     assert.deepEqual(far.ear.ends, ['ended', OK])
   })
 
-  it("ends with any error message, after delivering what was sent", async () => {
+  it('ends with any error message, after delivering what was sent', async () => {
     const { near, far } = await pair()
     far.stream.send(Buffer.from('before'))
     far.stream.fail({ code: status.INVALID_ARGUMENT, details: 'not so: 100 % “wrong”' })
@@ -54,7 +54,7 @@ describe('a stream to a server', () => {
     await far.ear.until(() => far.ear.ends.length > 0)
   })
 
-  it("truncates an error message so that every client accepts it", async () => {
+  it('truncates an error message so that every client accepts it', async () => {
     const acceptor = await Acceptor.start()
     for (const [words, heard] of [
       [`${'x'.repeat(2000)}\ud800`, `${'x'.repeat(2000)}\ufffd`],
@@ -69,14 +69,14 @@ describe('a stream to a server', () => {
     }
   })
 
-  it("can end with an error and no messages", async () => {
+  it('can end with an error and no messages', async () => {
     const { near, far } = await pair()
     far.stream.fail({ code: status.UNAVAILABLE, details: 'not yet' })
     await near.ear.until(() => near.ear.ends.length > 0)
     assert.deepEqual(near.ear.ends, [{ code: status.UNAVAILABLE, details: 'not yet' }])
   })
 
-  it("closes even if it was paused when it failed", async () => {
+  it('closes even if it was paused when it failed', async () => {
     const { near, far } = await pair({ windowBytes: 1 << 20 })
     near.stream.send(Buffer.alloc(100_000))
     far.stream.pause()
@@ -86,7 +86,7 @@ describe('a stream to a server', () => {
     assert.deepEqual(far.ear.ends, [{ code: status.UNAVAILABLE, details: 'the leader is gone' }])
   })
 
-  it("closes remotely when aborted locally, and delivers nothing more locally", async () => {
+  it('closes remotely when aborted locally, and delivers nothing more locally', async () => {
     const { near, far } = await pair()
     far.stream.send(Buffer.from('hello'))
     await near.ear.until(() => near.ear.messages.length === 1)
@@ -99,7 +99,7 @@ describe('a stream to a server', () => {
     assert.deepEqual([near.ear.messages, near.ear.ends], [['hello'], []])
   })
 
-  it("closes locally when aborted remotely, along with any unread data", async () => {
+  it('closes locally when aborted remotely, along with any unread data', async () => {
     const { near, far } = await pair()
     near.stream.pause()
     while (far.stream.unsentBytes < 10 * MAX_BYTES) far.stream.send(Buffer.alloc(MAX_BYTES))
@@ -112,7 +112,7 @@ describe('a stream to a server', () => {
     assert.deepEqual(far.ear.ends, [])
   })
 
-  it("closes when the server stops", async () => {
+  it('closes when the server stops', async () => {
     const acceptor = await Acceptor.start()
     const near = dial(acceptor.address)
     const far = await acceptor.accepted()
@@ -124,7 +124,7 @@ describe('a stream to a server', () => {
     assert.deepEqual(near.ear.ends, [{ code: status.UNAVAILABLE, details: 'the connection was lost' }])
   })
 
-  it("allows more data in flight than the HTTP/2 default", async () => {
+  it('allows more data in flight than the HTTP/2 default', async () => {
     const { near, far } = await pair()
     near.stream.send(Buffer.from('first'))
     await far.ear.until(() => far.ear.messages.length === 1)
@@ -135,7 +135,7 @@ describe('a stream to a server', () => {
     assert.equal(far.ear.messages.length, 1)
   })
 
-  it("blocks the sender while the other side is not reading", async () => {
+  it('blocks the sender while the other side is not reading', async () => {
     const { near, far } = await pair()
     far.stream.pause()
     const sent = 20
@@ -150,7 +150,7 @@ describe('a stream to a server', () => {
     await far.ear.until(() => far.ear.bytes === sent * MAX_BYTES)
   })
 
-  it("is refused by the server if a message is too large", async () => {
+  it('is refused by the server if a message is too large', async () => {
     const { near, far } = await pair()
     near.stream.send(Buffer.alloc(MAX_BYTES + 1))
     await near.ear.until(() => near.ear.ends.length > 0)
@@ -160,7 +160,7 @@ describe('a stream to a server', () => {
     await far.ear.until(() => far.ear.ends.length > 0)
   })
 
-  it("is aborted by the dialer if a message is too large for it", async () => {
+  it('is aborted by the dialer if a message is too large for it', async () => {
     const { near, far } = await pair({ maxMessageBytes: 100 })
     far.stream.send(Buffer.alloc(100))
     far.stream.send(Buffer.alloc(101))
@@ -170,7 +170,7 @@ describe('a stream to a server', () => {
     await far.ear.until(() => far.ear.ends.length > 0)
   })
 
-  it("works with any gRPC client: compressed, with a deadline, or neither", async () => {
+  it('works with any gRPC client: compressed, with a deadline, or neither', async () => {
     const acceptor = await Acceptor.start()
     const gzip = { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip }
     for (const options of [{}, gzip]) {
@@ -188,7 +188,7 @@ describe('a stream to a server', () => {
     }
   })
 
-  it("reports an error to any gRPC client, and detects its disconnect", async () => {
+  it('reports an error to any gRPC client, and detects its disconnect', async () => {
     const acceptor = await Acceptor.start()
     const refused = dialByGrpc(acceptor.address)
     const error = once(refused, 'error')

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { parseTimeout, formatTimeout } from '../../src/rpc/timeouts.ts'
 
-it("every timeout that a client can send can be forwarded without being shortened", () => {
+it('every timeout that a client can send can be forwarded without being shortened', () => {
   for (const unit of 'numSMH') {
     for (const count of ['1', '12345', '99999999']) {
       const given = parseTimeout(count + unit)!

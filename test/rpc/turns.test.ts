@@ -5,7 +5,7 @@ import { Turns } from '../../src/rpc/turns.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 describe("the turns of a port's connections", () => {
-  it("run work immediately while there is time, then yield to the event loop and light connections", async () => {
+  it('run work immediately while there is time, then yield to the event loop and light connections', async () => {
     const clock = new ManualClock()
     const turns = new Turns(clock)
     const log: string[] = []

@@ -103,7 +103,7 @@ describe('unary calls', () => {
     })
   }
 
-  it("return a message and status 0", async () => {
+  it('return a message and status 0', async () => {
     handler = echo
     const { headers, trailers, body } = await asked(frame(Buffer.from('ab')))
     assert.equal(headers[':status'], 200)
@@ -112,7 +112,7 @@ describe('unary calls', () => {
     assert.equal(trailers['grpc-status'], '0')
   })
 
-  it("may arrive in chunks of any size, and may be empty", async () => {
+  it('may arrive in chunks of any size, and may be empty', async () => {
     handler = echo
     const stream = open()
     for (const byte of frame(Buffer.from('pieces'))) {
@@ -124,7 +124,7 @@ describe('unary calls', () => {
     assert.deepEqual((await asked(frame(Buffer.alloc(0)))).body, frame(Buffer.alloc(0)))
   })
 
-  it("work with the grpc-js client: responses, errors with metadata, deadlines and forwarding", async () => {
+  it('work with the grpc-js client: responses, errors with metadata, deadlines and forwarding', async () => {
     handler = echo
     assert.equal(Buffer.from((await call(Buffer.from('x'))).response!).toString(), 'xx')
 
@@ -143,7 +143,7 @@ describe('unary calls', () => {
     assert.equal(patient.error!.details, '50 % of “it”, true')
   })
 
-  it("end at their deadline, and work on them stops", async () => {
+  it('end at their deadline, and work on them stops', async () => {
     let waits: UnaryCall | undefined
     let cancelled = 0
     handler = (call) => {
@@ -159,7 +159,7 @@ describe('unary calls', () => {
     assert.equal(cancelled, 1)
   })
 
-  it("ignore a response after the client disconnects", async () => {
+  it('ignore a response after the client disconnects', async () => {
     const gone = new Promise<UnaryCall>((resolve) => {
       handler = (call) => call.onCancel(() => resolve(call))
     })
@@ -173,7 +173,7 @@ describe('unary calls', () => {
     assert.equal((await asked(frame(Buffer.from('next')))).trailers['grpc-status'], '0')
   })
 
-  it("reject invalid and oversized messages", async () => {
+  it('reject invalid and oversized messages', async () => {
     handler = () => assert.fail('it was taken for a message')
     const whole = frame(Buffer.from('message'))
     const large = frame(Buffer.alloc(MAX_BYTES + 1))
@@ -196,7 +196,7 @@ describe('unary calls', () => {
     assert.equal((await asked(frame(Buffer.alloc(MAX_BYTES)))).body.length, 5 + 2 * MAX_BYTES, 'the largest')
   })
 
-  it("are definitely not executed if they are too large", async () => {
+  it('are definitely not executed if they are too large', async () => {
     handler = () => assert.fail('it was taken')
     const { error } = await call(Buffer.alloc(MAX_BYTES + 1))
     const [trailer] = error!.metadata.get(ERROR_TRAILER)
@@ -204,7 +204,7 @@ describe('unary calls', () => {
     assert.deepEqual([code, notExecuted], ['INVALID_ARGUMENT', true])
   })
 
-  it("are drained after a refusal, so that incoming data blocks nothing", async () => {
+  it('are drained after a refusal, so that incoming data blocks nothing', async () => {
     handler = echo
     const stream = open()
     const answer = answerTo(stream)
@@ -217,7 +217,7 @@ describe('unary calls', () => {
     assert.equal((await asked(frame(Buffer.from('next')))).trailers['grpc-status'], '0')
   })
 
-  it("can return intact responses larger than any window, concurrently", async () => {
+  it('can return intact responses larger than any window, concurrently', async () => {
     handler = (call) => call.respond(Buffer.alloc(300_000, call.request))
     const answers = await Promise.all(
       Array.from({ length: 40 }, (_, i) => asked(frame(Buffer.from(String.fromCharCode(97 + (i % 26)))))),
@@ -228,7 +228,7 @@ describe('unary calls', () => {
     }
   })
 
-  it("may use gRPC compression", async () => {
+  it('may use gRPC compression', async () => {
     handler = echo
     for (const [encoding, compress] of [
       ['gzip', gzipSync],
@@ -258,7 +258,7 @@ describe('unary calls', () => {
     }
   })
 
-  describe("from a client that reads nothing", () => {
+  describe('from a client that reads nothing', () => {
     const MiB = 1024 * 1024
 
     /** Opens `count` calls on a separate connection without ever reading them, and waits for their requests. */
@@ -289,7 +289,7 @@ describe('unary calls', () => {
       return { deaf, streams, closed, outcome: await Promise.race([asked, closed]) }
     }
 
-    it("should be refused if they are reads once 16 MiB are queued for it; others are served", async () => {
+    it('should be refused if they are reads once 16 MiB are queued for it; others are served', async () => {
       const kinds: boolean[] = []
       const calls: UnaryCall[] = []
       const { deaf, streams, outcome } = await unread(40, (call) => {
@@ -310,7 +310,7 @@ describe('unary calls', () => {
       deaf.destroy()
     })
 
-    it("close its connection once 64 MiB are queued for it", async () => {
+    it('close its connection once 64 MiB are queued for it', async () => {
       const calls: UnaryCall[] = []
       const { closed } = await unread(100, (call) => {
         calls.push(call)
@@ -321,7 +321,7 @@ describe('unary calls', () => {
       assert.ok(calls.at(-1)!.congested, 'nobody takes its answer')
     })
 
-    it("are dropped individually if the caller is another node, which serves many clients", async () => {
+    it('are dropped individually if the caller is another node, which serves many clients', async () => {
       const atNodes = await listen({ forwarded: true })
       const { deaf, streams, outcome } = await unread(70, (call) => call.respond(Buffer.alloc(MiB)), atNodes)
       assert.equal(outcome, 'all were asked')
@@ -342,7 +342,7 @@ describe('unary calls', () => {
     })
   })
 
-  it("end with their response, even if the client has not ended its request", async () => {
+  it('end with their response, even if the client has not ended its request', async () => {
     const headers = { ':method': 'POST', ':path': '/balsa.v1.Kv/Nothing', 'content-type': 'application/grpc' }
     const stream = session.request(headers)
     const closed = once(stream.resume(), 'close')
@@ -351,7 +351,7 @@ describe('unary calls', () => {
     assert.deepEqual([code, stream.rstCode], [String(status.UNIMPLEMENTED), constants.NGHTTP2_NO_ERROR])
   })
 
-  it("list the supported compressions, whether or not they succeed", async () => {
+  it('list the supported compressions, whether or not they succeed', async () => {
     handler = echo
     const right = await asked(frame(Buffer.from('x')))
     const wrong = await asked(frame(Buffer.from('x'), 1), { 'grpc-encoding': 'snappy' })
@@ -360,7 +360,7 @@ describe('unary calls', () => {
       assert.equal(headers['grpc-accept-encoding'], 'identity,gzip,deflate')
   })
 
-  it("are rejected individually if their metadata is too large", async () => {
+  it('are rejected individually if their metadata is too large', async () => {
     handler = (call) => setTimeout(() => call.respond(call.request), 50)
     const metadata = new Metadata()
     metadata.set('baggage', 'x'.repeat(60_000))
@@ -377,7 +377,7 @@ describe('unary calls', () => {
     )
   })
 
-  it("report what is wrong with their headers", async () => {
+  it('report what is wrong with their headers', async () => {
     handler = echo
     const cases: [more: Record<string, string>, status: RegExp][] = [
       [{ ':path': '/balsa.v1.Kv/Nothing' }, /^200 12$/],

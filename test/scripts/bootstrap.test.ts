@@ -8,14 +8,14 @@ import { prepare } from '../../scripts/lib/packages.mjs'
 import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.mjs'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-describe("the Node version", () => {
-  it("is accepted from the minimum in package.json upward", () => {
+describe('the Node version', () => {
+  it('is accepted from the minimum in package.json upward', () => {
     for (const version of ['20.19.0', '20.20.2', '22.0.0', '24.1.0', '100.0.0']) {
       assert.equal(nodeProblem(version, '>=20.19'), undefined, version)
     }
   })
 
-  it("is rejected with a message below the minimum", () => {
+  it('is rejected with a message below the minimum', () => {
     for (const version of ['20.18.3', '18.20.0', '16.20.2', '0.12.0']) {
       const problem = nodeProblem(version, '>=20.19') ?? ''
       assert.match(problem, /needs Node 20\.19 or newer/)
@@ -25,7 +25,7 @@ describe("the Node version", () => {
   })
 })
 
-it("skips a directory that has package.json but no sources, as in an image", () => {
+it('skips a directory that has package.json but no sources, as in an image', () => {
   const folder = temporaryFolder()
   const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
   const { prepare } = (JSON.parse(manifest) as { scripts: Record<string, string> }).scripts
@@ -50,24 +50,24 @@ describe('a clone', () => {
     write('node_modules/one/package.json', {})
   })
 
-  it("needs nothing after a manual install", () => assert.equal(installProblem(root), undefined))
+  it('needs nothing after a manual install', () => assert.equal(installProblem(root), undefined))
 
   it('has nothing installed', () => {
     rmSync(join(root, 'node_modules'), { recursive: true })
     assert.equal(installProblem(root), 'nothing is installed yet')
   })
 
-  it("has a partial installation", () => {
+  it('has a partial installation', () => {
     rmSync(join(root, 'node_modules/.package-lock.json'))
     assert.equal(installProblem(root), 'the last installation was not finished')
   })
 
-  it("is missing a package", () => {
+  it('is missing a package', () => {
     rmSync(join(root, 'node_modules/one'), { recursive: true })
     assert.equal(installProblem(root), 'node_modules/one is missing')
   })
 
-  it("has a different lock file: a package was changed, added or removed", () => {
+  it('has a different lock file: a package was changed, added or removed', () => {
     const locks = [
       { 'node_modules/one': { ...one, version: '1.0.1' } },
       { 'node_modules/one': { ...one, integrity: 'sha512-2' } },
@@ -96,7 +96,7 @@ describe('a clone', () => {
 
     it('is up to date', () => assert.equal(buildProblem(root), undefined))
 
-    it("is sufficient for npx without the declarations, which are slow to generate", async (t) => {
+    it('is sufficient for npx without the declarations, which are slow to generate', async (t) => {
       const { npm_command: before = '' } = process.env
       t.after(() => (process.env.npm_command = before))
       process.env.npm_command = 'exec'
@@ -104,7 +104,7 @@ describe('a clone', () => {
       assert.deepEqual(readdirSync(join(root, 'dist')).sort(), ['.sources', 'deep'])
     })
 
-    it("detects changed, added and removed sources", () => {
+    it('detects changed, added and removed sources', () => {
       for (const path of [
         'src/deep/a.ts',
         'protos/a.proto',

@@ -11,7 +11,7 @@ const DIST = join(ROOT, 'dist')
 
 describe('the build', () => {
   // The compiler misses a dynamic import in a block that has `using`. So `using` needs a block of its own there.
-  it("imports no TypeScript files", () => {
+  it('imports no TypeScript files', () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
       /\.c?js$/.test(file),
     )
@@ -35,7 +35,7 @@ describe('the build', () => {
     assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
   })
 
-  it("has a single-file client library for CommonJS users", async () => {
+  it('has a single-file client library for CommonJS users', async () => {
     const bundle = createRequire(import.meta.url)(join(DIST, 'index.cjs')) as Record<
       string,
       { name?: string }

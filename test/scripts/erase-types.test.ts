@@ -10,7 +10,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const CACHE = fileURLToPath(new URL('../../.cache/erased/', import.meta.url))
 
-describe("a TypeScript program", () => {
+describe('a TypeScript program', () => {
   const folder = temporaryFolder()
   const program = join(folder, 'program.ts')
 
@@ -23,27 +23,27 @@ describe("a TypeScript program", () => {
     return { output: ended.stdout.trim(), errors: ended.stderr }
   }
 
-  it("runs its current source even if an older version is cached", () => {
+  it('runs its current source even if an older version is cached', () => {
     const saying = (word: string): string => `const word: string = '${word}'\nconsole.log(word)\n`
     assert.equal(run(saying('one')).output, 'one')
     assert.equal(run(saying('two')).output, 'two')
     assert.equal(run(saying('one')).output, 'one')
   })
 
-  it("reports source line numbers on failure, on the first run and later", () => {
+  it('reports source line numbers on failure, on the first run and later', () => {
     const source =
       'interface Gone {\n  a: number\n}\n\n\nconst gone: Gone | undefined = undefined\nthrow new Error(gone)\n'
     for (let time = 0; time < 2; time++) assert.match(run(source).errors, /program\.ts:7:\d+/)
   })
 
-  it("is rejected by name if it is invalid", () => {
+  it('is rejected by name if it is invalid', () => {
     assert.match(
       run('const = 1\n').errors,
       /SyntaxError.*program\.ts: Expected identifier but found "=" \(line 1\)/,
     )
   })
 
-  it("is cached, or leaves nothing behind if caching is off", () => {
+  it('is cached, or leaves nothing behind if caching is off', () => {
     const keptOf = (word: string): string[] => {
       const files = readdirSync(CACHE).filter((name) => name.endsWith('.js'))
       return files.filter((name) => readFileSync(join(CACHE, name), 'utf8').includes(word))

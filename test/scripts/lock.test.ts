@@ -7,12 +7,12 @@ import { beforeEach, describe, it } from 'node:test'
 import { takeLock } from '../../scripts/lib/lock.mjs'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-describe("the setup lock", () => {
+describe('the setup lock', () => {
   const folder = temporaryFolder()
   const file = join(folder, 'lock')
   beforeEach(() => rmSync(file, { force: true }))
 
-  it("has one holder at a time", async () => {
+  it('has one holder at a time', async () => {
     let inside = 0
     let most = 0
     const work = async (): Promise<void> => {
@@ -27,7 +27,7 @@ describe("the setup lock", () => {
     assert.equal(existsSync(file), false)
   })
 
-  it("reports once which holder it is waiting for", async () => {
+  it('reports once which holder it is waiting for', async () => {
     const release = await takeLock(file)
     const waited: number[] = []
     const second = takeLock(file, {
@@ -55,7 +55,7 @@ describe("the setup lock", () => {
     ;(await takeLock(file, { staleMs: 5_000, onWait: () => assert.fail('it is stale') }))()
   })
 
-  it("is not released by a holder that lost it", async () => {
+  it('is not released by a holder that lost it', async () => {
     const release = await takeLock(file)
     const other = JSON.stringify({ pid: process.pid, host: hostname(), id: 'other' })
     writeFileSync(file, other)

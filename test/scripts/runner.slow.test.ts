@@ -42,7 +42,7 @@ describe('the test runner', { concurrency: 2 }, () => {
     assert.equal(code, 0)
   })
 
-  it("shows a failure with its suites, error and output", async () => {
+  it('shows a failure with its suites, error and output', async () => {
     const { code, lines, last } = await run({
       'test/a.test.ts':
         "describe('s', () => { it('good', () => {}); it('bad', () => { console.log('a clue'); throw new Error('broken') })})",
@@ -95,14 +95,14 @@ describe('the test runner', { concurrency: 2 }, () => {
     assert.match(lines.join('\n'), /did not end within 1 s, was killed/)
   })
 
-  it("kills the processes that a file leaves behind", async () => {
+  it('kills the processes that a file leaves behind', async () => {
     // The child inherits the output, so the runner would wait for it until the timeout.
     const leaves = "it('a', () => void spawn('sleep', ['1000'], { stdio: 'inherit' }).unref())"
     const { last } = await run({ 'test/a.test.ts': `import { spawn } from 'node:child_process'\n${leaves}` })
     assert.equal(last, '1 passed, 0 failed, 0 skipped')
   })
 
-  it("runs only the tests that match a path or pattern", async () => {
+  it('runs only the tests that match a path or pattern', async () => {
     const files = {
       'test/a.test.ts': "it('one', () => {}); it('two', () => {})",
       'test/b.test.ts': "it('one', () => {})",
@@ -111,7 +111,7 @@ describe('the test runner', { concurrency: 2 }, () => {
     assert.equal((await run(files, '--grep', 'two')).last, '1 passed, 0 failed, 0 skipped')
   })
 
-  it("skips tests that need more than Node unless they are named", async () => {
+  it('skips tests that need more than Node unless they are named', async () => {
     const files = { 'test/a.test.ts': "it('a', () => {})", 'test/docker/b.test.ts': "it('b', () => {})" }
     assert.deepEqual((await run(files, '--list')).lines, ['test/a.test.ts'])
     assert.deepEqual((await run(files, '--list', 'test/docker')).lines, ['test/docker/b.test.ts'])
@@ -138,5 +138,5 @@ describe('the test runner', { concurrency: 2 }, () => {
     }
   })
 
-  it("rejects an unknown flag", async () => assert.equal((await run({}, '--wrong')).code, 2))
+  it('rejects an unknown flag', async () => assert.equal((await run({}, '--wrong')).code, 2))
 })

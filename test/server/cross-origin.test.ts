@@ -35,7 +35,7 @@ describe('web pages', () => {
     return (JSON.parse(text) as { header: { revision: string } }).header.revision
   }
 
-  it("from other sites cannot change anything with any request that needs no preflight", async () => {
+  it('from other sites cannot change anything with any request that needs no preflight', async () => {
     const before = await revision()
     const self = `http://${node.clientAddress}`
     const simple: readonly Readonly<Record<string, string>>[] = [
@@ -64,7 +64,7 @@ describe('web pages', () => {
     assert.equal(await revision(), before)
   })
 
-  it("from other sites cannot change anything over HTTP/2 either", async () => {
+  it('from other sites cannot change anything over HTTP/2 either', async () => {
     const session = connect(`http://${node.clientAddress}`)
     const before = await revision()
     const put = { ':method': 'POST', ':path': '/v3/kv/put', 'content-type': 'text/plain' }
@@ -79,7 +79,7 @@ describe('web pages', () => {
     session.destroy()
   })
 
-  it("from an allowed origin can use the JSON API", async () => {
+  it('from an allowed origin can use the JSON API', async () => {
     const asked = {
       'access-control-request-method': 'POST',
       'access-control-request-headers': 'content-type',
@@ -108,14 +108,14 @@ describe('web pages', () => {
 describe('--cors', () => {
   const read = (cors: string): string[] => [...resolveConfig({ flags: { cors }, env: {} }).config.cors]
 
-  it("accepts origins as people commonly write them", () => {
+  it('accepts origins as people commonly write them', () => {
     assert.deepEqual([...resolveConfig({ env: {} }).config.cors], [])
     assert.deepEqual(read('HTTPS://App.example.com:443/, http://[::1]:3000,chrome-extension://abc'), [
       ...['https://app.example.com', 'http://[::1]:3000', 'chrome-extension://abc'],
     ])
   })
 
-  it("rejects an invalid origin and shows the expected form", () => {
+  it('rejects an invalid origin and shows the expected form', () => {
     for (const wrong of [
       '*',
       'https://*.example.com',

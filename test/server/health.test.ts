@@ -6,10 +6,10 @@ import { healthClient } from '../services/support/plain-client.ts'
 import { testServer } from '../rpc/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-describe("a node", () => {
+describe('a node', () => {
   const view = { id: 'n1', leader: 'n2', term: 3, toReplay: 5, peers: [] as ReplicaView['peers'] }
 
-  it("is not healthy before the log is applied or while it is stopping", async () => {
+  it('is not healthy before the log is applied or while it is stopping', async () => {
     const clock = new ManualClock()
     const now = { ...view }
     const health = new NodeHealth(() => now as ReplicaView, clock)

@@ -23,7 +23,7 @@ async function putAll(
   return ((await response.json()) as { message?: string }).message
 }
 
-describe("request limits", () => {
+describe('request limits', () => {
   it("default to etcd's in the etcd API", async () => {
     await using usual = await startLiveNode()
     await using raised = await startLiveNode({ maxRequestBytes: '6MiB', maxTxnOps: '200' })
@@ -48,7 +48,7 @@ describe("request limits", () => {
     assert.equal((await client.get(key))?.value.length, 12 * MIB)
   })
 
-  it("reject keys that a member running the first release could not read", async () => {
+  it('reject keys that a member running the first release could not read', async () => {
     const key = 'k'.repeat(4097)
     await using node = await startLiveNode({}, undefined, Level.Rights)
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })

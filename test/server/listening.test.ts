@@ -22,7 +22,7 @@ describe('a node that cannot listen on its address', () => {
     return { clock, warnings, listening }
   }
 
-  it("waits until the machine has the address and can resolve its name", async () => {
+  it('waits until the machine has the address and can resolve its name', async () => {
     const { clock, warnings, listening } = begin('EAI_AGAIN', 'ENOTFOUND', 'EADDRNOTAVAIL')
     await clock.advance(10_000)
     assert.equal(listening.value, 'db1:7001')
@@ -33,7 +33,7 @@ describe('a node that cannot listen on its address', () => {
     )
   })
 
-  it("gives up after 30 seconds, with an exit code that triggers a restart", async () => {
+  it('gives up after 30 seconds, with an exit code that triggers a restart', async () => {
     const { clock, listening } = begin(...new Array<string>(1000).fill('EADDRNOTAVAIL'))
     await clock.advance(29_000)
     assert.equal(listening.settled, false)

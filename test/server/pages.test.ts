@@ -68,7 +68,7 @@ describe("a node's HTTP endpoints", () => {
     await node.stop()
   })
 
-  it("report that it is live and ready, as does gRPC", async () => {
+  it('report that it is live and ready, as does gRPC', async () => {
     const live = await fetchPage(node, '/livez')
     assert.deepEqual([live.status, live.text], [200, '[+]node ok: running\nlivez check passed\n'])
     const ready = await fetchPage(node, '/readyz?verbose')
@@ -81,7 +81,7 @@ describe("a node's HTTP endpoints", () => {
     assert.equal(await grpcHealth(node, 'balsa.v1.Kv'), 'SERVING')
   })
 
-  it("show a single check, by its Balsa or etcd name", async () => {
+  it('show a single check, by its Balsa or etcd name', async () => {
     for (const [path, words] of [
       ['/livez/node', '[+]node ok: running\nlivez check passed\n'],
       ['/livez/serializable_read', '[+]node ok: running\nlivez check passed\n'],
@@ -111,7 +111,7 @@ describe("a node's HTTP endpoints", () => {
     await until('the watch to end', async () => (await count()) === 0)
   })
 
-  it("respond to HEAD without a body, and reject other methods and paths", async () => {
+  it('respond to HEAD without a body, and reject other methods and paths', async () => {
     const get = await fetchPage(node, '/readyz')
     const head = await fetchPage(node, '/readyz', { method: 'HEAD' })
     assert.deepEqual([head.status, head.text], [200, ''])
@@ -125,7 +125,7 @@ describe("a node's HTTP endpoints", () => {
     }
   })
 
-  it("work over HTTP/2, with gRPC on the same connection", async () => {
+  it('work over HTTP/2, with gRPC on the same connection', async () => {
     const session = connect(`http://${node.clientAddress}`)
     for (const [method, path] of [
       ['GET', '/readyz'],
@@ -146,11 +146,14 @@ describe("a node's HTTP endpoints", () => {
       ':path': '/grpc.health.v1.Health/Check',
       'content-type': 'application/grpc',
     }
-    assert.deepEqual((await http2Request(session, check, Buffer.alloc(5))).body, Buffer.of(0, 0, 0, 0, 2, 8, 1))
+    assert.deepEqual(
+      (await http2Request(session, check, Buffer.alloc(5))).body,
+      Buffer.of(0, 0, 0, 0, 2, 8, 1),
+    )
     session.destroy()
   })
 
-  it("accept an absolute URL, as proxies send it", async () => {
+  it('accept an absolute URL, as proxies send it', async () => {
     for (const [target, status] of [
       ['http://any.name/livez', 200],
       ['HTTPS://any.name:7001/livez?verbose', 200],
@@ -166,7 +169,7 @@ describe("a node's HTTP endpoints", () => {
     }
   })
 
-  it("limit request headers", async () => {
+  it('limit request headers', async () => {
     const socket = connectPlain(Number(node.clientAddress.split(':')[1]), '127.0.0.1')
     socket.write(`GET /livez HTTP/1.1\r\nHost: x\r\nX: ${'x'.repeat(17_000)}\r\n\r\n`)
     const [answer] = (await once(socket, 'data')) as [Buffer]
@@ -174,7 +177,7 @@ describe("a node's HTTP endpoints", () => {
     socket.destroy()
   })
 
-  it("are not served on the peer port", async () => {
+  it('are not served on the peer port', async () => {
     const socket = connectPlain(Number(node.peerAddress.split(':')[1]), '127.0.0.1')
     let answered = false
     socket.on('data', () => (answered = true))
@@ -184,7 +187,7 @@ describe("a node's HTTP endpoints", () => {
     assert.equal(answered, false)
   })
 
-  it("serve metrics on the same port as gRPC", async () => {
+  it('serve metrics on the same port as gRPC', async () => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 })
     const work = Array.from({ length: 32 }, (_, i) => client.put(`k${i}`, 'v'))
     const { status, headers, text } = await fetchPage(node, '/metrics', { agent })
@@ -212,7 +215,7 @@ describe("a node's HTTP endpoints", () => {
   })
 })
 
-it("a node without a majority is live but not ready, and reports why", async () => {
+it('a node without a majority is live but not ready, and reports why', async () => {
   const node = await startLiveNode({ peers: 'n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3' })
   try {
     assert.equal((await fetchPage(node, '/livez')).status, 200)

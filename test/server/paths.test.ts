@@ -10,7 +10,7 @@ import { startNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-describe("a path with unexpanded shell syntax", () => {
+describe('a path with unexpanded shell syntax', () => {
   const here = process.cwd()
   let folder = ''
   before(() => {
@@ -19,7 +19,7 @@ describe("a path with unexpanded shell syntax", () => {
   })
   after(() => process.chdir(here))
 
-  it("is detected by its quotes or a home directory shorthand", () => {
+  it('is detected by its quotes or a home directory shorthand', () => {
     const cases: Record<string, string | undefined> = {
       '"/data"': '/data',
       "'/data dir'": '/data dir',
@@ -38,7 +38,7 @@ describe("a path with unexpanded shell syntax", () => {
       assert.equal(shellPath(path, '/users/ann')?.expanded, meant, path)
   })
 
-  it("is rejected before anything is created, and the intended path is suggested", async () => {
+  it('is rejected before anything is created, and the intended path is suggested', async () => {
     const settings: [Record<string, string>, RegExp][] = [
       [{ data: '"/balsa"' }, /^--data "\/balsa" has quotes, which only a shell removes: use \/balsa$/],
       [{ data: '~/balsa' }, /^--data ~\/balsa starts with ~, which only a shell expands: use .*\/balsa$/],

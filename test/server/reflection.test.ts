@@ -128,7 +128,7 @@ describe('reflection', () => {
     await node.stop()
   })
 
-  it("lists the client services but not the peer service", async () => {
+  it('lists the client services but not the peer service', async () => {
     assert.deepEqual(await client.services(), [
       ...['balsa.v1.Cluster', 'balsa.v1.Kv'],
       ...['Auth', 'Cluster', 'KV', 'Lease', 'Maintenance', 'Watch'].map((name) => `etcdserverpb.${name}`),
@@ -138,7 +138,7 @@ describe('reflection', () => {
     assert.deepEqual(error_response, { error_code: 5, error_message: 'There is no symbol balsa.v1.Raft' })
   })
 
-  it("describes each service with all of its dependencies", async () => {
+  it('describes each service with all of its dependencies', async () => {
     const types = new Set<string>()
     for (const service of await client.services()) {
       const all = await client.filesFor({ file_containing_symbol: service })
@@ -152,7 +152,7 @@ describe('reflection', () => {
     assert.ok(types.size > 150, `${types.size} messages and enums`)
   })
 
-  it("finds every named symbol", async () => {
+  it('finds every named symbol', async () => {
     for (const [symbol, name] of [
       ['balsa.v1.Kv.Get', 'balsa/v1/kv.proto'],
       ['balsa.v1.RangeQuery.to', 'balsa/v1/kv.proto'],
@@ -177,7 +177,7 @@ describe('reflection', () => {
     }
   })
 
-  it("rejects an invalid query and continues", async () => {
+  it('rejects an invalid query and continues', async () => {
     const raw = new Client(node.clientAddress, credentials.createInsecure())
     const same = (bytes: Buffer): Buffer => bytes
     const stream = raw.makeBidiStreamRequest(
@@ -192,7 +192,7 @@ describe('reflection', () => {
     assert.ok((await client.services()).length > 0)
   })
 
-  it("lets a client call a method using reflection alone, including the older version", async () => {
+  it('lets a client call a method using reflection alone, including the older version', async () => {
     const older = new ReflectionClient(node.clientAddress, 'v1alpha')
     const all = await older.filesFor({ file_containing_symbol: 'balsa.v1.Kv' })
     const definition = definitionOf(all)

@@ -11,7 +11,7 @@ const MBIT_PER_SECOND = 10
 /** The number of bytes that a link carries in four election timeouts. */
 const BYTES = 4 * ELECTION_MS * MBIT_PER_SECOND * 125
 
-it("a write that takes several election timeouts to transmit keeps the leader and is applied once", async (t) => {
+it('a write that takes several election timeouts to transmit keeps the leader and is applied once', async (t) => {
   const ports = await reservePorts(3)
   const ids = ['n1', 'n2', 'n3']
   const relay = await Relay.listen({ nodes: new Map(ids.map((id, i) => [id, ports[i]!])) })

@@ -73,7 +73,7 @@ describe("a node's own state", { concurrency: true }, () => {
     assert.equal(standing.refusal, undefined)
   })
 
-  it("is served even if a lagging peer does not know the node yet", () => {
+  it('is served even if a lagging peer does not know the node yet', () => {
     const state = { machine: { applied: { index: 5 } } as StateMachine }
     const standing = new ServingGuard({
       id: 'n1',

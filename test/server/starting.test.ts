@@ -9,7 +9,7 @@ import { reservePorts } from '../support/ports.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 describe('a node that cannot start', () => {
-  it("releases its port and its data directory", async () => {
+  it('releases its port and its data directory', async () => {
     const [port] = await reservePorts(1)
     const flags = {
       id: 'n1',

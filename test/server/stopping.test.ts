@@ -8,8 +8,8 @@ import { until } from '../support/until.ts'
 
 const LONG = '600000'
 
-describe("a node that is asked to stop", () => {
-  it("is not ready, but keeps serving as leader until the drain period ends or it is asked again", async () => {
+describe('a node that is asked to stop', () => {
+  it('is not ready, but keeps serving as leader until the drain period ends or it is asked again', async () => {
     const settings = { drainMs: LONG, electionMs: '2000' }
     await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'draining', settings)
     const leaderOf = async () => (await cluster.client.status()).leader
@@ -29,7 +29,7 @@ describe("a node that is asked to stop", () => {
     for (const each of cluster.nodes) void each.stop()
   })
 
-  it("stops by itself when the drain period ends", async () => {
+  it('stops by itself when the drain period ends', async () => {
     const node = await startLiveNode({ drainMs: '300' })
     const began = performance.now()
     await node.stop()
@@ -37,8 +37,8 @@ describe("a node that is asked to stop", () => {
   })
 })
 
-describe("the probe address", () => {
-  it("serves only the HTTP endpoints, without TLS", async () => {
+describe('the probe address', () => {
+  it('serves only the HTTP endpoints, without TLS', async () => {
     const dir = temporaryFolder()
     const node = await startLiveNode({ data: dir, healthListen: '127.0.0.1:0', drainMs: LONG })
     const ask = (path: string, more?: RequestInit) => fetch(`http://${node.healthAddress}${path}`, more)
@@ -57,7 +57,7 @@ describe("the probe address", () => {
     await assert.rejects(ask('/livez'))
   })
 
-  it("is rejected if another program is using it", async () => {
+  it('is rejected if another program is using it', async () => {
     await using node = await startLiveNode({ healthListen: '127.0.0.1:0' })
     const again = startLiveNode({ healthListen: node.healthAddress! })
     await assert.rejects(again, /Cannot listen on .* choose another port with --health-listen/)

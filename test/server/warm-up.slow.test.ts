@@ -32,7 +32,7 @@ class Host implements WarmUpDeps {
 const hasFlags = process.versions.v8.startsWith('13.')
 
 describe('the warm-up', () => {
-  it("waits for a quiet interval, runs once, and cleans up, even after killed processes", async () => {
+  it('waits for a quiet interval, runs once, and cleans up, even after killed processes', async () => {
     const host = new Host()
     const { tempDir } = host
     for (const name of ['balsa-warm-up-killed', 'balsa-warm-up-running', 'other'])
@@ -71,7 +71,7 @@ describe('the warm-up', () => {
     })
   }
 
-  it("only logs the reason if it fails", async () => {
+  it('only logs the reason if it fails', async () => {
     const host = new Host()
     host.start = () => Promise.reject(new Error('no space'))
     const stop = warmUpWhenQuiet(host)

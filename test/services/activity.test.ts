@@ -19,7 +19,7 @@ function recording() {
 }
 
 describe("a node's activity", () => {
-  it("has the per-second increase of the metric counters", () => {
+  it('has the per-second increase of the metric counters', () => {
     const { meter, after } = recording()
     for (const method of ['Get', 'Range', 'Put', 'Delete', 'Transaction'] as const) meter.count(method)
     meter.failed(invalid('no'))
@@ -28,7 +28,7 @@ describe("a node's activity", () => {
     assert.equal(after(1).writesPerSecond, 0)
   })
 
-  it("has histogram quantiles over ten seconds", () => {
+  it('has histogram quantiles over ten seconds', () => {
     const { meter, syncs, after } = recording()
     for (let i = 0; i < 100; i++) meter.durationsOf(i % 2 ? 'Put' : 'Get').add(i < 50 ? 2 : 70)
     syncs.add(60_000)

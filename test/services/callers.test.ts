@@ -8,10 +8,12 @@ import { tokenFor } from '../../src/wire/token.ts'
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
 describe("a node's callers", () => {
-  it("are all authenticated by a correct password, however many arrive concurrently", async () => {
+  it('are all authenticated by a correct password, however many arrive concurrently', async () => {
     const password = await hashPassword('pw')
     const users = [{ name: 'web', password, roles: [] }]
-    const callers = new Callers({ rights: new AccessControl({ enabled: true, changes: 1, roles: [], users }) })
+    const callers = new Callers({
+      rights: new AccessControl({ enabled: true, changes: 1, roles: [], users }),
+    })
     const names = await Promise.all(
       Array.from({ length: 3000 }, async () => callers.userOf(basicAuth('web:pw'))),
     )
@@ -20,7 +22,7 @@ describe("a node's callers", () => {
     assert.equal(await callers.userOf(basicAuth('web:other')), '')
   })
 
-  it("have at most two new passwords hashed at a time, with a bounded queue", async () => {
+  it('have at most two new passwords hashed at a time, with a bounded queue', async () => {
     const callers = new Callers({ rights: AccessControl.NONE }, 1)
     const hashes = await Promise.all(['a', 'b', 'c', 'd'].map((password) => callers.hash(password)))
     assert.deepEqual(
@@ -29,7 +31,7 @@ describe("a node's callers", () => {
     )
   })
 
-  it("are authenticated immediately by a token, until it expires or the password changes", (t) => {
+  it('are authenticated immediately by a token, until it expires or the password changes', (t) => {
     const stored = Buffer.alloc(50, 1)
     const source = {
       rights: new AccessControl({
@@ -64,7 +66,7 @@ describe("a node's callers", () => {
     assert.match(answerTo({ authorization: 'Bearer ' })!, /^the token is invalid/)
   })
 
-  it("get a retryable error, not a wrong-password error, if too many passwords are queued", async () => {
+  it('get a retryable error, not a wrong-password error, if too many passwords are queued', async () => {
     const password = await hashPassword('pw')
     const rights = new AccessControl({
       enabled: true,

@@ -33,10 +33,10 @@ class Client implements IncomingStream {
   resume = (): void => assert.fail('not here')
 }
 
-describe("the Exchange service", () => {
+describe('the Exchange service', () => {
   const hello = encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: false, clusterId: CLUSTER })
 
-  it("drops a client that reads nothing, and retains nothing for it", () => {
+  it('drops a client that reads nothing, and retains nothing for it', () => {
     const service = exchangesOf({})
     const [reader, idler] = [new Client(), new Client(true)]
     for (const client of [reader, idler]) {
@@ -59,7 +59,7 @@ describe("the Exchange service", () => {
     )
   })
 
-  describe("with a waiting client", () => {
+  describe('with a waiting client', () => {
     const read = {
       type: 'read',
       keys: [Buffer.from('k')],
@@ -78,7 +78,7 @@ describe("the Exchange service", () => {
       return { service, client, clock, replies }
     }
 
-    it("sends keepalives only while a response is pending", async () => {
+    it('sends keepalives only while a response is pending', async () => {
       const { client, clock, replies } = serving()
       client.listener.message(encodeClientFrame([{ id: 1, body: read }]))
       await clock.advance(1000)
@@ -90,7 +90,7 @@ describe("the Exchange service", () => {
       assert.equal(clock.timerCount, 0)
     })
 
-    it("sends keepalives while a long request arrives in chunks", async () => {
+    it('sends keepalives while a long request arrives in chunks', async () => {
       const { client, clock } = serving()
       for (let piece = 0; piece < 10; piece++) {
         client.listener.arriving?.()
@@ -103,7 +103,7 @@ describe("the Exchange service", () => {
       assert.equal(client.frames.length, length, 'nothing comes in any more')
     })
 
-    it("sends nothing once the client has disconnected", async () => {
+    it('sends nothing once the client has disconnected', async () => {
       const { client, clock } = serving()
       client.listener.message(encodeClientFrame([{ id: 1, body: read }]))
       client.listener.closed(undefined)
@@ -111,7 +111,7 @@ describe("the Exchange service", () => {
       assert.equal(client.frames.length, 0)
     })
 
-    it("announces a leader change, even without a request", () => {
+    it('announces a leader change, even without a request', () => {
       const leaders: LeaderHint[] = []
       const { service, client } = serving(() => leaders[0])
       leaders.push({ id: 'n2', clientAddress: 'b:1', term: 7 })

@@ -89,8 +89,8 @@ function put(address: string): Promise<ErrorDetail> {
   })
 }
 
-describe("a request that a follower forwards", () => {
-  it("travels one hop, even if two nodes each think the other is leader", async () => {
+describe('a request that a follower forwards', () => {
+  it('travels one hop, even if two nodes each think the other is leader', async () => {
     const asked: string[] = []
     const peers = new Map<string, string>()
     const node = (id: string, other: string, port: Partial<ServerOptions>): Promise<string> => {
@@ -116,7 +116,7 @@ describe("a request that a follower forwards", () => {
     assert.deepEqual([code, notExecuted, leader?.id], ['NOT_LEADER', true, 'a'])
   })
 
-  it("is retried on this node if leadership has moved to it meanwhile", async () => {
+  it('is retried on this node if leadership has moved to it meanwhile', async () => {
     const asked: string[] = []
     const refusal = (leader: string, term: number): ErrorDetail => ({
       ...{ code: 'NOT_LEADER', message: `${leader} leads`, notExecuted: true },
@@ -137,7 +137,7 @@ describe("a request that a follower forwards", () => {
     assert.deepEqual(asked, ['a', 'b', 'a'])
   })
 
-  it("is accepted on the peer port only from a peer identified by its incarnation", async () => {
+  it('is accepted on the peer port only from a peer identified by its incarnation', async () => {
     const full = {
       code: 'RESOURCE_EXHAUSTED',
       message: 'full',
@@ -168,7 +168,7 @@ describe("a request that a follower forwards", () => {
     )
   })
 
-  it("completes once this node has applied its changes", async () => {
+  it('completes once this node has applied its changes', async () => {
     const forwarded: (boolean | undefined)[] = []
     const changes = (call: PendingWrite): void => {
       forwarded.push(call.request!.needsCommitNotice)
@@ -191,7 +191,7 @@ describe("a request that a follower forwards", () => {
     assert.deepEqual(forwarded, [true], 'so the leader knows that the news of the commit is awaited')
   })
 
-  it("does not wait for this node if it wrote nothing", async () => {
+  it('does not wait for this node if it wrote nothing', async () => {
     const method: Method<object, object> = {
       ...{ path: transferMethod.path, request: EMPTY, response: EMPTY, kind: 'other' as const },
       execute: (request) => request.succeed({}),
@@ -239,19 +239,19 @@ describe("a request that a follower forwards", () => {
     )
   })
 
-  it("was definitely not executed if there is no connection to the leader", async () => {
+  it('was definitely not executed if there is no connection to the leader', async () => {
     const address = await listen(() => assert.fail('it is gone'), new Map())
     closing.pop()!()
     const { code, notExecuted } = await put(await listen(refusesFor('b'), new Map([['b', address]])))
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', true])
   })
 
-  it("was definitely not executed if the leader is no longer a member", async () => {
+  it('was definitely not executed if the leader is no longer a member', async () => {
     const { code, notExecuted } = await put(await listen(refusesFor('b'), new Map()))
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', true])
   })
 
-  it("may have been executed if the leader accepts it and dies", async () => {
+  it('may have been executed if the leader accepts it and dies', async () => {
     const dies: (() => void)[] = []
     const leader = await listen(() => dies[0]!(), new Map())
     dies.push(closing.pop()!)
@@ -259,7 +259,7 @@ describe("a request that a follower forwards", () => {
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', false])
   })
 
-  it("is refused if its client has many unread responses, unless it is a write", () => {
+  it('is refused if its client has many unread responses, unless it is a write', () => {
     const write = refusesFor('b')
     const read = (request: PendingRead): void => write({ request } as unknown as PendingWrite)
     const store = new Store({ write, read, readApplied: read, hold: () => {} }, LIMITS)
@@ -285,7 +285,7 @@ describe("a request that a follower forwards", () => {
     assert.deepEqual(asked, [...reads, 'Put: forwarded'])
   })
 
-  it("is abandoned once the transport loses the leader, and the next one uses a new connection", async () => {
+  it('is abandoned once the transport loses the leader, and the next one uses a new connection', async () => {
     const silent: PendingWrite[] = []
     const peers = new Map<string, string>()
     const channels = channelsTo(peers)

@@ -118,7 +118,7 @@ function setUp(readMs = 0) {
 }
 
 describe("large reads through Balsa's API", () => {
-  it("wait until the previous response has been read, while small reads proceed", async () => {
+  it('wait until the previous response has been read, while small reads proceed', async () => {
     const { clock, connect, served } = setUp()
     const client = connect(1)
     client.request(getMany(5), scan(0), scan(2), getMany(2), getMany(1))
@@ -130,7 +130,7 @@ describe("large reads through Balsa's API", () => {
     assert.deepEqual([client.responses.slice(4), served], [['2 read'], [10]])
   })
 
-  it("wait for other users of the budget, and are skipped if their client has disconnected", async () => {
+  it('wait for other users of the budget, and are skipped if their client has disconnected', async () => {
     const { budget, clock, connect, served, unary } = setUp()
     const other = { connection: 9, evict() {} }
     budget.tryAdmit(other)
@@ -148,7 +148,7 @@ describe("large reads through Balsa's API", () => {
     assert.ok(budget.tryAdmit(other))
   })
 
-  it("release their slot when they are read, canceled or stalled", async () => {
+  it('release their slot when they are read, canceled or stalled', async () => {
     const { clock, unary } = setUp()
     const calls = [1, 2, 3, 4].map(() => unary(getMany(5)))
     const stages = async (): Promise<string> => {
@@ -188,7 +188,7 @@ describe('an Exchange frame with very many requests', () => {
     assert.deepEqual([heavy.isPaused, heavy.isEnded], [false, true])
   })
 
-  it("is dropped when its client disconnects", async () => {
+  it('is dropped when its client disconnects', async () => {
     const { clock, connect, served } = setUp(0.1)
     const client = connect(1)
     client.request(...many)

@@ -67,7 +67,7 @@ describe('a request above a node’s limits', () => {
     assert.equal((await Promise.all(others)).length, 50)
   })
 
-  it("is refused individually on an Exchange stream, up to 16 MiB, and the stream continues", async () => {
+  it('is refused individually on an Exchange stream, up to 16 MiB, and the stream continues', async () => {
     const put = { key: Buffer.from('k'), value: Buffer.alloc(15 * MiB) }
     const key = Buffer.alloc(4 * KiB, 'k')
     const responses = await exchange(node.clientAddress, [
@@ -83,7 +83,7 @@ describe('a request above a node’s limits', () => {
     assert.equal(String(responses.get(3)!.read!.entries[0]!.entry.value), 'v')
   })
 
-  it("is definitively refused as a unary call, however large it is", async () => {
+  it('is definitively refused as a unary call, however large it is', async () => {
     for (const bytes of [100 * KiB, 2 * MiB, 17 * MiB]) {
       const put = { key: Buffer.from('k'), value: Buffer.alloc(bytes) }
       const answer = await callUnary(node.clientAddress, 'Put', put)
@@ -97,7 +97,7 @@ describe('a request above a node’s limits', () => {
   })
 })
 
-describe("a response on an Exchange stream", () => {
+describe('a response on an Exchange stream', () => {
   let clientAddress: string
   let client: BalsaClient
 
@@ -122,7 +122,7 @@ describe("a response on an Exchange stream", () => {
     assert.equal(responses.get(2)!.read!.entries.length, 7)
   })
 
-  it("is refused if only its framing takes it above the limit", async () => {
+  it('is refused if only its framing takes it above the limit', async () => {
     const names = ['MiB', 'MiB', 'MiB', 'last']
     await client.put('last', Buffer.alloc(MiB - 1000))
     const { revision, entries } = await client.read(names)

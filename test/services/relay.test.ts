@@ -157,7 +157,7 @@ describe("a follower's client that requests forwarding", () => {
     assert.deepEqual([client.answered, client.ends], [[1, 2, 3], [undefined]])
   })
 
-  it("gets the hello and all responses from the leader", async () => {
+  it('gets the hello and all responses from the leader', async () => {
     const { leader, follower } = await cluster()
     const client = new TestClient(follower.address)
     client.read(1, 2, 3)
@@ -168,7 +168,7 @@ describe("a follower's client that requests forwarding", () => {
     await until('the end of the streams', () => leader.streams.over === 1 && follower.streams.over === 1)
   })
 
-  it("is notified when the leader is lost", async () => {
+  it('is notified when the leader is lost', async () => {
     const { leader, follower } = await cluster()
     const client = new TestClient(follower.address)
     await client.until(() => client.frames.length > 0)
@@ -180,7 +180,7 @@ describe("a follower's client that requests forwarding", () => {
     await until('the end of the streams', () => follower.streams.over === 1)
   })
 
-  it("is notified if the leader is unreachable", async () => {
+  it('is notified if the leader is unreachable', async () => {
     const { leader, follower } = await cluster()
     leader.stop()
     const client = new TestClient(follower.address)
@@ -188,7 +188,7 @@ describe("a follower's client that requests forwarding", () => {
     assert.match(client.ends[0]!.details, /^the stream to the leader broke: .*ECONNREFUSED/)
   })
 
-  it("can disconnect at any time, and the leader is notified", async () => {
+  it('can disconnect at any time, and the leader is notified', async () => {
     const { leader, follower } = await cluster()
     for (let turns = 0; turns < 30; turns += 3) {
       const client = new TestClient(follower.address)
@@ -206,7 +206,7 @@ describe("a follower's client that requests forwarding", () => {
       await until('the end of the streams', () => streams.over === streams.opened)
   })
 
-  it("is not sent responses faster than it reads them", async () => {
+  it('is not sent responses faster than it reads them', async () => {
     const { follower } = await cluster()
     const client = new TestClient(follower.address)
     await client.until(() => client.frames.length > 0)
@@ -227,7 +227,7 @@ describe("a follower's client that requests forwarding", () => {
     assert.ok(refused.length > 0 && refused.length < 50, `${refused.length} refused`)
   })
 
-  it("does not block other clients while it is not reading", async () => {
+  it('does not block other clients while it is not reading', async () => {
     const { follower } = await cluster()
     const slow = new TestClient(follower.address)
     await slow.until(() => slow.frames.length > 0)

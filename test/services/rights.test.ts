@@ -32,7 +32,7 @@ const now = { consistency: 'linearizable', revision: 0 } as const
 
 const loginOf = (user: string) => ({ user, password: `secret of ${user}` })
 
-describe("user permissions", () => {
+describe('user permissions', () => {
   let directory: string
   let cluster: LiveCluster
   let root: BalsaClient
@@ -91,7 +91,7 @@ describe("user permissions", () => {
     }).finally(() => channel.close()) as Promise<string>
   }
 
-  it("govern every store method, on any node", async () => {
+  it('govern every store method, on any node', async () => {
     let turn = 0
     for (const [method, requests] of Object.entries(REQUESTS)) {
       const { path } = kvMethods[method as keyof typeof kvMethods]
@@ -121,7 +121,7 @@ describe("user permissions", () => {
     }
   })
 
-  it("govern cluster changes", async () => {
+  it('govern cluster changes', async () => {
     const change = {
       id: 'n9',
       action: 'remove',
@@ -137,7 +137,10 @@ describe("user permissions", () => {
       ] as const) {
         assert.match(await callUnary(address, path, request, loginOf('editor')), /^PERMISSION_DENIED/)
         assert.match(await callUnary(address, path, request), /^UNAUTHENTICATED/)
-        assert.doesNotMatch(await callUnary(address, path, request, loginOf('root')), /DENIED|UNAUTHENTICATED/)
+        assert.doesNotMatch(
+          await callUnary(address, path, request, loginOf('root')),
+          /DENIED|UNAUTHENTICATED/,
+        )
       }
     }
     // The list holds neither keys nor values.
@@ -154,7 +157,7 @@ describe("user permissions", () => {
     assert.ok((await backup(loginOf('root'))) > 0)
   })
 
-  it("apply to the client library, whose sessions continue", async () => {
+  it('apply to the client library, whose sessions continue', async () => {
     const editor = clientOf(loginOf('editor'))
     await editor.put('a/1', 'one')
     assert.equal((await editor.get('a/1'))?.text(), 'one')
@@ -167,7 +170,7 @@ describe("user permissions", () => {
     await editor.put('a/1', 'two')
   })
 
-  it("allow a watch only if they cover its range", async () => {
+  it('allow a watch only if they cover its range', async () => {
     const login = loginOf('reader')
     const watch = clientOf(login).watch({ prefix: 'a/' })
     await watch.begun
@@ -183,7 +186,7 @@ describe("user permissions", () => {
     assert.equal(exitCode, 7, errors)
   })
 
-  it("allow historical reads through the etcd API, on any node", async () => {
+  it('allow historical reads through the etcd API, on any node', async () => {
     const { revision } = await root.put('a/1', 'now')
     const request = new Writer(32)
     request.bytes(1, key)
@@ -193,7 +196,7 @@ describe("user permissions", () => {
       assert.equal(await callUnary(address, '/etcdserverpb.KV/Range', bytesOfIt, loginOf('reader')), 'ok')
   })
 
-  it("end a watch when revoked, before it receives any later event", async () => {
+  it('end a watch when revoked, before it receives any later event', async () => {
     await root.changeRights({ action: 'addUser', ...loginOf('guest') })
     await root.changeRights({ action: 'grantRole', user: 'guest', role: 'reader' })
     const guest = clientOf(loginOf('guest'))
@@ -226,7 +229,7 @@ describe("user permissions", () => {
     assert.ok(await clientOf({ user: 'reader', password: 'new' }).get('a/1'))
   })
 
-  it("apply to a token, which any node accepts until the password changes", async () => {
+  it('apply to a token, which any node accepts until the password changes', async () => {
     await root.changeRights({ action: 'addUser', ...loginOf('tom') })
     await root.changeRights({ action: 'grantRole', user: 'tom', role: 'reader' })
     const { token, expiresAtMs } = await clientOf(loginOf('tom')).issueToken({ ttlMs: 60_000 })
@@ -234,7 +237,9 @@ describe("user permissions", () => {
     for (const address of cluster.addresses) {
       const { path } = kvMethods.Get
       assert.equal(await callUnary(address, path, reads.getRequest.encode({ key, ...now }), { token }), 'ok')
-      const denied = await callUnary(address, path, reads.getRequest.encode({ key: bytes('b'), ...now }), { token })
+      const denied = await callUnary(address, path, reads.getRequest.encode({ key: bytes('b'), ...now }), {
+        token,
+      })
       assert.match(denied, /^PERMISSION_DENIED: permission denied: tom cannot read/)
     }
     const holder = clientOf({ token })
@@ -252,7 +257,7 @@ describe("user permissions", () => {
     await root.changeRights({ action: 'deleteUser', user: 'tom' })
   })
 
-  it("can be changed and viewed from the command line", async () => {
+  it('can be changed and viewed from the command line', async () => {
     const asRoot = ['--endpoints', cluster.addresses.join(','), '--user', 'root:secret of root']
     const done = async (...args: string[]): Promise<string> => {
       const { exitCode, text, errors } = await balsa(...asRoot, ...args)
@@ -281,14 +286,14 @@ describe("user permissions", () => {
     await done('user', 'delete', 'olga')
   })
 
-  it("leave an audit trail: each node logs who did what", async () => {
+  it('leave an audit trail: each node logs who did what', async () => {
     await clientOf(loginOf('editor')).put('a/last', 'v')
     const traces = [/"user":"editor".*"a.last"/, /"user":"olga".*"one key".*PERMISSION_DENIED/]
     const has = (id: string) => traces.every((trace) => log.some((at) => at.includes(id) && trace.test(at)))
     await until('all traces', () => ['"n1"', '"n2"', '"n3"'].every(has))
   })
 
-  it("are shown without passwords, and only root can turn them off", async () => {
+  it('are shown without passwords, and only root can turn them off', async () => {
     const { enabled, users, roles } = await root.rights()
     assert.equal(enabled, true)
     assert.deepEqual(
@@ -299,7 +304,10 @@ describe("user permissions", () => {
       roles.map(({ name }) => name),
       ['reader', 'writer'],
     )
-    await assert.rejects(root.changeRights({ action: 'deleteUser', user: 'root' }), /cannot delete the root user/)
+    await assert.rejects(
+      root.changeRights({ action: 'deleteUser', user: 'root' }),
+      /cannot delete the root user/,
+    )
     await root.changeRights({ action: 'disable' })
     assert.ok(await clientOf(undefined).get('b'))
   })

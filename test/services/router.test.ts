@@ -141,7 +141,7 @@ function failuresAt({ observer }: Router): string[] {
 }
 
 describe('writes that a follower forwards', () => {
-  it("share a frame if they arrive in one turn, each with its own caller and response", async () => {
+  it('share a frame if they arrive in one turn, each with its own caller and response', async () => {
     const pair = new Pair()
     const outcomes = [{ authorization: 'Bearer ann' }, { peerName: 'bob' }, {}].map((caller) =>
       pair.write(caller),
@@ -240,7 +240,7 @@ describe('writes that a follower forwards', () => {
     assert.deepEqual([large, small, pair.calls.length], [['UNAVAILABLE, unknown'], ['ok'], 2])
   })
 
-  it("count as a failure on only one node, whichever detects it", async () => {
+  it('count as a failure on only one node, whichever detects it', async () => {
     const pair = new Pair()
     const outcomes = [pair.write(), pair.write({}, { type: 'compact', revision: 99 })]
     await pair.clock.settle()

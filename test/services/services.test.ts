@@ -50,7 +50,7 @@ describe("a node's services", () => {
     return stream
   }
 
-  it("respond to all requests sent before a half-close, then end the stream", async () => {
+  it('respond to all requests sent before a half-close, then end the stream', async () => {
     const stream = exchange()
     const responses: ServerResponse[] = []
     stream.on('data', (frame: Uint8Array) => responses.push(...decodeServerFrame(frame).responses))
@@ -82,7 +82,7 @@ describe("a node's services", () => {
     await ended
   })
 
-  it("buffer a limited amount for a client that does not read, and refuse the rest", async () => {
+  it('buffer a limited amount for a client that does not read, and refuse the rest', async () => {
     const stream = exchange()
     const key = Buffer.from('large')
     for (let id = 1; id <= 160; id++) {
@@ -108,7 +108,7 @@ describe("a node's services", () => {
     assert.equal((await client.get('large'))?.value.length, MiB, 'others are served')
   })
 
-  it("abort a multi-key response that gets too large, however it was requested", async () => {
+  it('abort a multi-key response that gets too large, however it was requested', async () => {
     const keys = Array<Buffer>(5).fill(Buffer.from('large'))
     const wanted = /the response would exceed 4194304 bytes: request fewer keys at a time$/
     const { revision } = await client.put('other', '')
@@ -153,7 +153,7 @@ describe("a node's services", () => {
     session.destroy()
   })
 
-  it("serve unary calls without grpc-js, and report that the peer port is not for clients", async () => {
+  it('serve unary calls without grpc-js, and report that the peer port is not for clients', async () => {
     const request = grpcFrame(getRequest.encode(GET_LARGE))
     const ports = [
       [node.clientAddress, status.OK],
@@ -183,7 +183,7 @@ describe("a node's services", () => {
     }
   })
 
-  it("serve a large burst of requests in full, without resetting any stream", async () => {
+  it('serve a large burst of requests in full, without resetting any stream', async () => {
     const stream = exchange()
     let failed: Error | undefined
     stream.on('error', (error) => (failed = error))
@@ -212,7 +212,7 @@ describe("a node's services", () => {
     assert.ok(values.every((entry) => entry?.value.length === MiB))
   })
 
-  it("report their status to a generic grpc.health.v1 client", async () => {
+  it('report their status to a generic grpc.health.v1 client', async () => {
     const health = healthClient(node.clientAddress)
     plain.push(health)
     for (const service of ['', 'balsa.v1.Kv']) {
@@ -221,8 +221,8 @@ describe("a node's services", () => {
   })
 })
 
-describe("a node at its client limit", () => {
-  it("refuses new clients with a message in any protocol, keeps serving existing ones, and reports healthy", async () => {
+describe('a node at its client limit', () => {
+  it('refuses new clients with a message in any protocol, keeps serving existing ones, and reports healthy', async () => {
     const node = await startLiveNode({ maxConnections: '1' })
     const words = /reached its limit of 1 client connections \(--max-connections/
     const [first, second] = [{}, { timeoutMs: 300 }].map(
@@ -249,8 +249,8 @@ describe("a node at its client limit", () => {
   })
 })
 
-describe("a node that stops while its process keeps running", () => {
-  it("closes a connection even if the client keeps a stream open", async () => {
+describe('a node that stops while its process keeps running', () => {
+  it('closes a connection even if the client keeps a stream open', async () => {
     const node = await startLiveNode()
     const session = connect(`http://${node.clientAddress}`)
     try {

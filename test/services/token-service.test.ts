@@ -53,8 +53,8 @@ class Issuer {
 
 const basic = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
-describe("a token request", () => {
-  it("issues a token for 12 hours, or for the requested duration", async () => {
+describe('a token request', () => {
+  it('issues a token for 12 hours, or for the requested duration', async () => {
     const issuer = new Issuer(accessControlOf({ web: await hashPassword('pw') }, false))
     for (const [wanted, seconds] of [
       [0, 12 * HOUR],
@@ -72,7 +72,7 @@ describe("a token request", () => {
     assert.match(await issuer.refusalOf(basic('web:other')), /invalid user name or password/)
   })
 
-  it("made with a token issues one that expires no later", async () => {
+  it('made with a token issues one that expires no later', async () => {
     const stored = Buffer.alloc(50, 1)
     const issuer = new Issuer(accessControlOf({ web: stored }))
     const endMs = (Math.floor(Date.now() / 1000) + HOUR) * 1000
@@ -80,7 +80,7 @@ describe("a token request", () => {
     assert.equal(((await issuer.issue(bearer)) as { expiresAtMs: number }).expiresAtMs, endMs)
   })
 
-  it("is refused for an anonymous caller or a user without a password", async () => {
+  it('is refused for an anonymous caller or a user without a password', async () => {
     const issuer = new Issuer(accessControlOf({ certified: Buffer.alloc(0), root: Buffer.alloc(50, 1) }))
     assert.match(await issuer.refusalOf({ peerName: 'certified' }), /certified has no password/)
     assert.match(await issuer.refusalOf({}), /authentication required/)
@@ -88,7 +88,7 @@ describe("a token request", () => {
     assert.match(await new Issuer(accessControlOf({})).refusalOf(basic('web:pw')), /no users/)
   })
 
-  it("issues no token that outlives a password changed during verification", async () => {
+  it('issues no token that outlives a password changed during verification', async () => {
     const issuer = new Issuer(accessControlOf({ web: await hashPassword('old') }))
     const asked = issuer.issue(basic('web:old'))
     issuer.rights = accessControlOf({ web: Buffer.alloc(50, 2) })

@@ -100,8 +100,8 @@ function read(watch: ClientHttp2Stream, take: (answer: WatchResponse) => void): 
   watch.on('data', (bytes: Buffer) => reader.read(bytes, 0, bytes.length))
 }
 
-describe("the watch service", { timeout: 20_000 }, () => {
-  it("continues a watch while another on the same connection is not being read", async () => {
+describe('the watch service', { timeout: 20_000 }, () => {
+  it('continues a watch while another on the same connection is not being read', async () => {
     await using setting = await Fixture.create()
     await setting.watch()
     const got = revisionsOf(await setting.watch())
@@ -116,7 +116,7 @@ describe("the watch service", { timeout: 20_000 }, () => {
     assert.deepEqual(got, revisions)
   })
 
-  it("identifies its cluster to a following client, and refuses to resume from another cluster", async () => {
+  it('identifies its cluster to a following client, and refuses to resume from another cluster', async () => {
     await using setting = await Fixture.create()
     setting.replica.put('key', 'value')
     const first = (stream: ClientHttp2Stream): Promise<WatchResponse> =>

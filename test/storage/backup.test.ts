@@ -44,7 +44,7 @@ describe('a backup file', () => {
   let file: Buffer
   before(async () => (file = await smallBackup()))
 
-  it("reports its contents, whatever the chunk size", async () => {
+  it('reports its contents, whatever the chunk size', async () => {
     for (const size of [1, 7, 100, 1_000_000]) {
       const { head, meta, tally } = await verify(file, size)
       assert.equal(head.clusterName, 'old')
@@ -54,7 +54,7 @@ describe('a backup file', () => {
     }
   })
 
-  it("is rejected if any byte is flipped", async () => {
+  it('is rejected if any byte is flipped', async () => {
     for (let at = 0; at < file.length; at++) {
       const flipped = Buffer.from(file)
       flipped[at]! ^= 1 << (at % 8)
@@ -62,7 +62,7 @@ describe('a backup file', () => {
     }
   })
 
-  it("is rejected if truncated anywhere or followed by extra data", async () => {
+  it('is rejected if truncated anywhere or followed by extra data', async () => {
     for (let length = 0; length < file.length; length++) {
       await assert.rejects(verify(file.subarray(0, length)), isRefusal, `${length} of ${file.length} bytes`)
     }
@@ -70,14 +70,14 @@ describe('a backup file', () => {
     await assert.rejects(verify(Buffer.concat([file, file])), isRefusal)
   })
 
-  it("is rejected if parts are missing, even with a correct hash", async () => {
+  it('is rejected if parts are missing, even with a correct hash', async () => {
     const { head, tally } = await verify(file)
     const encoder = new BackupEncoder()
     const empty = Buffer.concat([encoder.begin(head), encoder.end({ ...tally, chunks: 0 })])
     await assert.rejects(verify(empty), isRefusal)
   })
 
-  it("in another format is distinguished from a damaged one", async () => {
+  it('in another format is distinguished from a damaged one', async () => {
     const newer = Buffer.concat([Buffer.from('balsa backup 3\n'), file.subarray(15)])
     await assert.rejects(verify(newer), (error) => {
       assert.ok(error instanceof WrongDirectoryError, String(error))
@@ -95,7 +95,11 @@ describe('restoring', () => {
   })
 
   const members = ['n1', 'n2']
-  const restore = (name: string, source: AsyncIterable<Uint8Array>, options: Partial<RestoreOptions> = {}) => {
+  const restore = (
+    name: string,
+    source: AsyncIterable<Uint8Array>,
+    options: Partial<RestoreOptions> = {},
+  ) => {
     const nodes = members.map((id) => ({ id, directory: join(dir, name, id) }))
     return restoreBackup({ source, name: 'backup', clock, nameOf: () => 'new', members, nodes, ...options })
   }
@@ -104,7 +108,7 @@ describe('restoring', () => {
     return openDataDirectory(disk, { nodeId: id, clusterName: 'new', members, clock })
   }
 
-  it("creates directories that open with the same state, no sessions, and a log that follows it", async () => {
+  it('creates directories that open with the same state, no sessions, and a log that follows it', async () => {
     const since = Date.now()
     const { revision } = await restore('whole', chunksOf(file))
     assert.ok(revision >= since * 1000 && revision <= Date.now() * 1000, 'it is the time')
@@ -137,7 +141,7 @@ describe('restoring', () => {
     assert.deepEqual([incarnations.size, hashes.size], [2, 1])
   })
 
-  it("starts at the same revision on each machine if the nodes are restored one by one", async () => {
+  it('starts at the same revision on each machine if the nodes are restored one by one', async () => {
     const revisions: number[] = []
     for (const id of members) {
       const nodes = [{ id, directory: join(dir, 'alone', id) }]
@@ -153,7 +157,7 @@ describe('restoring', () => {
     }
   })
 
-  it("leaves nothing startable if it is interrupted", async () => {
+  it('leaves nothing startable if it is interrupted', async () => {
     async function* breaking(): AsyncGenerator<Uint8Array> {
       yield file.subarray(0, -20)
       throw new Error('the process ends here')

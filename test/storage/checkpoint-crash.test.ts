@@ -127,7 +127,7 @@ function crashes(): void {
 }
 
 describe('a crash while a checkpoint is written', () => {
-  it("leaves the previous checkpoint intact, and the log is replayed onto it", async () => {
+  it('leaves the previous checkpoint intact, and the log is replayed onto it', async () => {
     await outsidePromises(crashes)
   })
 })

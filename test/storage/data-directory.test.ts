@@ -28,7 +28,7 @@ async function opened<T>(
 }
 
 describe('data directory', () => {
-  it("is created on first start and reopened later", async () => {
+  it('is created on first start and reopened later', async () => {
     const disk = new MemoryDisk()
     const first = await opened(disk, async (directory) => {
       assert.equal(directory.firstStart, true)
@@ -44,7 +44,7 @@ describe('data directory', () => {
     assert.deepEqual(Buffer.from(again.clusterId), Buffer.from(first.clusterId))
   })
 
-  it("gives a wiped directory a new incarnation", async () => {
+  it('gives a wiped directory a new incarnation', async () => {
     const incarnations = new Set<number>()
     for (let i = 0; i < 5; i++) {
       incarnations.add(await opened(new MemoryDisk(), async ({ identity }) => identity.incarnation))
@@ -70,7 +70,7 @@ describe('data directory', () => {
     })
   })
 
-  it("gives each start a count and a unique number, and keeps the most recent starts", async () => {
+  it('gives each start a count and a unique number, and keeps the most recent starts', async () => {
     const disk = new MemoryDisk()
     const start = () =>
       opened(disk, async ({ logStore, starts }) => {
@@ -88,7 +88,7 @@ describe('data directory', () => {
     assert.equal(new Set(last.map(({ random }) => random)).size, 64)
   })
 
-  it("remembers the starts of peers, and can roll one back", async () => {
+  it('remembers the starts of peers, and can roll one back', async () => {
     const disk = new MemoryDisk()
     const at = (count: number) => ({ count, random: 10 * count, logBatch: 3 })
     await opened(disk, async ({ starts }) => {
@@ -106,7 +106,7 @@ describe('data directory', () => {
     })
   })
 
-  it("opens if an earlier build recorded no starts, but not if they are corrupt", async () => {
+  it('opens if an earlier build recorded no starts, but not if they are corrupt', async () => {
     const disk = new MemoryDisk()
     await opened(disk, async ({ starts }) => starts.remember('n2', { count: 1, random: 1, logBatch: 1 }))
     await disk.replaceFile('starts', Buffer.from('{"own":[]}\ncrc32 00000000\n'))
@@ -118,7 +118,7 @@ describe('data directory', () => {
     await opened(disk, async ({ starts }) => assert.equal(starts.peers.size, 0))
   })
 
-  it("does not reopen once it has been abandoned, and reports why", async () => {
+  it('does not reopen once it has been abandoned, and reports why', async () => {
     const disk = new MemoryDisk()
     const why = new OlderCopyError('It is an older copy.', { leftBehind: true })
     await opened(disk, async (directory) => directory.retire(why))
@@ -137,12 +137,12 @@ describe('data directory', () => {
     await opened(disk, async () => {})
   })
 
-  it("can have only one user at a time", async () => {
+  it('can have only one user at a time', async () => {
     const disk = new MemoryDisk()
     await opened(disk, () => assert.rejects(openDataDirectory(disk, N1), WrongDirectoryError))
   })
 
-  it("resumes a first start that was interrupted at any point", async () => {
+  it('resumes a first start that was interrupted at any point', async () => {
     let ended = 0
     for (let steps = 0; ; steps++) {
       const disk = new MemoryDisk()
@@ -171,7 +171,7 @@ describe('data directory', () => {
     assert.ok(ended >= 14, `only ${ended} steps`)
   })
 
-  it("does not mistake a used directory without an identity for a new one", async () => {
+  it('does not mistake a used directory without an identity for a new one', async () => {
     for (const alsoLost of [[], ['mark']]) {
       const disk = new MemoryDisk()
       await opened(disk, async ({ logStore }) => {
@@ -195,7 +195,7 @@ describe('data directory', () => {
     await assert.rejects(openDataDirectory(withState, N1), isDamage(/the state is not empty/))
   })
 
-  it("rejects a directory from another node, cluster or format", async () => {
+  it('rejects a directory from another node, cluster or format', async () => {
     const disk = new MemoryDisk()
     await opened(disk, async () => {})
     const refused = (options: Partial<typeof N1>, message: RegExp) =>
@@ -217,7 +217,7 @@ describe('data directory', () => {
     await refused({}, /has format version 2; this version of Balsa reads version 3.* to migrate it\.$/)
   })
 
-  it("rejects missing or corrupt files next to the log", async () => {
+  it('rejects missing or corrupt files next to the log', async () => {
     for (const [damage, message] of [
       [(disk) => flip(disk, 'identity', 30), /identity in memory is corrupt/],
       [(disk) => flip(disk, 'peers', 1), /peers file in memory is corrupt/],
@@ -232,7 +232,7 @@ describe('data directory', () => {
     }
   })
 
-  it("checks the state against the log", async () => {
+  it('checks the state against the log', async () => {
     const disk = new MemoryDisk()
     const entries = commands(LOG_START, 3, 5)
     await opened(disk, async ({ logStore }) => {
@@ -266,7 +266,7 @@ describe('data directory', () => {
 })
 
 describe('clusterIdOf', () => {
-  it("depends on the name and IDs but not their order, and keeps their boundaries unambiguous", () => {
+  it('depends on the name and IDs but not their order, and keeps their boundaries unambiguous', () => {
     const id = (name: string, members: string[]) => Buffer.from(clusterIdOf(name, members)).toString('hex')
     assert.equal(id('balsa', ['n1', 'n2']), id('balsa', ['n2', 'n1']))
     assert.equal(id('balsa', ['n1']).length, 32)

@@ -6,7 +6,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const GIB = 1024 ** 3
 
-describe("free disk space", () => {
+describe('free disk space', () => {
   /** A 100 GiB disk with 10 GiB free, with 4 KiB blocks transferred 256 at a time, as on Docker Desktop mounts. */
   const mount = { bsize: 1024 ** 2, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
   const right = { freeBytes: 10 * GIB, totalBytes: 100 * GIB }
@@ -15,7 +15,7 @@ describe("free disk space", () => {
     return new SpaceProbe('/data', { statfs: () => Promise.resolve({ ...mount, ...found }), blockBytes })
   }
 
-  it("is counted by block size, not transfer size", async () => {
+  it('is counted by block size, not transfer size', async () => {
     const nobody = () => assert.fail('nobody needs to be asked')
     assert.deepEqual(await finder({ frsize: 4096 }, nobody).space(), right)
     assert.deepEqual(await finder({ bsize: 4096 }, nobody).space(), right)
@@ -27,12 +27,12 @@ describe("free disk space", () => {
     assert.deepEqual(await large.space(), right)
   })
 
-  it("is underestimated if the block size is unknown", async () => {
+  it('is underestimated if the block size is unknown', async () => {
     assert.deepEqual(await finder({}, () => Promise.reject(new Error('ENOENT'))).space(), right)
     assert.deepEqual(await finder({}, () => Promise.resolve(Number.NaN)).space(), right)
   })
 
-  it("matches what the system reports", async (t) => {
+  it('matches what the system reports', async (t) => {
     const folder = temporaryFolder()
     const { totalBytes, freeBytes } = await new SpaceProbe(folder).space()
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes)

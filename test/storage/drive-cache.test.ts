@@ -7,8 +7,8 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1024 ** 2, cacheSize: 1024 ** 2 }
 
-describe("the drive cache", () => {
-  it("is flushed after each synced write on macOS, where LevelDB does not flush it", async (t) => {
+describe('the drive cache', () => {
+  it('is flushed after each synced write on macOS, where LevelDB does not flush it', async (t) => {
     const any = await open(process.execPath)
     const sync = t.mock.method(Object.getPrototypeOf(any) as typeof any, 'sync')
     await any.close()

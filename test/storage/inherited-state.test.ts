@@ -59,8 +59,8 @@ async function inspectState(directory: string, revisions: readonly number[] = []
   return { revision, lineage, cities, clusterId: hex(opened.identity.clusterId) }
 }
 
-describe("a state inherited through several restores", () => {
-  it("lists all ancestor clusters and has their history, back to a backup from the first release", async () => {
+describe('a state inherited through several restores', () => {
+  it('lists all ancestor clusters and has their history, back to a backup from the first release', async () => {
     const parent = temporaryFolder()
     const [first, second, third] = ['first', 'second', 'third'].map((name) => join(parent, name)) as [
       ...[string, string, string],
@@ -104,12 +104,12 @@ describe("a state inherited through several restores", () => {
     )
   })
 
-  it("starts from the current time, unless the clock was never set", () => {
+  it('starts from the current time, unless the clock was never set', () => {
     assert.equal(revisionOfNow(Date.UTC(2026, 6)), Date.UTC(2026, 6) * 1000)
     assert.equal(revisionOfNow(5000), 0)
   })
 
-  it("can come from a data directory of the first release", async () => {
+  it('can come from a data directory of the first release', async () => {
     const parent = temporaryFolder()
     const directory = join(parent, 'n1')
     unpackDirectory(3, directory)

@@ -8,7 +8,7 @@ import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 describe('a state store that cannot be opened', () => {
-  it("is not left open: the next attempt reports the damage again, not a lock", async () => {
+  it('is not left open: the next attempt reports the damage again, not a lock', async () => {
     const directory = temporaryFolder()
     const disk = await NodeDisk.open(directory)
     const options = { disk, name: 'state-1', clock: systemClock(), createIfMissing: true }

@@ -14,7 +14,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const OPTIONS = { createIfMissing: true, writeBufferSize: 64 * 1024, cacheSize: 1024 * 1024 }
 
 describe('CRC32C', () => {
-  it("matches RFC 3720 (B.4) at any memory alignment", () => {
+  it('matches RFC 3720 (B.4) at any memory alignment', () => {
     const ascending = Buffer.from(Array.from({ length: 32 }, (_, i) => i))
     for (const [bytes, expected] of [
       [Buffer.alloc(32), 0x8a91_36aa],
@@ -31,7 +31,7 @@ describe('CRC32C', () => {
     }
   })
 
-  it("gives the same result in blocks as byte by byte", () => {
+  it('gives the same result in blocks as byte by byte', () => {
     const bytes = Buffer.from(Array.from({ length: 300 }, (_, i) => (i * 7919) >>> 3))
     for (let start = 0; start < 20; start++) {
       for (let end = start; end < 300; end += 13)
@@ -50,13 +50,13 @@ function slowly(bytes: Uint8Array, start: number, end: number): number {
 }
 
 describe('Snappy', () => {
-  it("expands literals and copies, including overlapping copies", () => {
+  it('expands literals and copies, including overlapping copies', () => {
     const compressed = Buffer.from([11, 0x08, 0x61, 0x62, 0x63, 0x11, 0x03])
     assert.equal(decompressSnappy(compressed).toString(), 'abcabcabcab')
     assert.equal(decompressSnappy(Buffer.from([5, 0x04, 0x78, 0x79, 0x0a, 0x02, 0x00])).toString(), 'xyxyx')
   })
 
-  it("rejects invalid input", () => {
+  it('rejects invalid input', () => {
     for (const bytes of [
       [],
       [3, 0x08, 0x61],
@@ -71,13 +71,13 @@ describe('Snappy', () => {
 })
 
 describe('a file in the log format', () => {
-  it("yields its records, truncated to the requested length", () => {
+  it('yields its records, truncated to the requested length', () => {
     const log = read(records(['one', 'x'.repeat(2 * BLOCK_SIZE), 'three']), 4)
     assert.deepEqual(log.records.map(String), ['one', 'xxxx', 'thre'])
     assert.deepEqual([log.torn, log.damage], [undefined, undefined])
   })
 
-  it("may end anywhere in its last record, with zeros or garbage", () => {
+  it('may end anywhere in its last record, with zeros or garbage', () => {
     const whole = records(['one', 'two'])
     const last = records(['one', 'two', 'y'.repeat(BLOCK_SIZE)])
     for (const length of [1, 6, 7, 100, BLOCK_SIZE - 30, BLOCK_SIZE + 3]) {
@@ -95,14 +95,14 @@ describe('a file in the log format', () => {
     }
   })
 
-  it("may have a hole in the record that was being written", () => {
+  it('may have a hole in the record that was being written', () => {
     const bytes = records(['one', 'z'.repeat(3 * BLOCK_SIZE)])
     bytes.fill(0, 5000, BLOCK_SIZE + 500)
     const log = read(bytes)
     assert.deepEqual([log.records.map(String), log.damage], [['one'], undefined])
   })
 
-  it("is damaged if a record follows a corrupt one", () => {
+  it('is damaged if a record follows a corrupt one', () => {
     const content = ['one', 'x'.repeat(BLOCK_SIZE), 'three', 'y'.repeat(BLOCK_SIZE), 'five']
     const whole = records(content)
     const lastBlock = Math.floor(whole.length / BLOCK_SIZE) * BLOCK_SIZE
@@ -148,7 +148,7 @@ function read(bytes: Buffer, keep = 100): RecordLog {
   return reader.finish()
 }
 
-describe("a LevelDB database", () => {
+describe('a LevelDB database', () => {
   let parent = ''
   let count = 0
   before(() => {
@@ -180,13 +180,13 @@ describe("a LevelDB database", () => {
     )
   }
 
-  it("is intact after a crash and after a clean stop", async () => {
+  it('is intact after a crash and after a clean stop', async () => {
     const directory = await makeDatabase()
     assert.equal((await verifyDatabase(directory)).files, 4)
     assert.equal((await verifyDatabase(join(directory, '..', 'db'))).files, 4)
   })
 
-  it("is damaged by any flipped bit in a table", async () => {
+  it('is damaged by any flipped bit in a table', async () => {
     const directory = await makeDatabase()
     const { tables } = await readLiveFiles(directory, () => {})
     const [entry] = tables.values()
@@ -200,7 +200,7 @@ describe("a LevelDB database", () => {
     }
   })
 
-  it("is damaged by any flipped bit in CURRENT", async () => {
+  it('is damaged by any flipped bit in CURRENT', async () => {
     const directory = await makeDatabase()
     const file = join(directory, 'CURRENT')
     const bytes = readFileSync(file)
@@ -212,7 +212,7 @@ describe("a LevelDB database", () => {
     }
   })
 
-  it("is damaged by a missing file, which the error names", async () => {
+  it('is damaged by a missing file, which the error names', async () => {
     for (const pattern of [/^CURRENT$/, /^MANIFEST/, /ldb$/, /log$/]) {
       const directory = await makeDatabase()
       const file = fileOf(directory, pattern)
@@ -223,7 +223,7 @@ describe("a LevelDB database", () => {
     }
   })
 
-  it("is damaged if a write-ahead file does not continue where the previous one ended", async () => {
+  it('is damaged if a write-ahead file does not continue where the previous one ended', async () => {
     const directory = await makeDatabase()
     const file = fileOf(directory, /log$/)
     // LevelDB switched to a second file when the first was full, and then the end of the first was lost.

@@ -71,8 +71,8 @@ async function crashAnywhere(
   }
 }
 
-describe("a trimmed log (§5)", () => {
-  it("is intact after a crash between any two I/O steps: it starts at a record, preceded by its boundary", async () => {
+describe('a trimmed log (§5)', () => {
+  it('is intact after a crash between any two I/O steps: it starts at a record, preceded by its boundary', async () => {
     const begins = new Set<number>()
     const crashes = await crashAnywhere(trimLog, ({ boundary, last, tail }, crashed) => {
       begins.add(boundary.index)
@@ -91,7 +91,7 @@ describe("a trimmed log (§5)", () => {
     )
   })
 
-  it("shrinks as fast as it grows, however large the appends are", async () => {
+  it('shrinks as fast as it grows, however large the appends are', async () => {
     const store = await storeOn(new MemoryDisk())
     await store.create('state-1')
     await store.open({ ...ALL, cutStepBytes: 1000 })
@@ -109,7 +109,7 @@ describe("a trimmed log (§5)", () => {
     await store.close()
   })
 
-  it("is trimmed by at most 1000 records at a time", async () => {
+  it('is trimmed by at most 1000 records at a time', async () => {
     const disk = new MemoryDisk()
     const store = await storeOn(disk)
     await store.create('state-1')
@@ -131,7 +131,7 @@ describe("a trimmed log (§5)", () => {
     assert.ok(boundary.index > 4500, `it begins behind ${boundary.index}`)
   })
 
-  it("frees its space once enough has been trimmed", async () => {
+  it('frees its space once enough has been trimmed', async () => {
     const ranges: [Uint8Array, Uint8Array][] = []
     const disk = new MemoryDisk()
     const database = await disk.openDatabase('log', OPTIONS)

@@ -101,17 +101,14 @@ function entryOfNewKind(): Uint8Array {
   return bytes
 }
 
-describe("a log from a newer version", () => {
-  it("is not reported as damaged, and nothing in it is skipped", async () => {
+describe('a log from a newer version', () => {
+  it('is not reported as damaged, and nothing in it is skipped', async () => {
     const refusals: [Uint8Array, RegExp][] = [
       [
         entryOfNewKind(),
         /not damaged, but entry 9 has unknown kind 99: .* newer version of Balsa, which is needed/,
       ],
-      [
-        entryOfNewLevel(),
-        /not damaged, but the cluster is at feature level \d+, .* use a newer version/,
-      ],
+      [entryOfNewLevel(), /not damaged, but the cluster is at feature level \d+, .* use a newer version/],
     ]
     for (const [entry, words] of refusals) {
       const disk = await logWith(({ database }) => put(database, indexKey(9), entry))
@@ -125,14 +122,14 @@ describe("a log from a newer version", () => {
 })
 
 describe('a damaged log', () => {
-  it("opens when the damage is left out (control case)", async () => {
+  it('opens when the damage is left out (control case)', async () => {
     const store = await storeOn(await logWith(async () => {}))
     const found = await store.open(ALL)
     assert.deepEqual(found.last, positionAt(LOG, 12))
     assert.deepEqual(found.hardState, { currentTerm: 2, votedFor: 'n2' })
   })
 
-  it("is rejected for any flipped bit in a record", async () => {
+  it('is rejected for any flipped bit in a record', async () => {
     const record = Buffer.from(concatEntries(LOG.slice(4, 8)))
     for (let position = 0; position < record.length; position++) {
       const flipped = Buffer.from(record)
@@ -144,7 +141,7 @@ describe('a damaged log', () => {
     }
   })
 
-  it("is rejected for any flipped bit in the state record", async () => {
+  it('is rejected for any flipped bit in the state record', async () => {
     const [key, record] = stateRecord({ ...(await currentState()), votedFor: 'n2' })
     for (let position = 0; position < record.length; position++) {
       const flipped = Buffer.from(record)
@@ -157,7 +154,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it("is rejected if a record is missing, truncated or replaced", async () => {
+  it('is rejected if a record is missing, truncated or replaced', async () => {
     await assertRefused(({ database }) => remove(database, 1), /entries 1 to 4 are missing/)
     await assertRefused(({ database }) => remove(database, 5), /entries 5 to 8 are missing/)
     await assertRefused(
@@ -172,14 +169,14 @@ describe('a damaged log', () => {
     const elsewhere = concatEntries(LOG.slice(8))
     await assertRefused(({ database }) => put(database, indexKey(5), elsewhere), /checksum of entry 9/)
     await assertRefused(({ database }) => put(database, indexKey(13), elsewhere), /entry 9/)
+    await assertRefused(({ database }) => put(database, indexKey(7), elsewhere), /a record starts at entry 7/)
     await assertRefused(
-      ({ database }) => put(database, indexKey(7), elsewhere),
-      /a record starts at entry 7/,
+      ({ database }) => put(database, Buffer.of(0, 1), elsewhere),
+      /whose key is not an index/,
     )
-    await assertRefused(({ database }) => put(database, Buffer.of(0, 1), elsewhere), /whose key is not an index/)
   })
 
-  it("is rejected if an older, intact record replaces the last one", async () => {
+  it('is rejected if an older, intact record replaces the last one', async () => {
     const older = commands(positionAt(LOG, 8), 2, 4, 64)
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(older)),
@@ -187,7 +184,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it("is rejected if the term decreases between records", async () => {
+  it('is rejected if the term decreases between records', async () => {
     const fallen = sealEntries(positionAt(LOG, 8), 1, [{ kind: EntryKind.NoOp, data: new Uint8Array(0) }])
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(fallen)),
@@ -195,7 +192,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it("is rejected if the state record does not match the entries", async () => {
+  it('is rejected if the state record does not match the entries', async () => {
     await assertRefused(
       ({ database }) => putState(database, { firstIndex: 2 }),
       /says that it starts at entry 2/,
@@ -207,15 +204,12 @@ describe('a damaged log', () => {
     await assertRefused(({ database }) => putState(database, { lastIndex: 11 }), /entry 11 had been written/)
   })
 
-  it("is rejected if it ends before its mark", async () => {
+  it('is rejected if it ends before its mark', async () => {
     await assertRefused(
       ({ disk }) => putMark(disk, 5, 2, 'n2'),
       /ends at batch 4, but batch 5 had been written/,
     )
-    await assertRefused(
-      ({ disk }) => putMark(disk, 4, 3, 'n2'),
-      /is at term 2, but term 3 had been written/,
-    )
+    await assertRefused(({ disk }) => putMark(disk, 4, 3, 'n2'), /is at term 2, but term 3 had been written/)
     await assertRefused(({ disk }) => putMark(disk, 4, 2, 'n3'), /a vote for n2, but a vote for n3/)
     await assertRefused(
       async ({ database }) => putState(database, { batchNumber: 3, currentTerm: 1, votedFor: 'n1' }),
@@ -231,7 +225,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it("is rejected if the mark is missing or corrupt in both slots", async () => {
+  it('is rejected if the mark is missing or corrupt in both slots', async () => {
     await assertRefused(async ({ disk }) => disk.removeFile('mark'), /mark in memory is missing, or corrupt/)
     await assertRefused(async ({ disk }) => {
       await breakSlot(disk, 0)
@@ -243,7 +237,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it("is not reported if one mark slot is torn: the other is used, and the torn one is written next", async () => {
+  it('is not reported if one mark slot is torn: the other is used, and the torn one is written next', async () => {
     for (const slot of [0, 1]) {
       const disk = await logWith(({ disk }) => breakSlot(disk, slot))
       const store = await storeOn(disk)
@@ -256,7 +250,7 @@ describe('a damaged log', () => {
     }
   })
 
-  it("is also detected by a read", async () => {
+  it('is also detected by a read', async () => {
     const disk = await logWith(async () => {})
     const store = await storeOn(disk)
     await store.open(ALL)
@@ -278,7 +272,7 @@ describe('a damaged log', () => {
 })
 
 describe('the keys of a log', () => {
-  it("sort its state before all entries, which LevelDB would otherwise merge with each new state", () => {
+  it('sort its state before all entries, which LevelDB would otherwise merge with each new state', () => {
     for (const index of [1, 255, 2 ** 32, Number.MAX_SAFE_INTEGER]) {
       assert.ok(Buffer.compare(STATE_KEY, indexKey(index)) < 0)
       assert.ok(Buffer.compare(ENTRY_KEYS.gte, indexKey(index)) <= 0)
@@ -288,8 +282,8 @@ describe('the keys of a log', () => {
   })
 })
 
-describe("a log whose process crashes", () => {
-  it("keeps acknowledged writes and matches its mark, at any step", async () => {
+describe('a log whose process crashes', () => {
+  it('keeps acknowledged writes and matches its mark, at any step', async () => {
     const replacement = commands(positionAt(LOG, 6), 3, 2)
     for (let steps = 0, crashed = true; crashed; steps++) {
       const disk = await logWith(async () => {})
@@ -342,7 +336,7 @@ describe("a log whose process crashes", () => {
     }
   })
 
-  it("does not report a failed write as complete", async () => {
+  it('does not report a failed write as complete', async () => {
     const disk = new MemoryDisk()
     const store = await storeOn(disk)
     await store.create('state-1')
@@ -351,7 +345,7 @@ describe("a log whose process crashes", () => {
     await assert.rejects(store.append([write(LOG)]), DiskError)
   })
 
-  it("accepts nothing after a failed write, even if the disk recovers: its contents are unknown", async () => {
+  it('accepts nothing after a failed write, even if the disk recovers: its contents are unknown', async () => {
     const disk = new MemoryDisk()
     const database = await disk.openDatabase('log', OPTIONS)
     let fails = false

@@ -89,7 +89,7 @@ async function load(disk: Disk, { clock }: Pick<Process, 'clock'>, flags = {}) {
   return { ...found, peers, incarnation: directory.identity.incarnation, states }
 }
 
-describe("data directory migration", () => {
+describe('data directory migration', () => {
   const images = new Map<string, DiskImage>()
   before(async () => {
     for (const name of ['cluster', 'young'] as const) {
@@ -138,7 +138,7 @@ describe("data directory migration", () => {
       }))
   }
 
-  it("is refused for another node or cluster before anything is changed", () =>
+  it('is refused for another node or cluster before anything is changed', () =>
     outsidePromises(() => {
       for (const flags of [{ id: 'n2' }, { clusterName: 'other' }]) {
         const machine = machineWith('cluster')
@@ -148,7 +148,7 @@ describe("data directory migration", () => {
       }
     }))
 
-  it("does not start without enough space", () =>
+  it('does not start without enough space', () =>
     outsidePromises(() => {
       const machine = machineWith('cluster')
       machine.temper.freeBytes = 300_000
@@ -157,7 +157,7 @@ describe("data directory migration", () => {
       assert.deepEqual(machine.disk.image(), images.get('cluster'))
     }))
 
-  it("reports its progress", () =>
+  it('reports its progress', () =>
     outsidePromises(() => {
       const shares: number[] = []
       machineWith('cluster').run(async (disk, { clock }) => {
@@ -171,7 +171,7 @@ describe("data directory migration", () => {
     }))
 })
 
-describe("the conversion of a state with history packs", () => {
+describe('the conversion of a state with history packs', () => {
   let rows: readonly [Uint8Array, Uint8Array][]
   before(async () => (rows = (await contentOf('cluster')).get('state-1') as typeof rows))
 
@@ -209,7 +209,7 @@ describe("the conversion of a state with history packs", () => {
     assert.ok(refused > 50, `${refused}`)
   })
 
-  it("rolls back a checkpoint interrupted by a crash", async () => {
+  it('rolls back a checkpoint interrupted by a crash', async () => {
     const wanted = await converted(rows)
     const next = answers.revision + 100
     const keyOf = (name: string) => Buffer.from(`k${name}`)

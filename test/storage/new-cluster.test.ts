@@ -125,13 +125,13 @@ function crashes(): Record<string, number> {
   }
 }
 
-describe("a new cluster from one surviving directory", () => {
-  it("has all the data and no old members; a crash leaves the old cluster, the new one, or work to finish", async () => {
+describe('a new cluster from one surviving directory', () => {
+  it('has all the data and no old members; a crash leaves the old cluster, the new one, or work to finish', async () => {
     const outcomes = await outsidePromises(crashes)
     for (const [outcome, count] of Object.entries(outcomes)) assert.ok(count > 0, `${outcome}: ${count}`)
   })
 
-  it("takes its own address from the flags, and forgets its founders", () =>
+  it('takes its own address from the flags, and forgets its founders', () =>
     outsidePromises(() => {
       const machine = new Machine(1)
       machine.run(fill)
@@ -145,7 +145,7 @@ describe("a new cluster from one surviving directory", () => {
       assert.deepEqual(address, ['127.0.0.1:9001', 0])
     }))
 
-  it("cannot be created from an empty directory", () =>
+  it('cannot be created from an empty directory', () =>
     outsidePromises(() => {
       const machine = new Machine(1)
       machine.run(async (disk, process) => (await load(disk, process)).directory.close())

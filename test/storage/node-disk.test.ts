@@ -26,7 +26,7 @@ describe('NodeDisk', () => {
 
   // This test must run first, before anything starts the second copy's thread.
   it(
-    "starts an extra thread for the log, but not for other databases",
+    'starts an extra thread for the log, but not for other databases',
     { skip: process.platform !== 'linux' },
     async () => {
       /** Returns this process's thread count after the database has written and compacted some data. */
@@ -47,7 +47,7 @@ describe('NodeDisk', () => {
   )
 
   it(
-    "keeps every acknowledged append across kill -9, with a log that matches its mark",
+    'keeps every acknowledged append across kill -9, with a log that matches its mark',
     { timeout: 60_000 },
     async () => {
       const path = newPath()
@@ -65,7 +65,7 @@ describe('NodeDisk', () => {
     },
   )
 
-  it("has two copies of the same LevelDB version", async () => {
+  it('has two copies of the same LevelDB version', async () => {
     const versionOf = async (copy: string): Promise<unknown> => {
       const file = join(import.meta.dirname, '../../node_modules', copy, 'package.json')
       return (JSON.parse(await readFile(file, 'utf8')) as { version: unknown }).version
@@ -73,13 +73,13 @@ describe('NodeDisk', () => {
     assert.equal(await versionOf('second-level'), await versionOf('classic-level'))
   })
 
-  it("creates no directory for a missing database", async () => {
+  it('creates no directory for a missing database', async () => {
     const disk = await NodeDisk.open(newPath())
     await assert.rejects(disk.openDatabase('log', { ...OPTIONS, createIfMissing: false }), DamagedDataError)
     assert.deepEqual(await readdir(disk.path), [])
   })
 
-  it("rejects a database that lost its CURRENT file, and leaves the rest untouched", async () => {
+  it('rejects a database that lost its CURRENT file, and leaves the rest untouched', async () => {
     const disk = await NodeDisk.open(newPath())
     const database = await disk.openDatabase('log', OPTIONS)
     await database.batch().put(Buffer.from('a'), Buffer.from('b')).write({ sync: true })
@@ -96,7 +96,7 @@ describe('NodeDisk', () => {
     assert.deepEqual(await readdir(join(disk.path, 'log')), files)
   })
 
-  it("reports a database that is corrupt or in use", async () => {
+  it('reports a database that is corrupt or in use', async () => {
     const disk = await NodeDisk.open(newPath())
     const database = await disk.openDatabase('log', OPTIONS)
     await assert.rejects(disk.openDatabase('log', OPTIONS), (error: unknown) => {
@@ -109,7 +109,7 @@ describe('NodeDisk', () => {
     await assert.rejects(disk.openDatabase('log', OPTIONS), DamagedDataError)
   })
 
-  it("replaces files atomically, does not list temporary files, and reads missing ones as undefined", async () => {
+  it('replaces files atomically, does not list temporary files, and reads missing ones as undefined', async () => {
     const disk = await NodeDisk.open(newPath())
     await writeFile(join(disk.path, 'identity.tmp'), 'left by a crash, longer than what replaces it')
     await disk.replaceFile('identity', Buffer.from('one'))
@@ -120,7 +120,7 @@ describe('NodeDisk', () => {
     assert.deepEqual(await disk.list(), ['identity'])
   })
 
-  it("creates a slot file at full size, extends a shorter one, and writes in place", async () => {
+  it('creates a slot file at full size, extends a shorter one, and writes in place', async () => {
     const disk = await NodeDisk.open(newPath())
     await writeFile(join(disk.path, 'mark'), 'abc')
     const file = await disk.openSlotFile('mark', 10)
@@ -148,8 +148,8 @@ describe('NodeDisk', () => {
   })
 })
 
-describe("disk failures", () => {
-  it("are classified", () => {
+describe('disk failures', () => {
+  it('are classified', () => {
     const coded = (message: string, code?: string) => Object.assign(new Error(message), { code })
     const wrapped = new Error('Database failed to open', { cause: coded('IO error: lock x', 'LEVEL_LOCKED') })
     assert.ok(openFailure(wrapped, 'x') instanceof WrongDirectoryError)

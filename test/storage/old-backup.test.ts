@@ -33,16 +33,19 @@ async function* chunksOf(file: Buffer): AsyncGenerator<Buffer> {
   for (let at = 0; at < file.length; at += 1000) yield file.subarray(at, at + 1000)
 }
 
-describe("a backup from the version that stored current values and history separately", () => {
+describe('a backup from the version that stored current values and history separately', () => {
   let file: Buffer
   before(() => (file = recorded(2, 'backup')))
 
-  it("reports its contents", async () => {
-    const { head, meta, tally } = await readBackup(chunksOf(file), { name: 'backup', destination: nullDestination() })
+  it('reports its contents', async () => {
+    const { head, meta, tally } = await readBackup(chunksOf(file), {
+      name: 'backup',
+      destination: nullDestination(),
+    })
     assert.deepEqual([head.clusterName, meta.revision, tally.keys, tally.sessions], ['old', 49, 28, 1])
   })
 
-  it("restores all keys with their values and metadata", async () => {
+  it('restores all keys with their values and metadata', async () => {
     const { machine } = await restored(file)
     const found = (key: string): unknown[] | undefined => {
       const record = machine.get(bytes(key))
@@ -59,7 +62,7 @@ describe("a backup from the version that stored current values and history separ
     assert.deepEqual(found('empty'), ['', 43, 43, 1])
   })
 
-  it("continues with the next revision and keeps the history", async () => {
+  it('continues with the next revision and keeps the history', async () => {
     const { store, machine } = await restored(file)
     assert.deepEqual([machine.revision, machine.compactedRevision, machine.sessionCount], [49, 0, 1])
     const log = new LogMaker()
@@ -87,7 +90,7 @@ describe("a backup from the version that stored current values and history separ
     }
   })
 
-  it("of an empty cluster restores an empty store, whose first change is visible to everyone", async () => {
+  it('of an empty cluster restores an empty store, whose first change is visible to everyone', async () => {
     const { machine } = await restored(recorded(2, 'empty-backup'))
     assert.equal(machine.revision, 0)
     const early = machine.changesFrom(1)!
@@ -101,7 +104,7 @@ describe("a backup from the version that stored current values and history separ
     }
   })
 
-  it("is rejected if bytes are flipped or it is truncated", async () => {
+  it('is rejected if bytes are flipped or it is truncated', async () => {
     const refused = async (damaged: Buffer, at: string): Promise<void> => {
       await assert.rejects(
         readBackup(chunksOf(damaged), { name: 'backup', destination: nullDestination() }),
@@ -146,7 +149,7 @@ describe("a backup from the version that stored current values and history separ
       taker.finish()
     }
 
-    it("is rejected if any key is missing, even though every row is intact", () => {
+    it('is rejected if any key is missing, even though every row is intact', () => {
       take(rows)
       // The records of deleted keys are not needed.
       const keys = rows.filter(({ key }) => /^k(?!key\/2[5-8])/.test(Buffer.from(key).toString()))

@@ -14,14 +14,14 @@ describe('a data directory', { skip: process.platform === 'win32' }, () => {
     chmodSync(base, 0o755)
   })
 
-  it("is owner-only when new, unlike its parent directories", async () => {
+  it('is owner-only when new, unlike its parent directories', async () => {
     const data = join(base, 'srv', 'balsa')
     await NodeDisk.open(data)
     assert.equal(modeOf(data), 0o700)
     assert.equal(modeOf(join(base, 'srv')), 0o777 & ~process.umask())
   })
 
-  it("keeps its existing permissions", () => {
+  it('keeps its existing permissions', () => {
     const data = join(base, 'shared')
     mkdirSync(data)
     chmodSync(data, 0o750)
@@ -31,7 +31,7 @@ describe('a data directory', { skip: process.platform === 'win32' }, () => {
     assert.throws(() => makePrivateDirectory(join(base, 'file')), { code: 'EEXIST' })
   })
 
-  it("counts as world-accessible only if everyone can reach it", () => {
+  it('counts as world-accessible only if everyone can reach it', () => {
     const data = join(base, 'above', 'data')
     mkdirSync(data, { recursive: true })
     for (const [above, own, isOpen] of [

@@ -86,8 +86,8 @@ class Rows {
   }
 }
 
-describe("the space used by deleted rows", () => {
-  it("is freed in steps, whether the rows are adjacent or scattered", () =>
+describe('the space used by deleted rows', () => {
+  it('is freed in steps, whether the rows are adjacent or scattered', () =>
     Rows.use(async (rows) => {
       await rows.add(10_000)
       await rows.delete((number) => number <= 5000)

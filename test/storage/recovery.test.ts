@@ -97,7 +97,7 @@ describe('recovery', () => {
     }
   }
 
-  it("finds nothing in an intact directory, and changes nothing", async () => {
+  it('finds nothing in an intact directory, and changes nothing', async () => {
     const directory = fresh()
     const found = await examine(await NodeDisk.open(directory), CLOCK)
     assert.equal(found.damage, undefined)
@@ -106,7 +106,7 @@ describe('recovery', () => {
     assert.deepEqual(await contentOf(directory), whole)
   })
 
-  it("distinguishes damage to promised data from damage to the state", async () => {
+  it('distinguishes damage to promised data from damage to the state', async () => {
     for (const [damage, part] of [
       [(directory) => rmSync(join(directory, 'mark')), 'promises'],
       [(directory) => rmSync(join(directory, 'identity')), 'promises'],
@@ -126,7 +126,7 @@ describe('recovery', () => {
     }
   })
 
-  it("does not touch a directory that is in use or is not a data directory", async () => {
+  it('does not touch a directory that is in use or is not a data directory', async () => {
     const empty = temporaryFolder()
     await assert.rejects(examine(await NodeDisk.open(empty), CLOCK), WrongDirectoryError)
     const used = await load(fresh())
@@ -134,7 +134,7 @@ describe('recovery', () => {
     await used.directory.close()
   })
 
-  it("rebuilds the state from a log that starts at its first entry", async () => {
+  it('rebuilds the state from a log that starts at its first entry', async () => {
     for (const damage of [breakTable, (d: string) => rmSync(join(d, 'state-1'), { recursive: true })]) {
       const directory = fresh()
       damage(directory)
@@ -163,7 +163,7 @@ describe('recovery', () => {
     }
   })
 
-  it("continues from a state ahead of its log, without lowering the term or inventing a vote", async () => {
+  it('continues from a state ahead of its log, without lowering the term or inventing a vote', async () => {
     const directory = await withTrimmedLog(100)
     const state = await peerState(Infinity, 2)
     await rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
@@ -175,7 +175,7 @@ describe('recovery', () => {
     await loaded.directory.close()
   })
 
-  it("accepts a state that ends where the log starts, but not an older one", async () => {
+  it('accepts a state that ends where the log starts, but not an older one', async () => {
     const directory = await withTrimmedLog(580)
     const older = await peerState(570)
     await assert.rejects(
@@ -188,7 +188,7 @@ describe('recovery', () => {
     assert.equal((await contentOf(directory)).state, whole.state)
   })
 
-  it("changes nothing if the received state is incomplete", async () => {
+  it('changes nothing if the received state is incomplete', async () => {
     const directory = await withTrimmedLog(200)
     const { meta, chunks } = await peerState()
     const all: Uint8Array[] = []

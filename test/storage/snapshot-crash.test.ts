@@ -81,7 +81,7 @@ function crashes(empty: string): void {
 }
 
 describe('a crash while a state is built from a snapshot', () => {
-  it("leaves the old state unchanged, and the new one either complete or recognizably invalid", async () => {
+  it('leaves the old state unchanged, and the new one either complete or recognizably invalid', async () => {
     const empty = await emptyHash()
     await outsidePromises(() => crashes(empty))
   })

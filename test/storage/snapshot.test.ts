@@ -118,7 +118,7 @@ function roundTrip(name: string, open: () => Promise<Disk>): void {
     let disk: Disk
     before(async () => (disk = await open()))
 
-    it("a state built from one is identical row by row, despite concurrent writes", async () => {
+    it('a state built from one is identical row by row, despite concurrent writes', async () => {
       const source = await Machine.on(levelStore(disk, 'state-1', true))
       await source.fill()
       const rows = await rowsOf(source.store)
@@ -162,8 +162,8 @@ roundTrip('LevelDB', async () => {
 
 roundTrip('a disk in memory', async () => new MemoryDisk())
 
-describe("a state snapshot", () => {
-  it("does not exist before the first checkpoint", async () => {
+describe('a state snapshot', () => {
+  it('does not exist before the first checkpoint', async () => {
     for (const store of [levelStore(new MemoryDisk(), 'state-1', true), new MemoryStateStore()]) {
       await store.open()
       const machine = await KvStateMachine.restore(store)
@@ -172,7 +172,7 @@ describe("a state snapshot", () => {
     }
   })
 
-  it("has the same chunks, as of the same time, from the in-memory store", async () => {
+  it('has the same chunks, as of the same time, from the in-memory store', async () => {
     const memory = await Machine.on(new MemoryStateStore())
     await memory.fill()
     const snapshot = await memory.snapshot()
@@ -192,7 +192,7 @@ describe("a state snapshot", () => {
     assert.equal((await KvStateMachine.restore(site.store)).stateHash(), snapshot.meta.stateHash)
   })
 
-  it("resumes after any chunk with the same chunks, even within a long value", async () => {
+  it('resumes after any chunk with the same chunks, even within a long value', async () => {
     const { source, chunks } = await filled()
     const snapshot = await source.snapshot()
     assert.ok(
@@ -215,7 +215,7 @@ describe("a state snapshot", () => {
     )
   })
 
-  it("reports a corrupt row on the sender", async () => {
+  it('reports a corrupt row on the sender', async () => {
     const { source } = await filled()
     await source.store.write([[numberedKey(Prefix.Row, 1), bytes('something else')]])
     await assert.rejects(all(await source.snapshot()), DamagedDataError)
@@ -223,7 +223,7 @@ describe("a state snapshot", () => {
 })
 
 describe('building a state from a snapshot', () => {
-  it("ignores a corrupt, out-of-order or duplicate chunk, so that the right one can follow", async () => {
+  it('ignores a corrupt, out-of-order or duplicate chunk, so that the right one can follow', async () => {
     const { disk, meta, chunks } = await filled()
     const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })
     assert.equal(builder.cursor, undefined)
@@ -255,7 +255,7 @@ describe('building a state from a snapshot', () => {
     assert.ok(!(await disk.list()).includes('state-2'))
   })
 
-  it("is refused if a row is missing or does not match the meta record, even though every chunk is intact", async () => {
+  it('is refused if a row is missing or does not match the meta record, even though every chunk is intact', async () => {
     const key = numberedKey(Prefix.Row, 1)
     // The same row with another value.
     const other = await Machine.on(new MemoryStateStore())
@@ -294,7 +294,7 @@ describe('building a state from a snapshot', () => {
     }
   })
 
-  it("is refused if the chunks belong to another snapshot", async () => {
+  it('is refused if the chunks belong to another snapshot', async () => {
     const { disk, source, chunks } = await filled()
     source.put('one', 'more')
     await source.checkpoint()
@@ -314,7 +314,7 @@ describe('building a state from a snapshot', () => {
     )
   })
 
-  it("does not treat a build interrupted by a crash as a state, and removes it on restart", async () => {
+  it('does not treat a build interrupted by a crash as a state, and removes it on restart', async () => {
     const { disk, meta, chunks } = await filled()
     const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })
     await addAll(builder, chunks)
@@ -334,7 +334,7 @@ describe('building a state from a snapshot', () => {
     assert.equal((await KvStateMachine.restore(built)).stateHash(), again.meta.stateHash)
   })
 
-  it("leaves nothing on disk when it is discarded", async () => {
+  it('leaves nothing on disk when it is discarded', async () => {
     const { source, meta, chunks } = await filled()
     const directory = temporaryFolder()
     try {
@@ -349,7 +349,7 @@ describe('building a state from a snapshot', () => {
     }
   })
 
-  it("a closed store provides no snapshot", async () => {
+  it('a closed store provides no snapshot', async () => {
     const { source } = await filled()
     await source.store.close()
     await assert.rejects(source.snapshot(), BrokenInvariantError)

@@ -16,7 +16,7 @@ const TAKE = `
 `
 
 describe('reserved ports', () => {
-  it("stay reserved while nothing listens on them, in this process or another", async () => {
+  it('stay reserved while nothing listens on them, in this process or another', async () => {
     const mine = [...(await reservePorts(20)), ...(await reservePorts(20))]
     assert.equal(new Set(mine).size, 40)
     const args = [...RUN_TYPESCRIPT, '--input-type=module', '--eval', TAKE]

@@ -32,7 +32,7 @@ describe('a test cluster', () => {
     await assert.rejects(first.restart(), { code: 'ABORTED' })
   })
 
-  it("rejects invalid options", async () => {
+  it('rejects invalid options', async () => {
     for (const [options, message] of [
       [3, /must be an object/],
       [{ node: 3 }, /unknown option node/],

@@ -6,7 +6,7 @@ function known(): AddressBook {
   return new AddressBook(new Map([['n3', 'recorded:1']]), new Map([['n3', 'settings:1']]))
 }
 
-describe("a member being dialed", () => {
+describe('a member being dialed', () => {
   it('is tried at every known address in turn', () => {
     const book = known()
     const tried = Array.from({ length: 3 }, () => {
@@ -17,7 +17,7 @@ describe("a member being dialed", () => {
     assert.deepEqual(tried, ['recorded:1', 'settings:1', 'recorded:1'])
   })
 
-  it("is tried first at its announced address, which is confirmed only once it is reached there", () => {
+  it('is tried first at its announced address, which is confirmed only once it is reached there', () => {
     const book = known()
     book.recordClaim('n3', 'new:1')
     assert.deepEqual([book.next('n3'), book.latest.get('n3')], ['new:1', 'recorded:1'])
@@ -28,7 +28,7 @@ describe("a member being dialed", () => {
     assert.equal(book.next('n3'), 'settings:1', 'the wrong address is forgotten')
   })
 
-  it("stays connected when its recorded address catches up, and is redialed when the record differs", () => {
+  it('stays connected when its recorded address catches up, and is redialed when the record differs', () => {
     const book = known()
     book.recordVerified('n3', 'new:1')
     assert.deepEqual(book.update(new Map([['n3', 'new:1']])), { left: [], moved: [] })

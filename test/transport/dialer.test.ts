@@ -43,7 +43,7 @@ function bench(): Bench {
 }
 
 describe('a dialer', () => {
-  it("doubles its backoff up to the maximum, with one timer at a time", () => {
+  it('doubles its backoff up to the maximum, with one timer at a time', () => {
     const { dialer, fail, fire, timers } = bench()
     dialer.dial()
     const pauses: number[] = []
@@ -57,14 +57,14 @@ describe('a dialer', () => {
     assert.deepEqual(pauses, [20, 40, 80, 160, 320, 640, 1000, 1000, 1000])
   })
 
-  it("redials immediately after an attempt that hung for the whole backoff", () => {
+  it('redials immediately after an attempt that hung for the whole backoff', () => {
     const { dialer, fail, timers } = bench()
     dialer.dial()
     fail(1000)
     assert.deepEqual(timers(), [5])
   })
 
-  it("resets its backoff after a stable stream, but not after one that broke immediately", () => {
+  it('resets its backoff after a stable stream, but not after one that broke immediately', () => {
     const { dialer, fail, fire, timers } = bench()
     dialer.dial()
     for (let i = 0; i < 8; i++) {
@@ -78,14 +78,14 @@ describe('a dialer', () => {
     assert.deepEqual(timers(), [5])
   })
 
-  it("waits a long time after a refusal", () => {
+  it('waits a long time after a refusal', () => {
     const { dialer, fail, timers } = bench()
     dialer.dial()
     fail(1, true)
     assert.deepEqual(timers(), [5000])
   })
 
-  it("dials immediately when woken, and cancels its timer", () => {
+  it('dials immediately when woken, and cancels its timer', () => {
     const { dialer, fail, attempts, timers } = bench()
     dialer.dial()
     fail(1, true)
@@ -94,7 +94,7 @@ describe('a dialer', () => {
     assert.deepEqual(timers(), [])
   })
 
-  it("retries immediately if it was woken during an attempt that then fails", () => {
+  it('retries immediately if it was woken during an attempt that then fails', () => {
     const { dialer, fail, attempts, timers } = bench()
     dialer.dial()
     dialer.wake()
@@ -114,7 +114,7 @@ describe('a dialer', () => {
     assert.deepEqual(timers(), [])
   })
 
-  it("ignores the end of a stream that it has replaced", () => {
+  it('ignores the end of a stream that it has replaced', () => {
     const { dialer, timers } = bench()
     dialer.dial()
     dialer.ended({} as PeerStream, false)

@@ -98,7 +98,7 @@ describe('the gRPC transport', () => {
     )
   })
 
-  it("abandons a peer that accepts but never responds, one attempt at a time, and reconnects when it recovers", async (t) => {
+  it('abandons a peer that accepts but never responds, one attempt at a time, and reconnects when it recovers', async (t) => {
     const sockets = new Set<Socket>()
     let most = 0
     const mute = createServer((socket) => {
@@ -112,7 +112,10 @@ describe('the gRPC transport', () => {
     lab.front('n2').target = (mute.address() as AddressInfo).port
     const n1 = await lab.start('n1', { electionMs: ELECTION_MS })
     await lab.until('it says so', () => n1.heard.events.length > 0)
-    assert.match(n1.heard.events[0]!, /^lost n2: n2 at 127.0.0.1:\d+ did not complete the handshake within 500 ms$/)
+    assert.match(
+      n1.heard.events[0]!,
+      /^lost n2: n2 at 127.0.0.1:\d+ did not complete the handshake within 500 ms$/,
+    )
     await lab.until('it tries again', () => sockets.size === 1)
     const n2 = await lab.start('n2')
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -120,7 +123,7 @@ describe('the gRPC transport', () => {
     assert(most <= 2, `${most} connections at a time`)
   })
 
-  it("closes its connections on close, including one that never got a response", async (t) => {
+  it('closes its connections on close, including one that never got a response', async (t) => {
     const sockets = new Set<Socket>()
     const mute = createServer((socket) => {
       sockets.add(socket.on('close', () => sockets.delete(socket)).on('error', () => {}))
@@ -136,7 +139,7 @@ describe('the gRPC transport', () => {
     await lab.until('the connection is gone', () => sockets.size === 0 && lab.front('n2').connections === 0)
   })
 
-  it("knocks, so that a node waiting for it connects immediately", async () => {
+  it('knocks, so that a node waiting for it connects immediately', async () => {
     const clock = systemClock()
     const timeless = { ...clock, after: () => ({ cancel: () => {} }) }
     const n1 = await lab.start('n1', { clock: timeless })
@@ -145,7 +148,7 @@ describe('the gRPC transport', () => {
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
   })
 
-  it("finds a node that has moved, and is not misled by an impostor", async (t) => {
+  it('finds a node that has moved, and is not misled by an impostor', async (t) => {
     const wide = await grpcLab(['n1', 'n2', 'elsewhere', 'nowhere'])
     t.after(() => wide.close())
     const movedTo = (at: string, incarnation: number): NodeOptions => {
@@ -168,7 +171,7 @@ describe('the gRPC transport', () => {
     await wide.until('they are connected again', () => n1.heard.isConnected('n2'))
   })
 
-  it("reconnects immediately to a node that returns after a power loss, with the old stream never closed", async () => {
+  it('reconnects immediately to a node that returns after a power loss, with the old stream never closed', async () => {
     const startedWith = (random: number): NodeOptions => ({
       electionMs: 60_000,
       greeting: {
@@ -186,7 +189,7 @@ describe('the gRPC transport', () => {
     assert.equal(n1.heard.admitted.at(-1)!.starts[0]!.count, 2)
   })
 
-  it("detects packet loss on both sides", async () => {
+  it('detects packet loss on both sides', async () => {
     const n1 = await lab.start('n1', { electionMs: ELECTION_MS })
     const n2 = await lab.start('n2', { electionMs: ELECTION_MS })
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -206,7 +209,7 @@ describe('the gRPC transport', () => {
     )
   })
 
-  it("resets the stream of a dialer that does not read, and buffers no more than the limit", async (t) => {
+  it('resets the stream of a dialer that does not read, and buffers no more than the limit', async (t) => {
     const n2 = await lab.start('n2', { maxUnsentBytes: 1 << 20, electionMs: 60_000 })
     const { call, frames, error } = rawDialer(t, 'n2')
     call.write(hello('n1', 'n2'))
@@ -271,7 +274,7 @@ describe('the gRPC transport', () => {
     assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent n2 a message addressed from n3 to n2/)
   })
 
-  it("keeps both sides aware that the other is alive while a long frame arrives in chunks", async (t) => {
+  it('keeps both sides aware that the other is alive while a long frame arrives in chunks', async (t) => {
     const n2 = await lab.start('n2', { electionMs: 60_000 })
     const session = connectHttp2(`http://${lab.front('n2').address}`)
     t.after(() => session.destroy())
@@ -301,13 +304,13 @@ describe('the gRPC transport', () => {
     assert.equal(heard, PREFIX_BYTES, 'which needs no answer')
   })
 
-  it("drops a dialer that connects and sends nothing", async (t) => {
+  it('drops a dialer that connects and sends nothing', async (t) => {
     await lab.start('n2')
     const { error } = rawDialer(t, 'n2')
     await lab.until('the stream is closed', () => error() !== undefined)
   })
 
-  it("rejects a stream with an explanatory status before it has started", async (t) => {
+  it('rejects a stream with an explanatory status before it has started', async (t) => {
     const n2 = await lab.start('n2')
     await n2.transport.close()
     const { error } = rawDialer(t, 'n2')
@@ -315,7 +318,7 @@ describe('the gRPC transport', () => {
     assert.equal(error()!.details, 'n2 is starting or stopping')
   })
 
-  it("identifies itself in a refusal", async (t) => {
+  it('identifies itself in a refusal', async (t) => {
     await lab.start('n2')
     const { call, frames } = rawDialer(t, 'n2')
     call.write(hello('n7', 'n2'))
@@ -325,7 +328,7 @@ describe('the gRPC transport', () => {
     assert.match(refusal.refusal, /^n7 is not among the members known to n2 \(n1\): add it to the cluster/)
   })
 
-  it("refuses a node of the previous version, whose snapshots use another row format", async (t) => {
+  it('refuses a node of the previous version, whose snapshots use another row format', async (t) => {
     await lab.start('n2')
     const { call, frames } = rawDialer(t, 'n2')
     call.write(hello('n1', 'n2', { min: 1, max: 1 }))
@@ -334,7 +337,7 @@ describe('the gRPC transport', () => {
     assert.match(refusal, /^n1 speaks version 1 of the peer protocol, n2 speaks version 2 /)
   })
 
-  it("ignores claims about itself from a dialer that it has not admitted", async (t) => {
+  it('ignores claims about itself from a dialer that it has not admitted', async (t) => {
     let admit: () => void = () => {}
     const decision = new Promise<undefined>((resolve) => (admit = () => resolve(undefined)))
     const n2 = await lab.start('n2', { admit: () => decision })
@@ -348,7 +351,7 @@ describe('the gRPC transport', () => {
     assert(!n2.heard.events.some((event) => event.startsWith('judged')))
   })
 
-  it("reveals its incarnation only to admitted peers, since it allows impersonating the node", async (t) => {
+  it('reveals its incarnation only to admitted peers, since it allows impersonating the node', async (t) => {
     const admit: NodeOptions['admit'] = async (peer) =>
       peer.incarnation === 1 ? { reason: 'not the n1 it knows' } : undefined
     await lab.start('n2', { incarnation: 4711, admit })

@@ -43,7 +43,7 @@ describe('the gRPC transport between processes', () => {
     return { child, lines }
   }
 
-  it("reconnects to a process that was killed, and to one that was paused", async () => {
+  it('reconnects to a process that was killed, and to one that was paused', async () => {
     const n1 = await lab.start('n1')
     const first = await spawnPeer('n2', 'n1', lab.front('n1').address)
     await lab.until('they are connected', () => n1.heard.isConnected('n2'))
@@ -72,7 +72,7 @@ describe('the gRPC transport between processes', () => {
     )
   })
 
-  it("stays connected if a process is paused for less than the timeout", async () => {
+  it('stays connected if a process is paused for less than the timeout', async () => {
     const n1 = await lab.start('n1', { electionMs: 60_000 })
     const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address)
     await lab.until(

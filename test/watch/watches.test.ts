@@ -93,7 +93,7 @@ class Fixture {
 }
 
 describe('watches', () => {
-  it("send events as they happen, and report progress", async () => {
+  it('send events as they happen, and report progress', async () => {
     const setting = await Fixture.create()
     setting.put('a', 'before')
     const all = setting.watch({ previous: true })
@@ -117,7 +117,7 @@ describe('watches', () => {
     assert.deepEqual(some.client.take(), [])
   })
 
-  it("start in the past and continue with live events", async () => {
+  it('start in the past and continue with live events', async () => {
     const setting = await Fixture.create()
     for (let i = 2; i <= 50; i++) setting.put(i % 5 === 0 ? 'rare' : 'often', `${i}`)
     const { client } = setting.watch({ from: 'rare', revision: 20 })
@@ -145,7 +145,7 @@ describe('watches', () => {
     )
   })
 
-  it("continue after a snapshot, even one that contains the revision they were waiting for", async () => {
+  it('continue after a snapshot, even one that contains the revision they were waiting for', async () => {
     const setting = await Fixture.create()
     setting.put('a', '2')
     const live = setting.watch()
@@ -160,7 +160,7 @@ describe('watches', () => {
     assert.deepEqual(early.client.take(), ['4 a=4', '5 a=5', '@5', '@5', '6 a=6', '@6'])
   })
 
-  it("buffer nothing for a client that does not read, and resume later without a gap", async () => {
+  it('buffer nothing for a client that does not read, and resume later without a gap', async () => {
     const setting = await Fixture.create()
     const slow = setting.watch()
     const other = setting.watch()
@@ -182,7 +182,7 @@ describe('watches', () => {
     )
   })
 
-  it("share history reads if they are behind together", async () => {
+  it('share history reads if they are behind together', async () => {
     const setting = await Fixture.create()
     setting.put('a', '1')
     const [first, second, other] = [{}, {}, { previous: true }].map((more) =>
@@ -228,7 +228,7 @@ describe('watches', () => {
     assert.equal(after.client.take()[0], '7 a=7')
   })
 
-  it("resume in a restored cluster from inherited history, and end if they have seen more", async () => {
+  it('resume in a restored cluster from inherited history, and end if they have seen more', async () => {
     const setting = await Fixture.create()
     for (let i = 2; i <= 4; i++) setting.put('a', `${i}`)
     setting.replica.checkpoint()
@@ -250,7 +250,7 @@ describe('watches', () => {
     assert.deepEqual(await outcomes(), [news, news, '', '', '', news, news])
   })
 
-  it("report a revision only with its last change, however many messages it takes", async () => {
+  it('report a revision only with its last change, however many messages it takes', async () => {
     const setting = await Fixture.create()
     const { client } = setting.watch()
     await setting.clock.settle()
@@ -270,7 +270,7 @@ describe('watches', () => {
     ])
   })
 
-  it("receive a large deletion in batches: live ones together, late ones from their own position", async () => {
+  it('receive a large deletion in batches: live ones together, late ones from their own position', async () => {
     const setting = await Fixture.create()
     const names = Array.from({ length: 9000 }, (_, i) => `k${10_000 + i}`)
     setting.replica.run({
@@ -335,7 +335,7 @@ describe('watches', () => {
     assert.ok(client.isEnded)
   })
 
-  it("receive previous values from before a compaction immediately, or later if their event format includes them", async () => {
+  it('receive previous values from before a compaction immediately, or later if their event format includes them', async () => {
     const setting = await Fixture.create()
     const news: string[] = []
     const form = (omitsCompactedPrevious: boolean): EventFormat<string> => ({
@@ -373,7 +373,7 @@ describe('watches', () => {
     assert.deepEqual(news.splice(0), Array(4).fill('6 was 5'), 'live ones have it whenever it was compacted')
   })
 
-  it("send progress to idle clients, unless the node knows no leader", async () => {
+  it('send progress to idle clients, unless the node knows no leader', async () => {
     const setting = await Fixture.create()
     const { client } = setting.watch({ from: 'x', to: 'y' })
     await setting.clock.advance(PROGRESS_MS)
@@ -407,7 +407,7 @@ describe('watches', () => {
     assert.ok(reads <= 1200, `${reads} changes were read`)
   })
 
-  it("are served over several turns if there are many, and not after they have closed", async () => {
+  it('are served over several turns if there are many, and not after they have closed', async () => {
     const setting = await Fixture.create()
     const all = Array.from({ length: 100 }, () => setting.watch())
     await setting.clock.settle()
@@ -445,7 +445,7 @@ describe('watches', () => {
     assert.equal(watches.refusalOf(0, request), undefined)
   })
 
-  it("match a naive model, however they are interrupted", async () => {
+  it('match a naive model, however they are interrupted', async () => {
     const key = fc.constantFrom('a', 'b', 'c', 'd', 'e')
     const action = fc.oneof(
       {

@@ -10,7 +10,12 @@ import { decodeMeta, META_KEY, sealedRecord } from '../../src/kv/layout.ts'
 import { decodeChecked } from '../../src/storage/checked-file.ts'
 import { decompressSnappy } from '../../src/storage/leveldb/table.ts'
 import { nullDestination, StateBuilder } from '../../src/storage/snapshot/builder.ts'
-import { chunkChecksum, decodeChunk, initialCursor, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
+import {
+  chunkChecksum,
+  decodeChunk,
+  initialCursor,
+  decodeSnapshotMeta,
+} from '../../src/storage/snapshot/chunk.ts'
 import { SnapshotError, type SnapshotMeta } from '../../src/storage/snapshot/snapshot.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { decodeClientFrame } from '../../src/wire/frames.ts'
@@ -86,7 +91,7 @@ describe('bytes from the network and from files', () => {
     })
   }
 
-  it("a snapshot is accepted or rejected", async () => {
+  it('a snapshot is accepted or rejected', async () => {
     const { head, chunks } = await smallCopy()
     const meta = decodeSnapshotMeta(head.meta)
     const body = chunks[0]!.subarray(0, -5)
@@ -104,7 +109,7 @@ describe('bytes from the network and from files', () => {
     )
   })
 
-  it("go through a decoder in this list", () => {
+  it('go through a decoder in this list', () => {
     const known = ['./decoders.ts', '../recorded/examples.ts']
       .map((path) => readFileSync(new URL(path, import.meta.url), 'utf8'))
       .join('\n')
@@ -125,7 +130,7 @@ describe('bytes from the network and from files', () => {
     assert.deepEqual(missing, [])
   })
 
-  it("use little time and memory", { skip: GIVEN === undefined && 'only in a long search' }, () => {
+  it('use little time and memory', { skip: GIVEN === undefined && 'only in a long search' }, () => {
     const memory = memoryMeter()
     for (const decoder of DECODERS) {
       for (const valid of decoder.valid) {
@@ -146,14 +151,14 @@ describe('bytes from the network and from files', () => {
   })
 })
 
-describe("bad input regressions", () => {
-  it("a list of millions of empty messages, which used fifty times its size in memory", () => {
+describe('bad input regressions', () => {
+  it('a list of millions of empty messages, which used fifty times its size in memory', () => {
     const empty = (tag: number): Buffer => Buffer.alloc(2 * (MAX_ITEMS + 1), Buffer.of(tag, 0))
     assert.throws(() => membersRequest.decode(empty(0x0a)), WireError)
     assert.throws(() => decodeChunk(empty(0x12)), WireError)
   })
 
-  it("a field repeated many times, which took many seconds to decode", () => {
+  it('a field repeated many times, which took many seconds to decode', () => {
     const [range, step] = ['2a00', '2200']
     for (const [decode, bytes] of [
       [rangeRequest.decode, `${range} ${range}`],
@@ -172,12 +177,12 @@ describe("bad input regressions", () => {
       )
   })
 
-  it("an invalid state record with a correct checksum", () => {
+  it('an invalid state record with a correct checksum', () => {
     for (const body of ['4200', '07', '8a01 01 07'])
       assert.throws(() => decodeMeta(sealedRecord(META_KEY, hex(body))), DamagedDataError)
   })
 
-  it("a snapshot row that claims to be larger than any memory", async () => {
+  it('a snapshot row that claims to be larger than any memory', async () => {
     const recorded = EXAMPLES.find(({ name }) => name === 'record: meta of the state')!.encode()
     const meta = decodeSnapshotMeta(recorded)
     const chunk = new Writer()
@@ -193,11 +198,11 @@ describe("bad input regressions", () => {
     await assert.rejects(new StateBuilder(meta, nullDestination()).add(bytes), SnapshotError)
   })
 
-  it("a five-byte compressed block that claims to hold 250 MB", () => {
+  it('a five-byte compressed block that claims to hold 250 MB', () => {
     assert.throws(() => decompressSnappy(hex('80 e5 9a 77 00')), /claims to have 250000000 bytes/)
   })
 
-  it("a file with a correct checksum but invalid JSON", () => {
+  it('a file with a correct checksum but invalid JSON', () => {
     const line = '{"a":'
     const file = `${line}\ncrc32 ${crc32(line).toString(16).padStart(8, '0')}\n`
     assert.equal(decodeChecked(Buffer.from(file)), undefined)

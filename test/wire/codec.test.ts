@@ -48,8 +48,8 @@ const values: readonly Whole[] = [
   },
 ]
 
-describe("a message defined by its fields", () => {
-  it("has the same bytes and values on first use and after frequent use", () => {
+describe('a message defined by its fields', () => {
+  it('has the same bytes and values on first use and after frequent use', () => {
     const type = whole()
     for (const value of values) {
       const first = type.encode(value)
@@ -62,7 +62,7 @@ describe("a message defined by its fields", () => {
     assert.equal(type.encode(values[0]!).toString('hex'), '2200')
   })
 
-  it("rejects invalid bytes with the same message", () => {
+  it('rejects invalid bytes with the same message', () => {
     const type = whole()
     for (let i = 0; i < 1000; i++) {
       assert.throws(() => type.decode(Buffer.alloc(0)), new WireError('there is no shape'))
@@ -73,7 +73,7 @@ describe("a message defined by its fields", () => {
     }
   })
 
-  it("works when code generation from strings is disallowed", () => {
+  it('works when code generation from strings is disallowed', () => {
     const command = {
       session: 1,
       sequence: 2,

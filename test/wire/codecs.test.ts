@@ -43,7 +43,7 @@ import {
   result,
 } from './values.ts'
 
-describe("log contents", () => {
+describe('log contents', () => {
   testContract({
     message: 'Command',
     arbitrary: command,
@@ -105,7 +105,7 @@ describe("log contents", () => {
   })
 })
 
-describe("responses", () => {
+describe('responses', () => {
   testContract({
     message: 'CommandResult',
     arbitrary: result,
@@ -308,7 +308,7 @@ describe('frames between clients and nodes', () => {
   })
 })
 
-describe("operator requests", () => {
+describe('operator requests', () => {
   const disk = fc.record({
     logBytes: uint,
     stateBytes: uint,

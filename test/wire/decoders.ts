@@ -11,7 +11,12 @@ import { FormatError } from '../../src/storage/leveldb/format.ts'
 import { replayManifest } from '../../src/storage/leveldb/files.ts'
 import { decompressSnappy } from '../../src/storage/leveldb/table.ts'
 import { decodeChecked, encodeChecked } from '../../src/storage/checked-file.ts'
-import { ChunkWriter, decodeChunk, initialCursor, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
+import {
+  ChunkWriter,
+  decodeChunk,
+  initialCursor,
+  decodeSnapshotMeta,
+} from '../../src/storage/snapshot/chunk.ts'
 import { archiveStatus, setArchiveRequest } from '../../src/wire/archive.ts'
 import * as commands from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'

@@ -5,8 +5,8 @@ import { EncodedEntries } from '../../src/wire/reads.ts'
 import { rangeResponse } from '../../src/wire/unary/reads.ts'
 import { keyEntry } from './values.ts'
 
-describe("incrementally encoded entries", () => {
-  it("match an encoded list on the wire, and can be decoded", () => {
+describe('incrementally encoded entries', () => {
+  it('match an encoded list on the wire, and can be decoded', () => {
     fc.assert(
       fc.property(fc.array(keyEntry, { maxLength: 20 }), (entries) => {
         const encoded = new EncodedEntries(Infinity)
@@ -24,7 +24,7 @@ describe("incrementally encoded entries", () => {
     )
   })
 
-  it("stay within the byte limit, but always include at least one", () => {
+  it('stay within the byte limit, but always include at least one', () => {
     const one = new EncodedEntries(Infinity)
     one.add(Buffer.alloc(100), 1, 300, 2, 0n, Buffer.from('key'))
     const size = one.size

@@ -33,7 +33,7 @@ function forge(seed: number, index: number, term: number, kind: number, data: st
 }
 
 describe('sealing', () => {
-  it("writes the canonical encoding: every field in order, including zeros, with the checksum last", () => {
+  it('writes the canonical encoding: every field in order, including zeros, with the checksum last', () => {
     const [entry] = sealEntries(LOG_START, 0, [{ kind: EntryKind.NoOp, data: Buffer.alloc(0) }])
     // CRC32 of 08 01 10 00 18 00 22 00, seeded with 0.
     assert.equal(Buffer.from(entry!.encoded).toString('hex'), '0a0d08011000180022002da3f47921')
@@ -46,7 +46,7 @@ describe('sealing', () => {
     assert.equal(second!.checksum, crc32(Buffer.from('080310021801' + '22016b', 'hex'), first!.checksum))
   })
 
-  it("produces a LogRecord that any protobuf implementation can read, and decodes what one writes", () => {
+  it('produces a LogRecord that any protobuf implementation can read, and decodes what one writes', () => {
     fc.assert(
       fc.property(position, proposals, (previous, proposals) => {
         const entries = sealEntries(previous, previous.term, proposals)
@@ -82,14 +82,14 @@ describe('sealing', () => {
     assert.deepEqual(sealEntries(LOG_START, 1, []), [])
   })
 
-  it("rejects an unknown kind", () => {
+  it('rejects an unknown kind', () => {
     const unknown = { kind: 99 as EntryKind, data: Buffer.alloc(0) }
     assert.throws(() => sealEntries(LOG_START, 1, [unknown]), /entry 1 has unknown kind 99: /)
   })
 })
 
 describe('concatenating', () => {
-  it("copies nothing if entries are contiguous, and otherwise copies run by run", () => {
+  it('copies nothing if entries are contiguous, and otherwise copies run by run', () => {
     const more = sealEntries(sample[2]!, 4, [command('later')])
     assert.deepEqual(
       encodedRuns([...sample, ...more]).map((run) => run.length),
@@ -106,7 +106,7 @@ describe('concatenating', () => {
 })
 
 describe('decoding', () => {
-  it("detects every flipped bit in a batch", () => {
+  it('detects every flipped bit in a batch', () => {
     const whole = Buffer.from(concatEntries(sample))
     for (let at = 0; at < whole.length; at++) {
       for (let bit = 0; bit < 8; bit++) {
@@ -118,7 +118,7 @@ describe('decoding', () => {
     assert.equal(decodeEntries(whole, 0xdeadbeef).length, 3)
   })
 
-  it("detects every flipped bit in an append sent to a peer", () => {
+  it('detects every flipped bit in an append sent to a peer', () => {
     const frame = Buffer.from(encodePeerFrame([append(sample)]))
     const start = frame.indexOf(concatEntries(sample))
     const end = start + concatEntries(sample).length
@@ -137,7 +137,7 @@ describe('decoding', () => {
     }
   })
 
-  it("names the entry whose checksum does not match", () => {
+  it('names the entry whose checksum does not match', () => {
     for (const broken of sample) {
       const whole = Buffer.from(concatEntries(sample))
       const tagOfIndex = whole.indexOf(broken.encoded) + (broken.encoded.length < 130 ? 2 : 3)
@@ -153,20 +153,20 @@ describe('decoding', () => {
     }
   })
 
-  it("detects entries from another log, even though each is intact", () => {
+  it('detects entries from another log, even though each is intact', () => {
     assert.throws(() => decodeEntries(concatEntries(sample), 0xdeadbeee), { name: 'WireError', index: 7 })
     const other = sealEntries({ index: 7, term: 2, checksum: 1 }, 3, [command('a command')])
     const spliced = Buffer.concat([sample[0]!.encoded, other[0]!.encoded])
     assert.throws(() => decodeEntries(spliced, 0xdeadbeef), { index: 8 })
   })
 
-  it("trusts only the first checksum, and only if the previous one is unknown", () => {
+  it('trusts only the first checksum, and only if the previous one is unknown', () => {
     assert.deepEqual(normal(decodeEntries(concatEntries(sample), undefined)), normal(sample))
     const spliced = Buffer.concat([sample[0]!.encoded, sample[2]!.encoded])
     assert.throws(() => decodeEntries(spliced, undefined), ChecksumError)
   })
 
-  it("rejects an entry that has a valid checksum but is out of sequence", () => {
+  it('rejects an entry that has a valid checksum but is out of sequence', () => {
     const first = forge(0, 5, 4, 1, 'x')
     const seed = first.readUInt32LE(first.length - 4)
     const after = (index: number, term: number): Buffer =>
@@ -174,18 +174,21 @@ describe('decoding', () => {
     assert.equal(decodeEntries(after(6, 4), 0).length, 2)
     assert.throws(() => decodeEntries(after(7, 4), 0), /entry 7 follows entry 5/)
     assert.throws(() => decodeEntries(after(5, 4), 0), /entry 5 follows entry 5/)
-    assert.throws(() => decodeEntries(after(6, 3), 0), /entry 6 has term 3, but the previous entry has term 4/)
+    assert.throws(
+      () => decodeEntries(after(6, 3), 0),
+      /entry 6 has term 3, but the previous entry has term 4/,
+    )
     assert.throws(() => decodeEntries(forge(0, 0, 0, 0, ''), 0), WireError)
   })
 
-  it("reports the kind of an unknown entry", () => {
+  it('reports the kind of an unknown entry', () => {
     assert.throws(
       () => decodeEntries(forge(0, 17, 1, 9, 'x'), 0),
       /^WireError: entry 17 has unknown kind 9: it was written by a newer/,
     )
   })
 
-  it("rejects any non-canonical encoding of an entry", () => {
+  it('rejects any non-canonical encoding of an entry', () => {
     const good = forge(0, 17, 1, 1, 'x')
     const body = good.subarray(2)
     const wrapped = (bytes: Buffer): Buffer => Buffer.concat([Buffer.from([0x0a, bytes.length]), bytes])
@@ -196,7 +199,7 @@ describe('decoding', () => {
     assert.throws(() => decodeEntries(Buffer.concat([good, Buffer.from([0x10, 1])]), 0), WireError)
   })
 
-  it("rejects any truncation, and lengths beyond the end", () => {
+  it('rejects any truncation, and lengths beyond the end', () => {
     const whole = concatEntries(sample)
     const ends = new Set([0])
     for (const { encoded } of sample) ends.add(Math.max(...ends) + encoded.length)
@@ -209,8 +212,8 @@ describe('decoding', () => {
   })
 })
 
-describe("entries received in a frame", () => {
-  it("get their own buffer of exactly their size", () => {
+describe('entries received in a frame', () => {
+  it('get their own buffer of exactly their size', () => {
     const frame = Buffer.concat([encodePeerFrame([append(sample)]), encodePeerFrame([append(sample)])])
     const { messages } = decodePeerFrame(frame)
     assert.equal(messages.length, 2)
@@ -223,7 +226,7 @@ describe("entries received in a frame", () => {
     }
   })
 
-  it("are not copied if the frame holds almost nothing else", () => {
+  it('are not copied if the frame holds almost nothing else', () => {
     const [large] = sealEntries(LOG_START, 1, [{ kind: EntryKind.Command, data: Buffer.alloc(100_000, 7) }])
     const encoded = encodePeerFrame([
       { ...append([large!]), prevLogIndex: 0, prevLogTerm: 0, prevChecksum: 0 },
@@ -242,7 +245,7 @@ describe("entries received in a frame", () => {
     assert.notEqual(concatEntries(entriesOf(shared.subarray(0, encoded.length))).buffer, shared.buffer)
   })
 
-  it("must follow the previous entry that the append specifies", () => {
+  it('must follow the previous entry that the append specifies', () => {
     assert.throws(() => decodePeerFrame(encodePeerFrame([{ ...append(sample), prevLogIndex: 5 }])), WireError)
     assert.throws(() => decodePeerFrame(encodePeerFrame([{ ...append(sample), prevLogTerm: 4 }])), WireError)
     assert.throws(() => decodePeerFrame(encodePeerFrame([{ ...append(sample), term: 2 }])), WireError)
@@ -252,7 +255,7 @@ describe("entries received in a frame", () => {
     )
   })
 
-  it("may be interleaved with other fields, as other encoders write them", () => {
+  it('may be interleaved with other fields, as other encoders write them', () => {
     const [first, second, third] = sample.map(({ encoded }) => Buffer.from(encoded))
     const rest = oracleOf('AppendEntries').serialize({
       prevLogIndex: 6,

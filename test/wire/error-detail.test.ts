@@ -86,7 +86,7 @@ describe('errors over the wire', () => {
     }
   }
 
-  it("use the numbers in the .proto file", () => {
+  it('use the numbers in the .proto file', () => {
     for (const ErrorClass of classes) {
       const { code } = new ErrorClass('')
       const detail = { code, message: '', notExecuted: false, leader: undefined }
@@ -95,7 +95,7 @@ describe('errors over the wire', () => {
     }
   })
 
-  it("with NOT_LEADER carry the leader", () => {
+  it('with NOT_LEADER carry the leader', () => {
     const detail = { code: 'NOT_LEADER', message: 'not me', notExecuted: true, leader } as const
     const got = toError(decodeErrorDetail(encodeErrorDetail(detail)), { write: true })
     assert.ok(got instanceof errors.NotLeaderError)
@@ -118,14 +118,14 @@ describe('errors over the wire', () => {
     }
   })
 
-  it("from 6a6adbf get their reason from their message", () => {
+  it('from 6a6adbf get their reason from their message', () => {
     for (const [code, message, reason] of OLD_MESSAGES) {
       const bytes = oracleOf('ErrorDetail').serialize({ code, message, notExecuted: true })
       assert.equal(decodeErrorDetail(bytes).reason, reason, message)
     }
   })
 
-  it("keep an explicit reason regardless of their message", () => {
+  it('keep an explicit reason regardless of their message', () => {
     for (const [code, message] of OLD_MESSAGES) {
       const detail = { code, message, notExecuted: true, leader: undefined }
       const named = encodeErrorDetail({ ...detail, reason: 'INVALID_REQUEST' })
@@ -135,7 +135,7 @@ describe('errors over the wire', () => {
     }
   })
 
-  it("with an unknown code become UNAVAILABLE and keep their outcome", () => {
+  it('with an unknown code become UNAVAILABLE and keep their outcome', () => {
     for (const notExecuted of [true, false]) {
       const bytes = oracleOf('ErrorDetail').serialize({ code: 77, message: 'the future', notExecuted })
       const got = toError(decodeErrorDetail(bytes), { write: true })

@@ -45,7 +45,7 @@ describe('client frames', () => {
     assert.deepEqual(refused, [])
   })
 
-  it("reject one request without affecting the others", () => {
+  it('reject one request without affecting the others', () => {
     const frame = oracleOf('ClientFrame').serialize({
       requests: [
         { id: 1, read: { keys: [Buffer.from('a')] } },
@@ -70,15 +70,15 @@ describe('client frames', () => {
     )
   })
 
-  it("use the last of several bodies in a request, as a oneof does", () => {
+  it('use the last of several bodies in a request, as a oneof does', () => {
     const request = Buffer.from('0801' + '2200' + '2a020807', 'hex')
     const { requests } = decodeClientFrame(Buffer.concat([Buffer.from([0x12, request.length]), request]))
     assert.deepEqual(normal(requests), [{ id: 1, body: { type: 'closeSession', session: 7 } }])
   })
 })
 
-describe("the server frame writer", () => {
-  it("counts what it buffers, and resets when the frame is taken", () => {
+describe('the server frame writer', () => {
+  it('counts what it buffers, and resets when the frame is taken', () => {
     const writer = new ServerFrameWriter()
     assert.equal(writer.size, 0)
     assert.equal(writer.count, 0)
@@ -105,7 +105,7 @@ describe("the server frame writer", () => {
 })
 
 describe('server frames', () => {
-  it("with an unknown response leave the outcome unknown", () => {
+  it('with an unknown response leave the outcome unknown', () => {
     const { responses } = decodeServerFrame(oracleOf('ServerFrame').serialize({ responses: [{ id: 4 }] }))
     assert.equal(responses[0]?.id, 4)
     assert.ok(responses[0].body.type === 'error')
@@ -114,10 +114,10 @@ describe('server frames', () => {
   })
 })
 
-describe("messages with very many tiny items", () => {
+describe('messages with very many tiny items', () => {
   const many = (item: string): Buffer => Buffer.alloc((MAX_ITEMS + 1) * (item.length / 2), item, 'hex')
 
-  it("are rejected before they exhaust memory", () => {
+  it('are rejected before they exhaust memory', () => {
     assert.throws(() => decodeClientFrame(many('1200')), /more than 100000 requests/)
     assert.throws(() => decodeServerFrame(many('1200')), /more than 100000 responses/)
     assert.throws(() => getManyRequest.decode(many('0a00')), /at most 10000 keys/)
@@ -125,7 +125,7 @@ describe("messages with very many tiny items", () => {
     assert.throws(() => decodePeerFrame(many('1200')), WireError)
   })
 
-  it("may have up to the per-request limit of keys and pairs, and no more", () => {
+  it('may have up to the per-request limit of keys and pairs, and no more', () => {
     const keys = (count: number) => Buffer.alloc(3 * count, '0a016b', 'hex')
     const pairs = (count: number) => Buffer.alloc(5 * count, '0a030a016b', 'hex')
     assert.equal(getManyRequest.decode(keys(MAX_REQUEST_ITEMS)).keys.length, 10_000)
@@ -134,7 +134,7 @@ describe("messages with very many tiny items", () => {
     assert.throws(() => putManyRequest.decode(pairs(MAX_REQUEST_ITEMS + 1)), /at most 10000 pairs: split it/)
   })
 
-  it("are rejected individually in a frame with other requests", () => {
+  it('are rejected individually in a frame with other requests', () => {
     const read = (id: number, count: number): ClientRequest => {
       const keys = Array<Buffer>(count).fill(Buffer.from('k'))
       return { id, body: { type: 'read', keys, consistency: 'stale', revision: 0 } }
@@ -151,7 +151,7 @@ describe("messages with very many tiny items", () => {
     )
   })
 
-  it("are decoded if they are in the log, because an older version accepted them", () => {
+  it('are decoded if they are in the log, because an older version accepted them', () => {
     const puts = Array.from({ length: MAX_REQUEST_ITEMS + 1 }, () => ({
       key: put,
       value: put.subarray(0, 1),
@@ -168,7 +168,7 @@ describe("messages with very many tiny items", () => {
 })
 
 describe('peer frames', () => {
-  it("with an unknown message are rejected", () => {
+  it('with an unknown message are rejected', () => {
     const frame = oracleOf('PeerFrame').serialize({ messages: [{ from: 'n1', to: 'n2', term: 1 }] })
     assert.throws(() => decodePeerFrame(frame), /a message has a missing or unknown body/)
   })

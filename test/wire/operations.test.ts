@@ -60,7 +60,7 @@ describe('the feature level', () => {
     }
   })
 
-  it("of a standby change counts only the fields that are set", () => {
+  it('of a standby change counts only the fields that are set', () => {
     const follow = { type: 'follow', source: 's', sourceId: key, prefix: key } as const
     const levels: [MirroringChange, Level][] = [
       [{ type: 'setArchive', archive: undefined }, Level.EtcdRules],

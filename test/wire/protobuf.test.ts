@@ -7,7 +7,7 @@ import { RUNS, text, uint } from './oracle.ts'
 const hex = (text: string): Reader => new Reader(Buffer.from(text, 'hex'))
 
 describe('varints', () => {
-  it("have the specified length at every boundary", () => {
+  it('have the specified length at every boundary', () => {
     for (let bits = 7; bits <= 49; bits += 7) {
       for (const value of [2 ** bits - 1, 2 ** bits]) {
         const writer = new Writer(0)
@@ -19,7 +19,7 @@ describe('varints', () => {
     }
   })
 
-  it("round-trip", () => {
+  it('round-trip', () => {
     fc.assert(
       fc.property(uint, (value) => {
         const writer = new Writer(0)
@@ -30,13 +30,13 @@ describe('varints', () => {
     )
   })
 
-  it("accept 2^53 − 1 and reject 2^53", () => {
+  it('accept 2^53 − 1 and reject 2^53', () => {
     assert.equal(hex('ffffffffffffff0f').uint(), 2 ** 53 - 1)
     assert.throws(() => hex('8080808080808010').uint(), /does not fit in 53 bits/)
     assert.throws(() => hex('ffffffffffffffffff01').uint(), /does not fit in 53 bits/)
   })
 
-  it("may be longer than necessary, up to ten bytes", () => {
+  it('may be longer than necessary, up to ten bytes', () => {
     assert.equal(hex('8100').uint(), 1)
     assert.equal(hex('81808080808080808000').uint(), 1)
     assert.throws(() => hex('8180808080808080808000').uint(), /longer than ten bytes/)
@@ -44,7 +44,7 @@ describe('varints', () => {
     assert.throws(() => hex('').uint(), /truncated number/)
   })
 
-  it("encode only integers from 0 to 2^53 − 1", () => {
+  it('encode only integers from 0 to 2^53 − 1', () => {
     for (const value of [-1, 0.5, 1000.5, NaN, Infinity, 2 ** 53]) {
       assert.throws(() => new Writer().varint(value), WireError, String(value))
     }
@@ -53,14 +53,14 @@ describe('varints', () => {
     }
   })
 
-  it("read as 32 bits reject larger values", () => {
+  it('read as 32 bits reject larger values', () => {
     assert.equal(hex('ffffffff0f').uint32(), 2 ** 32 - 1)
     assert.throws(() => hex('8080808010').uint32(), /does not fit in 32 bits/)
   })
 })
 
 describe('the writer', () => {
-  it("reuses the given buffer if it is exactly large enough", () => {
+  it('reuses the given buffer if it is exactly large enough', () => {
     const buffer = Buffer.alloc(13)
     const writer = new Writer(buffer)
     writer.bytes(2, Buffer.from('abc'))
@@ -113,7 +113,7 @@ describe('the writer', () => {
 })
 
 describe('the reader', () => {
-  it("round-trips strings", () => {
+  it('round-trips strings', () => {
     fc.assert(
       fc.property(text, (value) => {
         const writer = new Writer(0)
@@ -126,12 +126,12 @@ describe('the reader', () => {
     )
   })
 
-  it("reads the actual string, whichever one was expected", () => {
+  it('reads the actual string, whichever one was expected', () => {
     for (const likely of ['n1', 'n2', 'n', 'n12', '']) assert.equal(hex('026e31').string(likely), 'n1')
     assert.equal(hex('01e9').string('\u00e9'), '\ufffd')
   })
 
-  it("rejects a length beyond the end, however large, without allocating", () => {
+  it('rejects a length beyond the end, however large, without allocating', () => {
     for (const length of ['04', '7f', 'ffffffff0f', 'ffffffffffffff0f']) {
       assert.throws(() => hex(`${length}010203`).bytes(), WireError)
       assert.throws(() => hex(`${length}010203`).string(), WireError)
@@ -150,7 +150,7 @@ describe('the reader', () => {
     assert.throws(() => nested.bytes(), /truncated field/)
   })
 
-  it("rejects invalid tags and wire types", () => {
+  it('rejects invalid tags and wire types', () => {
     assert.throws(() => hex('00').tag(), /invalid tag 0/)
     assert.throws(() => hex('07').tag(), /invalid tag 7/)
     assert.throws(() => hex('ffffffffff01').tag(), /invalid tag/)
@@ -160,7 +160,7 @@ describe('the reader', () => {
     assert.throws(() => hex('00000000000000').skip(WireType.Fixed64), /truncated field/)
   })
 
-  it("returns views, except for empty values", () => {
+  it('returns views, except for empty values', () => {
     const bytes = Buffer.from('0361626300', 'hex')
     const reader = new Reader(bytes)
     assert.equal(reader.bytes().buffer, bytes.buffer)
@@ -173,8 +173,8 @@ describe('the reader', () => {
   })
 })
 
-describe("the error for malformed bytes", () => {
-  it("captures no stack trace, and does not affect those of other errors", () => {
+describe('the error for malformed bytes', () => {
+  it('captures no stack trace, and does not affect those of other errors', () => {
     assert.equal(new WireError('it is cut off').stack, 'WireError: it is cut off')
     assert.match(new Error('another').stack!, /protobuf\.test/)
   })

@@ -15,7 +15,7 @@ import { getRequest, getResponse } from '../../src/wire/unary/reads.ts'
 const packageDefinition = loadProtos()
 
 describe('methods that carry bytes', () => {
-  it("match the .proto files", () => {
+  it('match the .proto files', () => {
     const definition = packageDefinition['balsa.v1.Kv'] as grpc.ServiceDefinition
     assert.deepEqual(Object.keys(kvMethods).sort(), Object.keys(definition).sort())
     for (const [name, ours] of Object.entries(kvMethods)) {
@@ -34,7 +34,7 @@ describe('methods that carry bytes', () => {
     assert.equal(exchangeMethod.path, '/balsa.v1.Kv/Exchange')
   })
 
-  it("wrap any bytes in a Buffer without copying", () => {
+  it('wrap any bytes in a Buffer without copying', () => {
     const bytes = new Uint8Array(Uint8Array.from([1, 2, 3, 4]).buffer, 1, 2)
     const buffer = exchangeMethod.requestSerialize(bytes)
     assert.deepEqual([...buffer], [2, 3])
@@ -42,7 +42,7 @@ describe('methods that carry bytes', () => {
   })
 })
 
-describe("a client that knows only the .proto files", () => {
+describe('a client that knows only the .proto files', () => {
   const server = new grpc.Server()
   let client: grpc.Client
 
@@ -74,7 +74,7 @@ describe("a client that knows only the .proto files", () => {
     server.forceShutdown()
   })
 
-  it("decodes the responses of our codecs", async () => {
+  it('decodes the responses of our codecs', async () => {
     const get = (
       client as unknown as Record<string, (request: object, done: grpc.requestCallback<object>) => void>
     )['Get']!.bind(client)

@@ -26,13 +26,13 @@ function changed(token: string, part: number, change: (text: string) => string):
 describe('a token', () => {
   const token = tokenFor('anne', annes, END)
 
-  it("identifies its user until it expires", () => {
+  it('identifies its user until it expires', () => {
     assert.deepEqual(userOf(token), { name: 'anne', expiresAtMs: END })
     assert.deepEqual(userOf(token, END - 1), { name: 'anne', expiresAtMs: END })
     assert.equal(userOf(token, END), 'expired')
   })
 
-  it("that is renewable lives as long as its lease, which the token does not reveal", () => {
+  it('that is renewable lives as long as its lease, which the token does not reveal', () => {
     const renewed = tokenFor('anne', annes, END, true)
     const { lease } = userOf(renewed) as TokenUser
     const later = (held: bigint | undefined, stored = annes) =>
@@ -51,7 +51,7 @@ describe('a token', () => {
     assert.equal(userOf(changed(renewed, 1, (end) => end.slice(0, -1))), 'wrong')
   })
 
-  it("is invalidated by a password change or by deleting the user", () => {
+  it('is invalidated by a password change or by deleting the user', () => {
     assert.equal(userOf(token, NOW, new Map([['anne', Buffer.alloc(50, 3)]])), 'wrong')
     assert.equal(userOf(token, NOW, new Map([['anne', Buffer.alloc(0)]])), 'wrong')
     assert.equal(userOf(token, NOW, new Map()), 'wrong')
@@ -59,7 +59,7 @@ describe('a token', () => {
     assert.equal(userOf(token, END, new Map()), 'wrong')
   })
 
-  it("is invalid if any part is changed", () => {
+  it('is invalid if any part is changed', () => {
     const encoded = (name: string): string => Buffer.from(name).toString('base64url')
     assert.equal(userOf(changed(token, 0, () => encoded('ben'))), 'wrong')
     assert.equal(userOf(changed(token, 1, (seconds) => String(Number(seconds) + 1))), 'wrong')
@@ -91,7 +91,7 @@ describe('a token', () => {
     assert.equal(userOf(forged), 'wrong')
   })
 
-  it("fits in a header, whatever the user name", () => {
+  it('fits in a header, whatever the user name', () => {
     const name = 'Zoë: . @'
     assert.match(tokenFor(name, annes, END), /^[\w.-]+$/)
     assert.deepEqual(userOf(tokenFor(name, annes, END), NOW, new Map([[name, annes]])), {

@@ -202,7 +202,7 @@ describe('unary writes', () => {
   })
 })
 
-describe("unary lease calls", () => {
+describe('unary lease calls', () => {
   testContract({
     message: 'GrantLeaseRequest',
     arbitrary: inSession(commandOf(operations.grantLease)),
@@ -232,7 +232,7 @@ describe("unary lease calls", () => {
     plain: asIs,
   })
 
-  it("carry 64-bit IDs unchanged", () => {
+  it('carry 64-bit IDs unchanged', () => {
     for (const lease of [1n, 2n ** 53n + 1n, 2n ** 63n - 1n])
       assert.deepEqual(grantLeaseResponse.decode(grantLeaseResponse.encode({ lease })), { lease })
   })
@@ -313,12 +313,17 @@ describe('tokens', () => {
   })
 })
 
-describe("request options that this version does not support", () => {
+describe('request options that this version does not support', () => {
   const cases: [string, (bytes: Uint8Array) => unknown, object, RegExp][] = [
     ['GetRequest', getRequest.decode, { readContext: Buffer.from('x') }, /a read context/],
     ['GetRequest', getRequest.decode, { consistency: 7 }, /consistency level 7/],
     ['GetManyRequest', getManyRequest.decode, { readContext: Buffer.from('x') }, /a read context/],
-    ['PutRequest', putRequest.decode, { lease: '9223372036854775808' }, /a lease id must be at most 2\^63 - 1/],
+    [
+      'PutRequest',
+      putRequest.decode,
+      { lease: '9223372036854775808' },
+      /a lease id must be at most 2\^63 - 1/,
+    ],
     ['CompareAndSwapRequest', compareAndSwapRequest.decode, { absent: false }, /must be true/],
     ['CompareAndSwapRequest', compareAndSwapRequest.decode, { newValue: Buffer.from('x') }, /no condition/],
   ]

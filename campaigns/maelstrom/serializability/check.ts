@@ -23,7 +23,9 @@ export function anomaliesOf(history: readonly Transaction[]): readonly Anomaly[]
 /** Describes anomalies and the transactions involved. */
 export function explain(history: readonly Transaction[], anomalies: readonly Anomaly[]): string {
   const told = anomalies.slice(0, MAX_REPORTED).map(({ name, explanation, transactions }) => {
-    const each = [...new Set(transactions)].map((place) => `\n  T${place}: ${formatTransaction(history[place]!)}`)
+    const each = [...new Set(transactions)].map(
+      (place) => `\n  T${place}: ${formatTransaction(history[place]!)}`,
+    )
     return `${name}: ${explanation}.${each.join('')}`
   })
   const more = anomalies.length - told.length

@@ -4,7 +4,7 @@ import { model, simulation, tests, type Mutant } from '../mutant.ts'
 export const DURABILITY: readonly Mutant[] = [
   {
     name: 'append-acknowledged-before-fsync',
-    mistake: "A follower acknowledges entries before they are on disk (§3.8)",
+    mistake: 'A follower acknowledges entries before they are on disk (§3.8)',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -18,7 +18,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'leader-counts-itself-before-fsync',
-    mistake: "A leader counts its own entry before it is on disk (§10.2.1)",
+    mistake: 'A leader counts its own entry before it is on disk (§10.2.1)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -30,8 +30,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'completion-of-replaced-write-counted',
-    mistake:
-      "A write whose entries were truncated in the meantime marks their replacements as durable",
+    mistake: 'A write whose entries were truncated in the meantime marks their replacements as durable',
     edits: [
       {
         file: 'src/raft/durability.ts',
@@ -43,7 +42,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'persisted-index-survives-truncation',
-    mistake: "Entries that replace durable ones are treated as durable",
+    mistake: 'Entries that replace durable ones are treated as durable',
     edits: [
       {
         file: 'src/raft/durability.ts',
@@ -55,7 +54,8 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'applied-before-own-fsync',
-    mistake: "The state machine runs ahead of its log, so a checkpoint may contain entries that the log then loses",
+    mistake:
+      'The state machine runs ahead of its log, so a checkpoint may contain entries that the log then loses',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -88,7 +88,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'log-not-synced',
-    mistake: "The log is written without fsync, so a power loss undoes acknowledged writes (§3.8)",
+    mistake: 'The log is written without fsync, so a power loss undoes acknowledged writes (§3.8)',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -100,7 +100,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'checkpoint-not-synced',
-    mistake: "A checkpoint is written without fsync, so losing it leaves a gap below the next one",
+    mistake: 'A checkpoint is written without fsync, so losing it leaves a gap below the next one',
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
@@ -113,7 +113,7 @@ export const DURABILITY: readonly Mutant[] = [
   {
     name: 'half-checkpoint-stays',
     mistake:
-      "The remains of a checkpoint interrupted by a crash are kept, and the log is replayed on top of them",
+      'The remains of a checkpoint interrupted by a crash are kept, and the log is replayed on top of them',
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
@@ -125,7 +125,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'unfinished-row-stays',
-    mistake: "Rolling back a checkpoint interrupted by a crash leaves its first row behind",
+    mistake: 'Rolling back a checkpoint interrupted by a crash leaves its first row behind',
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
@@ -137,7 +137,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'sessions-before-their-checkpoint',
-    mistake: "A checkpoint writes sessions before its commit batch, and they are never rolled back",
+    mistake: 'A checkpoint writes sessions before its commit batch, and they are never rolled back',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -161,7 +161,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'state-record-after-entries',
-    mistake: "Entries and the log metadata are written separately instead of in one batch",
+    mistake: 'Entries and the log metadata are written separately instead of in one batch',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -175,7 +175,8 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'mark-before-log',
-    mistake: "The mark is written before the data that it covers, so a crash in between looks like corruption",
+    mistake:
+      'The mark is written before the data that it covers, so a crash in between looks like corruption',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -187,7 +188,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'mark-in-one-slot',
-    mistake: "Both copies of the mark are written to the same place, so a torn write destroys both",
+    mistake: 'Both copies of the mark are written to the same place, so a torn write destroys both',
     edits: [
       {
         file: 'src/storage/log/mark.ts',
@@ -199,8 +200,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'written-again-after-failed-fsync',
-    mistake:
-      "The log accepts another write after a failed one, although the state on disk is unknown",
+    mistake: 'The log accepts another write after a failed one, although the state on disk is unknown',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -212,7 +212,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'entry-crc-not-checked',
-    mistake: "Entry checksums are written but never verified, so flipped bits are served",
+    mistake: 'Entry checksums are written but never verified, so flipped bits are served',
     edits: [
       {
         file: 'src/wire/entry.ts',
@@ -224,7 +224,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'truncated-records-left-behind',
-    mistake: "Truncation misses the records after the first one that it replaces",
+    mistake: 'Truncation misses the records after the first one that it replaces',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -236,7 +236,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'hole-in-write-ahead-file-taken-for-its-end',
-    mistake: "Corruption in the middle of a write-ahead file is treated as a torn tail, as LevelDB does",
+    mistake: 'Corruption in the middle of a write-ahead file is treated as a torn tail, as LevelDB does',
     edits: [
       {
         file: 'src/storage/leveldb/record-log.ts',
@@ -248,7 +248,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'lost-end-of-an-older-write-ahead-file-passed-over',
-    mistake: "Data lost from the end of a write-ahead file goes unnoticed when another file follows",
+    mistake: 'Data lost from the end of a write-ahead file goes unnoticed when another file follows',
     edits: [
       {
         file: 'src/storage/leveldb/verify.ts',
@@ -260,7 +260,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'recovery-forgets-the-vote',
-    mistake: "Rebuilding the state rolls the term and vote back to where the state ends",
+    mistake: 'Rebuilding the state rolls the term and vote back to where the state ends',
     edits: [
       {
         file: 'src/storage/recovery/rebuild.ts',
@@ -272,7 +272,8 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'recovery-drops-what-the-log-holds-behind-the-state',
-    mistake: "Rebuilding the state resets the log to the end of the state, which discards acknowledged entries",
+    mistake:
+      'Rebuilding the state resets the log to the end of the state, which discards acknowledged entries',
     edits: [
       {
         file: 'src/storage/recovery/rebuild.ts',
@@ -284,7 +285,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'new-cluster-made-without-a-mark',
-    mistake: "A crash while turning a directory into a new cluster leaves the old cluster with one voter",
+    mistake: 'A crash while turning a directory into a new cluster leaves the old cluster with one voter',
     edits: [
       {
         file: 'src/storage/recovery/new-cluster.ts',

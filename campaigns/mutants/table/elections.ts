@@ -4,7 +4,7 @@ import { model, tests, type Mutant } from '../mutant.ts'
 export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'votes-counted-per-message',
-    mistake: "A duplicated vote counts as a second voter (§3.4: one vote per server)",
+    mistake: 'A duplicated vote counts as a second voter (§3.4: one vote per server)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -18,7 +18,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'stale-vote-reply-counted',
-    mistake: "A vote from an older term counts in the current one (Figure 3.1, rules for all servers)",
+    mistake: 'A vote from an older term counts in the current one (Figure 3.1, rules for all servers)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -30,7 +30,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'even-majority-too-small',
-    mistake: "Half of an even number of voters counts as a majority (§3.2)",
+    mistake: 'Half of an even number of voters counts as a majority (§3.2)',
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -42,7 +42,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-without-log-check',
-    mistake: "The first candidate gets the vote, however short its log is (§3.6.1)",
+    mistake: 'The first candidate gets the vote, however short its log is (§3.6.1)',
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -66,7 +66,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'pre-vote-against-live-leader',
-    mistake: "A pre-vote is granted despite recent contact with a leader (§9.6)",
+    mistake: 'A pre-vote is granted despite recent contact with a leader (§9.6)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -78,7 +78,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-against-live-leader',
-    mistake: "A node in contact with a live leader helps depose it and adopts the candidate’s term (§4.2.3)",
+    mistake: 'A node in contact with a live leader helps depose it and adopts the candidate’s term (§4.2.3)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -90,7 +90,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'no-check-quorum',
-    mistake: "A leader that loses contact with a majority does not step down (§6.2)",
+    mistake: 'A leader that loses contact with a majority does not step down (§6.2)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -102,7 +102,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-not-persisted',
-    mistake: "votedFor is not persisted, so a node can vote twice in a term after a crash (Figure 3.1)",
+    mistake: 'votedFor is not persisted, so a node can vote twice in a term after a crash (Figure 3.1)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -114,7 +114,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'term-not-persisted',
-    mistake: "A term learned from a message is not persisted (Figure 3.1)",
+    mistake: 'A term learned from a message is not persisted (Figure 3.1)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -126,7 +126,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-sent-before-fsync',
-    mistake: "A vote is sent before it is on disk (§3.8)",
+    mistake: 'A vote is sent before it is on disk (§3.8)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -138,7 +138,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-request-sent-before-fsync',
-    mistake: "A candidate requests votes before its own vote is on disk (§3.8)",
+    mistake: 'A candidate requests votes before its own vote is on disk (§3.8)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -150,7 +150,8 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'own-vote-counted-before-fsync',
-    mistake: "A candidate counts its own vote before it is on disk, so a lone server becomes leader immediately (§3.8)",
+    mistake:
+      'A candidate counts its own vote before it is on disk, so a lone server becomes leader immediately (§3.8)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -163,7 +164,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'timer-reset-by-stale-leader',
     mistake:
-      "AppendEntries from an older term resets the election timer (Figure 3.1, followers; MIT’s students’ guide)",
+      'AppendEntries from an older term resets the election timer (Figure 3.1, followers; MIT’s students’ guide)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -179,7 +180,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'timer-reset-by-refused-vote',
     mistake:
-      "Refusing a vote resets the election timer, so a hopeless candidate can block an eligible one (§3.4)",
+      'Refusing a vote resets the election timer, so a hopeless candidate can block an eligible one (§3.4)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -191,7 +192,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'fixed-election-timeout',
-    mistake: "All election timeouts are equal, so votes split repeatedly (§3.4)",
+    mistake: 'All election timeouts are equal, so votes split repeatedly (§3.4)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -203,7 +204,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'candidate-ignores-leader',
-    mistake: "A candidate does not follow the leader elected in its term (§3.4)",
+    mistake: 'A candidate does not follow the leader elected in its term (§3.4)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -215,7 +216,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'higher-term-of-reply-ignored',
-    mistake: "A reply with a higher term does not depose the leader (Figure 3.1, rules for all servers)",
+    mistake: 'A reply with a higher term does not depose the leader (Figure 3.1, rules for all servers)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -230,7 +231,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'old-pre-vote-not-answered',
     mistake:
-      "A pre-vote with a lower term gets no reply, so its sender stays isolated forever (§9.6; etcd issue 8501)",
+      'A pre-vote with a lower term gets no reply, so its sender stays isolated forever (§9.6; etcd issue 8501)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -242,7 +243,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'leader-remembered-in-campaign',
-    mistake: "A follower that starts campaigning still reports its former leader",
+    mistake: 'A follower that starts campaigning still reports its former leader',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -254,7 +255,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'old-pre-vote-grant-counted',
-    mistake: "A grant from an earlier round, for another term, counts in the current one (§9.6)",
+    mistake: 'A grant from an earlier round, for another term, counts in the current one (§9.6)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -267,7 +268,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'asks-for-votes-once',
     mistake:
-      "A node that refused because it still had a leader is not asked again, which wastes an election timeout (§5.5)",
+      'A node that refused because it still had a leader is not asked again, which wastes an election timeout (§5.5)',
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -279,7 +280,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'start-without-turns',
-    mistake: "Servers that start together all campaign at the same time and split the vote",
+    mistake: 'Servers that start together all campaign at the same time and split the vote',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -291,7 +292,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'any-link-is-the-leaders',
-    mistake: "A follower campaigns when its link to another follower breaks",
+    mistake: 'A follower campaigns when its link to another follower breaks',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -303,7 +304,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'all-campaign-at-once',
-    mistake: "When the leader is lost, all followers campaign at the same time and split the vote",
+    mistake: 'When the leader is lost, all followers campaign at the same time and split the vote',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -315,7 +316,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'lost-leader-still-heard',
-    mistake: "A node that lost its link to the leader campaigns early, but still refuses other candidates",
+    mistake: 'A node that lost its link to the leader campaigns early, but still refuses other candidates',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -330,7 +331,8 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'next-election-while-votes-are-written',
-    mistake: "A node still writing its vote to a slow disk helps start the next election, so none ever completes",
+    mistake:
+      'A node still writing its vote to a slow disk helps start the next election, so none ever completes',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -342,7 +344,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'slow-disk-deposes-where-all-are-slow',
-    mistake: "A leader steps down because of its slow disk, although the other disks are no faster",
+    mistake: 'A leader steps down because of its slow disk, although the other disks are no faster',
     edits: [
       {
         file: 'src/raft/disk-comparison.ts',
@@ -354,8 +356,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'old-votes-elect-again',
-    mistake:
-      "Late votes count for a restarted server that may already have been leader in that term",
+    mistake: 'Late votes count for a restarted server that may already have been leader in that term',
     edits: [
       {
         file: 'src/raft/candidate.ts',

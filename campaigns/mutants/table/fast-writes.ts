@@ -5,7 +5,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   {
     name: 'fast-quorum-too-small',
     mistake:
-      "A simple majority suffices for a fast write, although a new leader may reach only one of those nodes",
+      'A simple majority suffices for a fast write, although a new leader may reach only one of those nodes',
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -17,7 +17,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'recovery-threshold-too-high',
-    mistake: "A new leader recovers only the writes that all of its voters hold",
+    mistake: 'A new leader recovers only the writes that all of its voters hold',
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -46,7 +46,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'reads-before-the-recovery',
-    mistake: "A new leader serves reads before recovering its predecessor’s fast writes",
+    mistake: 'A new leader serves reads before recovering its predecessor’s fast writes',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -59,7 +59,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   {
     name: 'recovery-out-of-order',
     mistake:
-      "A new leader recovers a session’s writes in arbitrary order, so a later one displaces an earlier one",
+      'A new leader recovers a session’s writes in arbitrary order, so a later one displaces an earlier one',
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -71,7 +71,8 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'fast-write-of-an-ending-session',
-    mistake: "A leader holds a write although an earlier entry may end its session and cause it to be refused",
+    mistake:
+      'A leader holds a write although an earlier entry may end its session and cause it to be refused',
     edits: [
       {
         file: 'src/nilext/appended-writes.ts',

@@ -7,8 +7,7 @@ const CLEANING = tests('kv/rows/cleaning')
 export const COMPACTION: readonly Mutant[] = [
   {
     name: 'row-cleaned-with-changes-after-the-compaction',
-    mistake:
-      "A row is cleaned as soon as it starts before the compaction, which reorders its later changes",
+    mistake: 'A row is cleaned as soon as it starts before the compaction, which reorders its later changes',
     edits: [
       {
         file: 'src/kv/rows/row-directory.ts',
@@ -20,7 +19,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'read-below-compaction-served',
-    mistake: "A read below the compacted revision is served from packs that happen to remain",
+    mistake: 'A read below the compacted revision is served from packs that happen to remain',
     edits: [
       {
         file: 'src/kv/history/past.ts',
@@ -32,7 +31,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'read-at-compaction-refused',
-    mistake: "The compacted revision itself cannot be read (off by one)",
+    mistake: 'The compacted revision itself cannot be read (off by one)',
     edits: [
       {
         file: 'src/kv/history/past.ts',
@@ -45,7 +44,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'deletion-forgotten-too-early',
     mistake:
-      "An unreadable deletion is dropped while rows still hold older changes to its key, so the key returns after a restart",
+      'An unreadable deletion is dropped while rows still hold older changes to its key, so the key returns after a restart',
     edits: [
       {
         file: 'src/kv/rows/cleaner.ts',
@@ -57,7 +56,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'present-forgotten-with-its-deletion',
-    mistake: "A recreated key is dropped along with its earlier deletion",
+    mistake: 'A recreated key is dropped along with its earlier deletion',
     edits: [
       {
         file: 'src/kv/rows/cleaner.ts',
@@ -69,7 +68,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'version-goes-on-over-a-deletion',
-    mistake: "A recreated key differs on nodes that still remember its deletion",
+    mistake: 'A recreated key differs on nodes that still remember its deletion',
     edits: [
       {
         file: 'src/kv/key-space.ts',
@@ -81,7 +80,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'change-at-the-revision-undone',
-    mistake: "A read at a revision returns the state before that revision’s change (off by one)",
+    mistake: 'A read at a revision returns the state before that revision’s change (off by one)',
     edits: [
       {
         file: 'src/kv/index/undo-log.ts',
@@ -93,7 +92,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'compaction-forgotten-at-restart',
-    mistake: "A restarted node serves compacted history that it still has",
+    mistake: 'A restarted node serves compacted history that it still has',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -105,7 +104,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'compaction-of-the-future',
-    mistake: "A compaction accepts any revision, so later writes cannot be read at their own revisions",
+    mistake: 'A compaction accepts any revision, so later writes cannot be read at their own revisions',
     edits: [
       {
         file: 'src/kv/history/compaction.ts',
@@ -118,7 +117,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'judged-at-the-newest-revision',
     mistake:
-      "Liveness is decided at the newest revision and compaction, not at those of the checkpoint that a crash reverts to",
+      'Liveness is decided at the newest revision and compaction, not at those of the checkpoint that a crash reverts to',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -141,7 +140,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'row-deleted-ahead-of-what-was-moved',
     mistake:
-      "A row is deleted before the checkpoint’s commit batch, which contains the changes moved out of it",
+      'A row is deleted before the checkpoint’s commit batch, which contains the changes moved out of it',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -153,7 +152,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'guards-dismissed-without-a-whole-round',
-    mistake: "Deletions that shadow older changes are dropped while rows still hold such changes",
+    mistake: 'Deletions that shadow older changes are dropped while rows still hold such changes',
     edits: [
       {
         file: 'src/kv/rows/cleaner.ts',
@@ -165,7 +164,8 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'later-place-taken-for-newer',
-    mistake: "Startup uses the last change that it finds for a key, although older ones were moved to the end",
+    mistake:
+      'Startup uses the last change that it finds for a key, although older ones were moved to the end',
     edits: [
       {
         file: 'src/kv/rows/loader.ts',
@@ -178,7 +178,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'index-misses-a-change',
     mistake:
-      "Startup does not record what changes after the compaction replaced, so older revisions show current values",
+      'Startup does not record what changes after the compaction replaced, so older revisions show current values',
     edits: [
       {
         file: 'src/kv/rows/loader.ts',
@@ -190,7 +190,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'moved-change-not-followed',
-    mistake: "The index is not updated when a change needed only for historical reads is moved",
+    mistake: 'The index is not updated when a change needed only for historical reads is moved',
     edits: [
       {
         file: 'src/kv/rows/cleaner.ts',

@@ -5,7 +5,7 @@ export const LEASE_READS: readonly Mutant[] = [
   {
     name: 'lease-outlives-a-transfer',
     mistake:
-      "A leader relies on its lease after telling another node to campaign, although voters then ignore the lease",
+      'A leader relies on its lease after telling another node to campaign, although voters then ignore the lease',
     edits: [
       {
         file: 'src/raft/transfer.ts',
@@ -17,7 +17,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'lease-in-ticks',
-    mistake: "A leader measures its lease in ticks, which stop while the process is paused",
+    mistake: 'A leader measures its lease in ticks, which stop while the process is paused',
     edits: [
       {
         file: 'src/raft/lease/read-lease.ts',
@@ -37,7 +37,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'lease-read-at-what-is-applied',
-    mistake: "A lease read does not wait for committed entries to be applied",
+    mistake: 'A lease read does not wait for committed entries to be applied',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -49,7 +49,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'lease-before-term-commits',
-    mistake: "A new leader serves lease reads before it knows what earlier leaders committed (§6.4)",
+    mistake: 'A new leader serves lease reads before it knows what earlier leaders committed (§6.4)',
     edits: [
       {
         file: 'src/raft/lease/read-lease.ts',
@@ -61,7 +61,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'promise-forgotten-at-restart',
-    mistake: "A node that promised not to vote votes immediately after a restart",
+    mistake: 'A node that promised not to vote votes immediately after a restart',
     edits: [
       {
         file: 'src/raft/lease/abstention.ts',
@@ -73,7 +73,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'promise-before-its-note',
-    mistake: "A node promises not to vote before the promise is durable",
+    mistake: 'A node promises not to vote before the promise is durable',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -85,7 +85,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'promise-forgotten-with-the-term',
-    mistake: "A node that promised not to vote votes once it is in the candidate’s term",
+    mistake: 'A node that promised not to vote votes once it is in the candidate’s term',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -97,8 +97,7 @@ export const LEASE_READS: readonly Mutant[] = [
   },
   {
     name: 'promise-broken-by-its-maker',
-    mistake:
-      "A node that promised not to vote campaigns when its link to the leader breaks",
+    mistake: 'A node that promised not to vote campaigns when its link to the leader breaks',
     edits: [
       {
         file: 'src/raft/node.ts',

@@ -7,7 +7,7 @@ export const LEASES: readonly Mutant[] = [
   {
     name: 'long-lease-renewed-without-the-log',
     mistake:
-      "A leader acknowledges a long lease’s renewal without updating its timestamp, so the next leader expires it early",
+      'A leader acknowledges a long lease’s renewal without updating its timestamp, so the next leader expires it early',
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
@@ -19,8 +19,7 @@ export const LEASES: readonly Mutant[] = [
   },
   {
     name: 'long-lease-restarts-with-each-leader',
-    mistake:
-      "A new leader resets a long lease to its full TTL, so it never expires if leaders change often",
+    mistake: 'A new leader resets a long lease to its full TTL, so it never expires if leaders change often',
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
@@ -32,8 +31,7 @@ export const LEASES: readonly Mutant[] = [
   },
   {
     name: 'later-lease-of-the-same-id-expires',
-    mistake:
-      "An expiry ends a newer lease with the same id, granted after the leader’s decision",
+    mistake: 'An expiry ends a newer lease with the same id, granted after the leader’s decision',
     edits: [
       {
         file: 'src/kv/leases.ts',
@@ -45,7 +43,7 @@ export const LEASES: readonly Mutant[] = [
   },
   {
     name: 'key-back-in-its-lease',
-    mistake: "After a restart, a key reverts to the lease of an older change",
+    mistake: 'After a restart, a key reverts to the lease of an older change',
     edits: [
       {
         file: 'src/kv/rows/loader.ts',

@@ -5,14 +5,13 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'members-changed-before-a-commit',
     mistake:
-      "A new leader changes membership before committing an entry in its term, so majorities may not overlap (§4.1)",
+      'A new leader changes membership before committing an entry in its term, so majorities may not overlap (§4.1)',
     edits: [{ file: 'src/raft/leader.ts', find: `  #changing = true\n`, replace: `  #changing = false\n` }],
     caughtBy: changingModel(3),
   },
   {
     name: 'configuration-counts-from-its-commit',
-    mistake:
-      "A configuration takes effect when it is committed instead of when it is appended (§4.1)",
+    mistake: 'A configuration takes effect when it is committed instead of when it is appended (§4.1)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -26,7 +25,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'learner-counted',
-    mistake: "A learner’s copy of an entry counts toward committing it (§4.2.1)",
+    mistake: 'A learner’s copy of an entry counts toward committing it (§4.2.1)',
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -38,7 +37,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'joint-quorum-counts-one-half',
-    mistake: "In a joint configuration, a majority of the new voters alone can commit (§4.3)",
+    mistake: 'In a joint configuration, a majority of the new voters alone can commit (§4.3)',
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -50,7 +49,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'joint-election-counts-one-half',
-    mistake: "In a joint configuration, a majority of the new voters alone can elect a leader (§4.3)",
+    mistake: 'In a joint configuration, a majority of the new voters alone can elect a leader (§4.3)',
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -62,8 +61,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'removed-node-votes',
-    mistake:
-      "A removed candidate counts its own vote, and can win against the remaining members (§4.2.2)",
+    mistake: 'A removed candidate counts its own vote, and can win against the remaining members (§4.2.2)',
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -75,7 +73,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'removed-leader-goes-on',
-    mistake: "A removed leader does not step down once its removal is committed (§4.2.2)",
+    mistake: 'A removed leader does not step down once its removal is committed (§4.2.2)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -88,7 +86,7 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'strangers-get-no-vote',
     mistake:
-      "A node refuses to vote for a member that it does not know yet, so no one can win after a change (§4.1)",
+      'A node refuses to vote for a member that it does not know yet, so no one can win after a change (§4.1)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -101,7 +99,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'members-lost-when-the-log-is-cut',
-    mistake: "Trimming a configuration’s entry from the log restores the previous configuration",
+    mistake: 'Trimming a configuration’s entry from the log restores the previous configuration',
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -113,8 +111,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-revives-old-member',
-    mistake:
-      "An old snapshot reinstates its configuration, although the log continues with a newer one",
+    mistake: 'An old snapshot reinstates its configuration, although the log continues with a newer one',
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -126,7 +123,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'new-disk-counted-as-the-old-one',
-    mistake: "A member with a new disk is assumed to have what its old disk acknowledged",
+    mistake: 'A member with a new disk is assumed to have what its old disk acknowledged',
     edits: [
       {
         file: 'src/raft/progress.ts',

@@ -4,7 +4,7 @@ import { tests, type Mutant } from '../mutant.ts'
 export const MEMORY: readonly Mutant[] = [
   {
     name: 'block-given-up-that-a-checkpoint-needs',
-    mistake: "Memory is reused while it holds rows that no checkpoint has written yet",
+    mistake: 'Memory is reused while it holds rows that no checkpoint has written yet',
     edits: [
       {
         file: 'src/kv/rows/new-rows.ts',
@@ -17,7 +17,7 @@ export const MEMORY: readonly Mutant[] = [
   {
     name: 'replaced-value-stays-with-its-old-slab',
     mistake:
-      "Evicting a slab drops the values of all keys that ever used it, even those now stored elsewhere",
+      'Evicting a slab drops the values of all keys that ever used it, even those now stored elsewhere',
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
@@ -29,7 +29,7 @@ export const MEMORY: readonly Mutant[] = [
   },
   {
     name: 'cached-value-not-forgotten',
-    mistake: "A cache slab is reused without invalidating its keys, so they return other keys’ values",
+    mistake: 'A cache slab is reused without invalidating its keys, so they return other keys’ values',
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
@@ -41,7 +41,7 @@ export const MEMORY: readonly Mutant[] = [
   },
   {
     name: 'kept-answer-not-copied',
-    mistake: "A session keeps a reference to the value that a failed comparison found, instead of a copy",
+    mistake: 'A session keeps a reference to the value that a failed comparison found, instead of a copy',
     edits: [
       {
         file: 'src/kv/commands.ts',

@@ -4,7 +4,7 @@ import { tests, type Mutant } from '../mutant.ts'
 export const PERMISSIONS: readonly Mutant[] = [
   {
     name: 'other-way-unchecked',
-    mistake: "A transaction needs no permissions for its else branch",
+    mistake: 'A transaction needs no permissions for its else branch',
     edits: [
       {
         file: 'src/kv/access-control.ts',
@@ -16,7 +16,7 @@ export const PERMISSIONS: readonly Mutant[] = [
   },
   {
     name: 'sessions-of-others',
-    mistake: "Any user who knows a session’s id can get its responses",
+    mistake: 'Any user who knows a session’s id can get its responses',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -28,7 +28,7 @@ export const PERMISSIONS: readonly Mutant[] = [
   },
   {
     name: 'recovery-without-rights',
-    mistake: "A new leader recovers fast writes from users who lack permission to write the keys",
+    mistake: 'A new leader recovers fast writes from users who lack permission to write the keys',
     edits: [
       {
         file: 'src/kv/commands.ts',

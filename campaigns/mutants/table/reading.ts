@@ -40,7 +40,7 @@ export const READING: readonly Mutant[] = [
   },
   {
     name: 'replica-read-without-majority',
-    mistake: "A leader issues a read index although it and the requesting node do not form a majority",
+    mistake: 'A leader issues a read index although it and the requesting node do not form a majority',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -52,7 +52,7 @@ export const READING: readonly Mutant[] = [
   },
   {
     name: 'replica-read-before-term-commits',
-    mistake: "A new leader issues a read index before its first commit establishes the commit index",
+    mistake: 'A new leader issues a read index before its first commit establishes the commit index',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -64,7 +64,7 @@ export const READING: readonly Mutant[] = [
   },
   {
     name: 'replica-read-takes-any-reply',
-    mistake: "A follower mistakes a late or duplicate reply for the reply to its current request",
+    mistake: 'A follower mistakes a late or duplicate reply for the reply to its current request',
     edits: [
       {
         file: 'src/raft/reads.ts',

@@ -5,7 +5,7 @@ export const READS: readonly Mutant[] = [
   {
     name: 'read-before-term-commits',
     mistake:
-      "A new leader serves reads before its term’s first commit establishes the commit index (§6.4, step 1)",
+      'A new leader serves reads before its term’s first commit establishes the commit index (§6.4, step 1)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -17,7 +17,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-before-its-index-is-applied',
-    mistake: "A confirmed read is served before the state machine reaches the read index (§6.4, step 4)",
+    mistake: 'A confirmed read is served before the state machine reaches the read index (§6.4, step 4)',
     edits: [
       {
         file: 'src/raft/reads.ts',
@@ -29,7 +29,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-without-quorum',
-    mistake: "A leader reads its own state without confirming that it is still the leader (§6.4, step 3)",
+    mistake: 'A leader reads its own state without confirming that it is still the leader (§6.4, step 3)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -41,7 +41,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-confirmed-by-earlier-replies',
-    mistake: "Acknowledgments sent before a read are used to confirm it (§6.4, step 3)",
+    mistake: 'Acknowledgments sent before a read are used to confirm it (§6.4, step 3)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -53,7 +53,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-joins-round-under-way',
-    mistake: "A read joins a round that started before it arrived",
+    mistake: 'A read joins a round that started before it arrived',
     edits: [
       {
         file: 'src/raft/reads.ts',
@@ -68,7 +68,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-at-what-is-applied',
-    mistake: "The read index is the leader’s applied index instead of its commit index (§6.4, step 2)",
+    mistake: 'The read index is the leader’s applied index instead of its commit index (§6.4, step 2)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -80,7 +80,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'read-served-by-follower',
-    mistake: "A node that is not, or no longer, the leader serves a linearizable read from its own state",
+    mistake: 'A node that is not, or no longer, the leader serves a linearizable read from its own state',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -92,7 +92,7 @@ export const READS: readonly Mutant[] = [
   },
   {
     name: 'reads-forgotten-at-step-down',
-    mistake: "Pending reads never get a response when the leader steps down",
+    mistake: 'Pending reads never get a response when the leader steps down',
     edits: [
       {
         file: 'src/raft/leader.ts',

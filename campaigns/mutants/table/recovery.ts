@@ -4,7 +4,7 @@ import { recovery, type Mutant } from '../mutant.ts'
 export const RECOVERY: readonly Mutant[] = [
   {
     name: 'disaster-source-known-by-name',
-    mistake: "A standby mistakes a recreated cluster with the same name for its source",
+    mistake: 'A standby mistakes a recreated cluster with the same name for its source',
     edits: [
       {
         file: 'src/follow/verification.ts',
@@ -28,7 +28,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'disaster-ttl-from-the-present',
-    mistake: "A standby looks up a past change’s lease on its source, where it may have expired",
+    mistake: 'A standby looks up a past change’s lease on its source, where it may have expired',
     edits: [
       {
         file: 'src/follow/balsa-source.ts',
@@ -40,7 +40,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'disaster-lease-ids-repeat',
-    mistake: "A promoted or restored cluster reuses its predecessor’s lease ids",
+    mistake: 'A promoted or restored cluster reuses its predecessor’s lease ids',
     edits: [
       {
         file: 'src/kv/succession.ts',
@@ -64,7 +64,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'disaster-gap-at-promotion',
-    mistake: "A promoted standby’s archive skips to a new base, although the history is available",
+    mistake: 'A promoted standby’s archive skips to a new base, although the history is available',
     edits: [
       {
         file: 'src/archive/writer/feed.ts',
@@ -76,7 +76,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'disaster-prefix-loses-users',
-    mistake: "The archive of a prefix standby contains its events but not the users and roles",
+    mistake: 'The archive of a prefix standby contains its events but not the users and roles',
     edits: [
       {
         file: 'src/archive/writer/feed.ts',
@@ -88,7 +88,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'disaster-users-from-the-journal',
-    mistake: "A leader that caught up by snapshot archives only the user changes that it applied itself",
+    mistake: 'A leader that caught up by snapshot archives only the user changes that it applied itself',
     edits: [
       {
         file: 'src/archive/writer/feed.ts',

@@ -12,7 +12,7 @@ const TRUNCATES_ALWAYS = {
 export const REPLICATION: readonly Mutant[] = [
   {
     name: 'old-term-committed-by-counting',
-    mistake: "An entry from an older term counts as committed once a majority holds it (§3.6.2, Figure 3.7)",
+    mistake: 'An entry from an older term counts as committed once a majority holds it (§3.6.2, Figure 3.7)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -25,13 +25,13 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'stale-append-truncates',
     mistake:
-      "A stale AppendEntries truncates later entries (Figure 3.1, AppendEntries 3: only on a conflict)",
+      'A stale AppendEntries truncates later entries (Figure 3.1, AppendEntries 3: only on a conflict)',
     edits: [TRUNCATES_ALWAYS],
     caughtBy: model(3),
   },
   {
     name: 'truncation-below-commit-index',
-    mistake: "A stale AppendEntries truncates later entries, even committed ones (§3.6.2)",
+    mistake: 'A stale AppendEntries truncates later entries, even committed ones (§3.6.2)',
     edits: [
       TRUNCATES_ALWAYS,
       {
@@ -44,7 +44,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'match-index-goes-back',
-    mistake: "An out-of-order acknowledgment moves matchIndex backward (§3.5)",
+    mistake: 'An out-of-order acknowledgment moves matchIndex backward (§3.5)',
     edits: [
       {
         file: 'src/raft/progress.ts',
@@ -57,7 +57,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'commit-beyond-verified-prefix',
     mistake:
-      "A follower commits up to leaderCommit regardless of what follows the new entries (Figure 3.1, AppendEntries 5)",
+      'A follower commits up to leaderCommit regardless of what follows the new entries (Figure 3.1, AppendEntries 5)',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -88,7 +88,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'acknowledges-whole-log',
     mistake:
-      "A follower acknowledges its whole log, not just the part that it matched (MIT’s students’ guide: matchIndex = prevLogIndex + entries)",
+      'A follower acknowledges its whole log, not just the part that it matched (MIT’s students’ guide: matchIndex = prevLogIndex + entries)',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -100,7 +100,8 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'stale-append-reply-counted',
-    mistake: "An acknowledgment from an older term counts in the current one (MIT’s students’ guide: term confusion)",
+    mistake:
+      'An acknowledgment from an older term counts in the current one (MIT’s students’ guide: term confusion)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -113,7 +114,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'conflict-hint-skips-matching-entries',
     mistake:
-      "The conflict hint skips back past a term that both logs share, so all its entries are resent (§3.5)",
+      'The conflict hint skips back past a term that both logs share, so all its entries are resent (§3.5)',
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -125,7 +126,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'hint-taken-for-match',
-    mistake: "The leader treats a rejection’s hint as what the follower holds",
+    mistake: 'The leader treats a rejection’s hint as what the follower holds',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -138,7 +139,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'previous-term-not-compared',
     mistake:
-      "AppendEntries matches any entry at prevLogIndex, regardless of its term (Figure 3.1, AppendEntries 2)",
+      'AppendEntries matches any entry at prevLogIndex, regardless of its term (Figure 3.1, AppendEntries 2)',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -156,7 +157,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'only-the-first-entry-compared',
     mistake:
-      "A conflict in the middle of a message is missed, because entries after an existing one are dropped",
+      'A conflict in the middle of a message is missed, because entries after an existing one are dropped',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -171,7 +172,7 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: 'checksum-of-previous-not-compared',
     mistake:
-      "A matching index and term are trusted although earlier bytes differ, so a faulty disk goes undetected",
+      'A matching index and term are trusted although earlier bytes differ, so a faulty disk goes undetected',
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -183,7 +184,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'lost-append-never-repeated',
-    mistake: "Lost messages are not resent (§3.5: the leader retries indefinitely)",
+    mistake: 'Lost messages are not resent (§3.5: the leader retries indefinitely)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -195,8 +196,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'in-flight-never-freed',
-    mistake:
-      "Messages in flight at a rejection count against the limit forever (etcd: inflights not reset)",
+    mistake: 'Messages in flight at a rejection count against the limit forever (etcd: inflights not reset)',
     edits: [
       {
         file: 'src/raft/progress.ts',
@@ -208,7 +208,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'no-op-left-out',
-    mistake: "A new leader appends no no-op, so entries from older terms wait for the next write (§6.4)",
+    mistake: 'A new leader appends no no-op, so entries from older terms wait for the next write (§6.4)',
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -220,7 +220,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'commit-index-goes-back',
-    mistake: "An older leaderCommit moves commitIndex backward (Figure 3.1: it increases monotonically)",
+    mistake: 'An older leaderCommit moves commitIndex backward (Figure 3.1: it increases monotonically)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -232,7 +232,7 @@ export const REPLICATION: readonly Mutant[] = [
   },
   {
     name: 'fetch-of-older-term-sent',
-    mistake: "A leader sends entries that it read from disk in an earlier term",
+    mistake: 'A leader sends entries that it read from disk in an earlier term',
     edits: [
       {
         file: 'src/raft/leader.ts',

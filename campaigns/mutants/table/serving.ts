@@ -5,7 +5,7 @@ export const SERVING: readonly Mutant[] = [
   {
     name: 'proposal-sent-again-on-regained-leadership',
     mistake:
-      "Proposals pending when leadership is lost are proposed again when it is regained, although they may be in the log",
+      'Proposals pending when leadership is lost are proposed again when it is regained, although they may be in the log',
     edits: [
       {
         file: 'src/replica/writes/proposals.ts',
@@ -17,7 +17,7 @@ export const SERVING: readonly Mutant[] = [
   },
   {
     name: 'timeout-reported-as-failure',
-    mistake: "A timed-out write is reported as failed, although it may still be applied",
+    mistake: 'A timed-out write is reported as failed, although it may still be applied',
     edits: [
       {
         file: 'src/client/dispatch/calls.ts',
@@ -29,7 +29,8 @@ export const SERVING: readonly Mutant[] = [
   },
   {
     name: 'proxy-loop',
-    mistake: "A follower forwards an already forwarded request, so two nodes that point to each other never respond",
+    mistake:
+      'A follower forwards an already forwarded request, so two nodes that point to each other never respond',
     edits: [
       {
         file: 'src/services/router.ts',

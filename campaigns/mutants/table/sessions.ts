@@ -4,8 +4,7 @@ import { simulation, tests, type Mutant } from '../mutant.ts'
 export const SESSIONS: readonly Mutant[] = [
   {
     name: 'nondeterministic-apply',
-    mistake:
-      "Applying an entry reads the local clock (§6.3: time goes through the log)",
+    mistake: 'Applying an entry reads the local clock (§6.3: time goes through the log)',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -17,7 +16,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'apply-depends-on-cache',
-    mistake: "An entry’s effect depends on what the node happens to have in memory",
+    mistake: 'An entry’s effect depends on what the node happens to have in memory',
     edits: [
       {
         file: 'src/kv/key-space.ts',
@@ -30,7 +29,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'retry-applied-again',
     mistake:
-      "The state machine does not detect duplicate commands, so a retry after a leader change is applied twice (§6.3)",
+      'The state machine does not detect duplicate commands, so a retry after a leader change is applied twice (§6.3)',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -42,7 +41,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'only-last-answer-remembered',
-    mistake: "A session remembers only its newest response, although it has many writes in flight (§6.3)",
+    mistake: 'A session remembers only its newest response, although it has many writes in flight (§6.3)',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -55,7 +54,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'failed-cas-not-remembered',
     mistake:
-      "The response to a failed compare-and-swap is not kept, so a retry may succeed after the client saw it fail",
+      'The response to a failed compare-and-swap is not kept, so a retry may succeed after the client saw it fail',
     edits: [
       {
         file: 'src/kv/commands.ts',
@@ -68,7 +67,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'acknowledged-sequence-applied-again',
     mistake:
-      "A late duplicate of a write whose response was acknowledged and discarded is applied again (§6.3)",
+      'A late duplicate of a write whose response was acknowledged and discarded is applied again (§6.3)',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -80,7 +79,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'session-table-lost-on-restart',
-    mistake: "Sessions do not survive a restart (§6.3)",
+    mistake: 'Sessions do not survive a restart (§6.3)',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -95,8 +94,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'evicted-session-treated-as-new',
-    mistake:
-      "An unknown session is recreated, so writes from its lost predecessor are applied again (§6.3)",
+    mistake: 'An unknown session is recreated, so writes from its lost predecessor are applied again (§6.3)',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -114,7 +112,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'activity-dated-back',
     mistake:
-      "A session’s idle time starts at the timestamp before its last command, which may be old, so it expires while in use",
+      'A session’s idle time starts at the timestamp before its last command, which may be old, so it expires while in use',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -137,7 +135,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'applied-index-ahead-of-data',
     mistake:
-      "A checkpoint records the applied index at write time, but contains the data from when it was frozen",
+      'A checkpoint records the applied index at write time, but contains the data from when it was frozen',
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -159,7 +157,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'checkpoint-not-atomic',
-    mistake: "The applied index is not written in the same batch as its data",
+    mistake: 'The applied index is not written in the same batch as its data',
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
@@ -176,8 +174,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'change-lost-during-checkpoint',
-    mistake:
-      "Writes made while a checkpoint is being flushed end up in neither that checkpoint nor the next",
+    mistake: 'Writes made while a checkpoint is being flushed end up in neither that checkpoint nor the next',
     edits: [
       {
         file: 'src/kv/rows/new-rows.ts',
@@ -189,7 +186,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'cluster-time-goes-back',
-    mistake: "Time in the log can go backward, because a new leader’s timestamp is accepted unchecked",
+    mistake: 'Time in the log can go backward, because a new leader’s timestamp is accepted unchecked',
     edits: [
       {
         file: 'src/kv/state-machine.ts',

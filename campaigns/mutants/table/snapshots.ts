@@ -4,7 +4,7 @@ import { tests, type Mutant } from '../mutant.ts'
 export const SNAPSHOTS: readonly Mutant[] = [
   {
     name: 'snapshot-moves-commit-index-back',
-    mistake: "A stale snapshot is installed although the node has committed beyond it (Figure 5.3)",
+    mistake: 'A stale snapshot is installed although the node has committed beyond it (Figure 5.3)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -17,7 +17,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   {
     name: 'suffix-dropped-though-it-matches',
     mistake:
-      "A snapshot discards the whole log, including acknowledged entries after it (Figure 5.3, step 6)",
+      'A snapshot discards the whole log, including acknowledged entries after it (Figure 5.3, step 6)',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -29,7 +29,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'suffix-kept-though-it-conflicts',
-    mistake: "A log that extends past the snapshot keeps its tail, even if it conflicts (Figure 5.3, step 7)",
+    mistake: 'A log that extends past the snapshot keeps its tail, even if it conflicts (Figure 5.3, step 7)',
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -58,7 +58,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'state-swapped-before-its-batch',
-    mistake: "The state machine is replaced before the log batch that commits the snapshot is on disk",
+    mistake: 'The state machine is replaced before the log batch that commits the snapshot is on disk',
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -75,7 +75,8 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'boundary-checksum-lost',
-    mistake: "Only the index and term of the entry before the log’s start are kept, so the hash chain has no anchor",
+    mistake:
+      'Only the index and term of the entry before the log’s start are kept, so the hash chain has no anchor',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -87,7 +88,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'cut-leaves-records-behind',
-    mistake: "A trimmed slice of the log ends past records that were never scanned",
+    mistake: 'A trimmed slice of the log ends past records that were never scanned',
     edits: [
       {
         file: 'src/storage/log/log-trimming.ts',
@@ -99,7 +100,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'cut-log-stays-on-disk',
-    mistake: "Trimmed log entries are left to LevelDB, which may keep them for gigabytes of further writes",
+    mistake: 'Trimmed log entries are left to LevelDB, which may keep them for gigabytes of further writes',
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -111,7 +112,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-vouched-for-by-an-older-write',
-    mistake: "A write that was in flight before a snapshot arrived marks the snapshot’s contents as durable",
+    mistake: 'A write that was in flight before a snapshot arrived marks the snapshot’s contents as durable',
     edits: [
       {
         file: 'src/raft/state.ts',

@@ -19,7 +19,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
   },
   {
     name: 'revision-for-each-step',
-    mistake: "Each write in a transaction gets its own revision, so a read can fall between them",
+    mistake: 'Each write in a transaction gets its own revision, so a read can fall between them',
     edits: [
       {
         file: 'src/kv/transactions.ts',
@@ -31,7 +31,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
   },
   {
     name: 'condition-of-the-first-key-only',
-    mistake: "A range condition checks only the first key",
+    mistake: 'A range condition checks only the first key',
     edits: [
       {
         file: 'src/kv/transactions.ts',
@@ -43,7 +43,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
   },
   {
     name: 'answer-bounded-without-deletions',
-    mistake: "A large entry takes the place of a deleted one, so the response exceeds its size limit",
+    mistake: 'A large entry takes the place of a deleted one, so the response exceeds its size limit',
     edits: [
       {
         file: 'src/kv/transactions.ts',
@@ -55,7 +55,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
   },
   {
     name: 'results-lost-in-a-restart',
-    mistake: "After a restart, a retried transaction reports success but not what it read",
+    mistake: 'After a restart, a retried transaction reports success but not what it read',
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -67,8 +67,7 @@ export const TRANSACTIONS: readonly Mutant[] = [
   },
   {
     name: 'deletion-before-the-compaction-listed',
-    mistake:
-      "A key’s changes end with a compacted deletion that some nodes have already cleaned",
+    mistake: 'A key’s changes end with a compacted deletion that some nodes have already cleaned',
     edits: [
       {
         file: 'src/kv/history/key-history-reader.ts',

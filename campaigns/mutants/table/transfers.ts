@@ -4,7 +4,7 @@ import { model, tests, type Mutant } from '../mutant.ts'
 export const TRANSFERS: readonly Mutant[] = [
   {
     name: 'proposals-during-a-transfer',
-    mistake: "A leader accepts proposals during a transfer, so its successor never catches up (§3.10)",
+    mistake: 'A leader accepts proposals during a transfer, so its successor never catches up (§3.10)',
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -17,7 +17,7 @@ export const TRANSFERS: readonly Mutant[] = [
   {
     name: 'successor-lacks-entries',
     mistake:
-      "A node is told to campaign before it has caught up, so it cannot win and there is no leader (§3.10)",
+      'A node is told to campaign before it has caught up, so it cannot win and there is no leader (§3.10)',
     edits: [
       {
         file: 'src/raft/transfer.ts',
@@ -30,7 +30,7 @@ export const TRANSFERS: readonly Mutant[] = [
   {
     name: 'hands-over-before-the-commit',
     mistake:
-      "A leader is replaced while clients are still waiting, so they never learn the outcome of their writes",
+      'A leader is replaced while clients are still waiting, so they never learn the outcome of their writes',
     edits: [
       {
         file: 'src/raft/transfer.ts',
@@ -42,7 +42,7 @@ export const TRANSFERS: readonly Mutant[] = [
   },
   {
     name: 'transfer-never-given-up',
-    mistake: "A leader whose successor never takes over refuses proposals forever (§3.10)",
+    mistake: 'A leader whose successor never takes over refuses proposals forever (§3.10)',
     edits: [
       {
         file: 'src/raft/transfer.ts',
@@ -55,7 +55,7 @@ export const TRANSFERS: readonly Mutant[] = [
   {
     name: 'successor-is-not-answered',
     mistake:
-      "The successor does not flag its election as a transfer, so nodes in contact with the leader ignore it",
+      'The successor does not flag its election as a transfer, so nodes in contact with the leader ignore it',
     edits: [
       {
         file: 'src/raft/candidate.ts',

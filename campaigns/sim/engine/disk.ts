@@ -175,7 +175,8 @@ class Mount implements DiskWithCopy {
   }
 
   async openDatabase(name: string, options: DatabaseOptions): Promise<Database> {
-    if (this.#locks.has(name)) throw new WrongDirectoryError(`${name}: another process is using this directory`)
+    if (this.#locks.has(name))
+      throw new WrongDirectoryError(`${name}: another process is using this directory`)
     await this.#io.wait(0.5)
     let files = this.#databases.get(name)
     if (files === undefined) {

@@ -67,20 +67,24 @@ export class WatchedLock {
   writeExternal(grant: Grant): void {
     if (grant.token >= this.#highestToken) this.#highestToken = grant.token
     else if (reliesOnLock(grant))
-      this.#broken(`${nameOf(grant)} was rejected by the external store, which has seen token ${this.#highestToken}`)
+      this.#broken(
+        `${nameOf(grant)} was rejected by the external store, which has seen token ${this.#highestToken}`,
+      )
   }
 
   #checkTurn(grant: Grant): void {
     if (!reliesOnLock(grant)) return
     const [first] = this.#queue.keys()
     if (first === grant.key) return
-    if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
+    if (this.#queue.has(grant.key))
+      this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
     else this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
   }
 
   #written(token: number): void {
     const [first] = this.#queue.values()
-    if (token !== first) this.#broken(`a write with token ${token} succeeded while token ${first} held the lock`)
+    if (token !== first)
+      this.#broken(`a write with token ${token} succeeded while token ${first} held the lock`)
   }
 }
 

@@ -42,7 +42,12 @@ export class Application {
       const dial = world.network.dialer(process, stallTimeoutMs)
       return (address, path, listener) => dial(this.#resolve(address), path, listener)
     }
-    this.#client = createClient(this.#process, { plan: world.plan, network: { dialer } }, ENDPOINTS, this.#rng)
+    this.#client = createClient(
+      this.#process,
+      { plan: world.plan, network: { dialer } },
+      ENDPOINTS,
+      this.#rng,
+    )
     world.applications.push(this)
     for (let i = 0; i < 2; i++) this.#work(2000 / world.plan.rate).catch((error) => world.threw(error))
   }

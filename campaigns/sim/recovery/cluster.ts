@@ -76,9 +76,7 @@ export class Cluster implements FaultTarget, NodeHost {
     this.#onLoad = onLoad
     const rng = Rng.of(world.plan.seed, this.label)
     const { oldUntilMs } = world.plan
-    const old = ids.filter(
-      (_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)),
-    )
+    const old = ids.filter((_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)))
     const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
     this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
     this.nodes = ids.map((id) => new RecoveryNode(this, id))

@@ -367,7 +367,8 @@ export class Operator {
     command: (node: Services) => Promise<unknown>,
     isDone: (step: Step) => boolean,
   ): Promise<void> {
-    const isPending = (): boolean => cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
+    const isPending = (): boolean =>
+      cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
     while (isPending()) {
       await this.#runOnLeader(cluster, command)
       if (isPending()) await this.process.sleep(300)

@@ -119,7 +119,10 @@ export class SimulatedClient {
       this.#working--
       const endedAt = events.now
       const elapsedMs = endedAt - startedAt - (this.#pausedMs - pausedBefore)
-      this.#world.ended({ process: `${name}/${generation}`, request, outcome, startedAt, ended: endedAt }, before)
+      this.#world.ended(
+        { process: `${name}/${generation}`, request, outcome, startedAt, ended: endedAt },
+        before,
+      )
       // Each page of a scan gets the full operation timeout.
       const maxMs = (plan.timeoutMs + DEADLINE_SLACK_MS) * (request.type === 'scan' ? MAX_SCAN_PAGES : 1)
       if (elapsedMs > maxMs) {

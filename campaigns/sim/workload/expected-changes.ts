@@ -64,7 +64,12 @@ export function describeExpected({ key, now, before }: LedgerChange, withPreviou
   return formatChange(key, now.revision, toVersion(now), withPrevious ? toVersion(before) : undefined)
 }
 
-function formatChange(key: string, revision: number, now: KeyVersion | undefined, before: KeyVersion | undefined): string {
+function formatChange(
+  key: string,
+  revision: number,
+  now: KeyVersion | undefined,
+  before: KeyVersion | undefined,
+): string {
   const formatVersion = (version: KeyVersion): string =>
     `${version.value} (created ${version.createRevision}, changed ${version.revision}, version ${version.version})`
   const previous = before === undefined ? '' : `, was ${formatVersion(before)}`

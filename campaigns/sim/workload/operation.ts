@@ -104,7 +104,8 @@ export async function sendRequest(client: BalsaClient, request: ClientRequest): 
 async function responseOf(client: BalsaClient, request: ClientRequest): Promise<ClientResponse> {
   switch (request.type) {
     case 'put': {
-      if (request.fast) return client.put(request.key, request.value, { fast: true }).then(() => FAST_WRITE_RESPONSE)
+      if (request.fast)
+        return client.put(request.key, request.value, { fast: true }).then(() => FAST_WRITE_RESPONSE)
       const { revision, previous } = await client.put(request.key, request.value, { previous: true })
       return { revision, previous: toObserved(previous) }
     }

@@ -82,7 +82,10 @@ export class UnaryClient {
       this.#working++
       const outcome = await this.#call(op, isEtcd ? forEtcd(op) : forBalsa(op), headers)
       this.#working--
-      world.ended({ process: `${name}/${generation}`, request: op, outcome, startedAt, ended: events.now }, before)
+      world.ended(
+        { process: `${name}/${generation}`, request: op, outcome, startedAt, ended: events.now },
+        before,
+      )
       if (outcome.type === 'unknown') generation++
       if (outcome.type !== 'ok') continue
       world.countRequest(isEtcd ? 'etcd calls' : 'unary calls')
@@ -108,7 +111,11 @@ export class UnaryClient {
         },
         failed(reason, trailers) {
           timer.cancel()
-          fail(reason.unprocessed === true || translation.isRefusal(reason, trailers), reason.code, reason.details)
+          fail(
+            reason.unprocessed === true || translation.isRefusal(reason, trailers),
+            reason.code,
+            reason.details,
+          )
         },
       })
       const timer = this.#process.clock.after(this.#world.plan.timeoutMs, () => {

@@ -173,7 +173,8 @@ class WatchCheck {
     }
     this.#count('compacted')
     const { compacted } = this.#world.ledger.now
-    if (this.#watch.revision >= compacted) this.#broken(`${error.message}: history is compacted only to ${compacted}`)
+    if (this.#watch.revision >= compacted)
+      this.#broken(`${error.message}: history is compacted only to ${compacted}`)
     return error.oldestRevision
   }
 

@@ -112,12 +112,14 @@ export class Timeline {
     }
     if (undated > revision) {
       throw new InvalidArgumentError(
-        `Cannot determine whether revisions ${revision + 1} to ${undated} were written before or after ${time}. ` + 'Inspect them with `balsa archive log`, then pass --revision.',
+        `Cannot determine whether revisions ${revision + 1} to ${undated} were written before or after ${time}. ` +
+          'Inspect them with `balsa archive log`, then pass --revision.',
       )
     }
     if (hasUndatedAccessChange && untilMs < this.end.timeMs) {
       throw new InvalidArgumentError(
-        `Cannot determine whether users or roles were changed before or after ${time}. ` + `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
+        `Cannot determine whether users or roles were changed before or after ${time}. ` +
+          `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
     if (revision === reach && reach < this.end.revision) throw this.#gapError(time, reach)
@@ -164,7 +166,8 @@ export class Timeline {
       )
     }
     return new CompactedError(
-      `${subject} is in a gap in the archive. The nearest restore points are --revision ${reach} ` + `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
+      `${subject} is in a gap in the archive. The nearest restore points are --revision ${reach} ` +
+        `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
     )
   }
 }

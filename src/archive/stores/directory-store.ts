@@ -129,7 +129,8 @@ export class DirectoryStore implements ObjectStore {
 async function makeDir(path: string): Promise<void> {
   const outermost = await mkdir(path, { recursive: true, mode: 0o700 })
   if (outermost === undefined) return
-  for (let created = path; created.startsWith(outermost); created = dirname(created)) await syncDirIfSupported(dirname(created))
+  for (let created = path; created.startsWith(outermost); created = dirname(created))
+    await syncDirIfSupported(dirname(created))
 }
 
 async function syncDirIfSupported(path: string): Promise<void> {

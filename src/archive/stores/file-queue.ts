@@ -33,7 +33,7 @@ function tryAcquire(dir: string): boolean {
 function waitForTurn(dir: string, signal: AbortSignal | undefined): Promise<void> {
   signal?.throwIfAborted()
   return new Promise((resolve, reject) => {
-    const waiter = { folder: dir, begin: start }
+    const waiter = { folder: dir, start }
     function start(): void {
       waiting.delete(waiter)
       signal?.removeEventListener('abort', onAbort)

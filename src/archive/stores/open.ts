@@ -14,8 +14,6 @@ export async function openStore(location: string, options: S3Options = {}): Prom
   }
   // The message omits the location, because a URL may contain a password.
   if (location === '' || /^[a-z][a-z\d+.-]+:\/|\0/i.test(location))
-    throw new InvalidArgumentError(
-      'The archive location must be a directory or s3://BUCKET/PATH.',
-    )
+    throw new InvalidArgumentError('The archive location must be a directory or s3://BUCKET/PATH.')
   return new DirectoryStore(location, options.signal)
 }

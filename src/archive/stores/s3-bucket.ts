@@ -80,7 +80,13 @@ export class S3Bucket {
       url: url.href,
       headers,
     }).sign()
-    const options = { method, headers: Object.fromEntries(signed.headers), ca, signal, timeout: idleTimeoutMs }
+    const options = {
+      method,
+      headers: Object.fromEntries(signed.headers),
+      ca,
+      signal,
+      timeout: idleTimeoutMs,
+    }
     const response = await sendRequest(url, options, body).catch((error: NodeJS.ErrnoException) => {
       if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
       throw new UnavailableError(

@@ -41,7 +41,8 @@ export async function listAll(
       `The listing of ${location} may be incomplete: ${reason}. Check AWS_ENDPOINT_URL, and that the store is S3-compatible.`,
     )
   }
-  const keyOf = (text: unknown) => decodeKey(text, prefix) ?? fail('it contains a key outside the requested path')
+  const keyOf = (text: unknown) =>
+    decodeKey(text, prefix) ?? fail('it contains a key outside the requested path')
   const query = { 'encoding-type': 'url', 'max-keys': String(PAGE_KEYS), delimiter: '/', prefix }
   const objects = new Map<string, number>()
   const prefixes = new Set<string>()

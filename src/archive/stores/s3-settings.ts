@@ -37,7 +37,8 @@ export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
     ...sectionOf(await read(env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'), name),
   }
   const region = env.AWS_REGION || env.AWS_DEFAULT_REGION || profile.region || 'us-east-1'
-  if (!/^[\w-]+$/.test(region)) throw new InvalidArgumentError('AWS_REGION must be a region name such as eu-west-1.')
+  if (!/^[\w-]+$/.test(region))
+    throw new InvalidArgumentError('AWS_REGION must be a region name such as eu-west-1.')
   const endpoint = env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL || profile.endpoint_url
   const ca = env.AWS_CA_BUNDLE || profile.ca_bundle
   return {
@@ -55,7 +56,8 @@ function credentialsOf(env: NodeJS.ProcessEnv, profile: Profile, name: string): 
   const [accessKeyId, secretAccessKey, sessionToken] = values.map((value) => value?.trim())
   if (!accessKeyId || !secretAccessKey) {
     throw new PermissionDeniedError(
-      'No S3 credentials found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' + `or add them to the profile "${name}" in ~/.aws/credentials.`,
+      'No S3 credentials found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' +
+        `or add them to the profile "${name}" in ~/.aws/credentials.`,
     )
   }
   // These two are sent in headers, and an invalid-header error would quote them.

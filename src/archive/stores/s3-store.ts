@@ -21,7 +21,8 @@ export class S3Store implements ObjectStore {
     const path = rest.filter((name) => name !== '')
     if (!/^[a-z\d][\w.-]*$/i.test(bucket) || path.some((name) => /^\.\.?$|[?\p{Cc}]/u.test(name))) {
       throw new InvalidArgumentError(
-        'Specify the archive as s3://BUCKET/PATH. Set the server in AWS_ENDPOINT_URL, ' + 'and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+        'Specify the archive as s3://BUCKET/PATH. Set the server in AWS_ENDPOINT_URL, ' +
+          'and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
       )
     }
     this.location = `s3://${[bucket, ...path].join('/')}`

@@ -50,9 +50,7 @@ export class ArchiveManager {
     this.#load = deps.load ?? (() => import('./runtime.ts'))
     this.#file =
       deps.journal ??
-      new JournalFile(deps.dataDir, (err) =>
-        deps.logger.warn({ err }, 'cannot save the archive journal'),
-      )
+      new JournalFile(deps.dataDir, (err) => deps.logger.warn({ err }, 'cannot save the archive journal'))
   }
 
   /** Must be called before the replica applies anything. */
@@ -96,7 +94,8 @@ export class ArchiveManager {
     }
     if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
     const message =
-      `the changes up to revision ${revision} are not archived yet: see \`balsa archive status\`. ` + 'Compact again once they are, or run `balsa archive stop` to compact without archiving them'
+      `the changes up to revision ${revision} are not archived yet: see \`balsa archive status\`. ` +
+      'Compact again once they are, or run `balsa archive stop` to compact without archiving them'
     return { ...refusalFor('NOT_ARCHIVED', message), lasting: true }
   }
 
@@ -163,7 +162,8 @@ export class ArchiveManager {
 
   #enable(pages?: readonly JournalPage[]): void {
     const { clock, replica } = this.#deps
-    const isLeaderIn = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
+    const isLeaderIn = (term: number): boolean =>
+      replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
     const journalDeps = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, isLeaderIn, save }
     const journal = (this.#journal = new Journal(replica.machine, journalDeps, pages))

@@ -86,7 +86,13 @@ export class Archiver {
     const onRunEnd = (): void => this.#logHealth()
     // The other half of the allowed lag is reserved for the upload.
     this.#changes = new PeriodicTask(deps.clock, signal, lagMs / 2, () => this.#writeChanges(), onRunEnd)
-    this.#maintenance = new PeriodicTask(deps.clock, signal, this.#maintenanceMs, () => this.#maintain(), onRunEnd)
+    this.#maintenance = new PeriodicTask(
+      deps.clock,
+      signal,
+      this.#maintenanceMs,
+      () => this.#maintain(),
+      onRunEnd,
+    )
     void this.#changes.run()
     // A third task checks the lag, because the other two never finish while the target hangs.
     void new PeriodicTask(deps.clock, signal, this.#maintenanceMs, async () => {}, onRunEnd).run()
@@ -254,7 +260,11 @@ export class Archiver {
   }
 
   /** Appends the rest of a revision that is too large to hold in memory. */
-  async *#withRemainder(records: RevisionRecord[], feed: Feed, revision: number): AsyncGenerator<RevisionRecord> {
+  async *#withRemainder(
+    records: RevisionRecord[],
+    feed: Feed,
+    revision: number,
+  ): AsyncGenerator<RevisionRecord> {
     yield* records
     while (feed.isWithinRevision) {
       const rest = await this.#read(feed, revision)

@@ -91,7 +91,8 @@ export class Journal {
     const { index, term } = entry
     const now = this.#deps.now()
     const isLive =
-      this.#deps.isLeaderIn(term) || (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
+      this.#deps.isLeaderIn(term) ||
+      (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
     const timeMs = isLive ? now : undefined
     const user = rights.table.users.length === 0 ? undefined : userOf(entry)
     const last = this.#unsaved.at(-1)

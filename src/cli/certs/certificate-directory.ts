@@ -58,7 +58,9 @@ export class CertificateDirectory {
   static open(path: string): CertificateDirectory {
     const { certificate } = filesIn(path, AUTHORITY)
     if (!existsSync(certificate))
-      throw new UsageError(`${path} has no CA: create one with \`balsa certs init\`, or specify its directory with --dir`)
+      throw new UsageError(
+        `${path} has no CA: create one with \`balsa certs init\`, or specify its directory with --dir`,
+      )
     return new CertificateDirectory(path, readCertificate(certificate))
   }
 
@@ -98,7 +100,8 @@ export class CertificateDirectory {
     const missingHosts = subject.hosts.filter((host) => !found.hosts.includes(host))
     if (missingHosts.length === 0) return found
     throw new UsageError(
-      `${certificate} already exists, but is not valid for ${missingHosts.join(', ')}. Delete it, and specify all hosts again: ` + `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
+      `${certificate} already exists, but is not valid for ${missingHosts.join(', ')}. Delete it, and specify all hosts again: ` +
+        `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
     )
   }
 
@@ -139,7 +142,9 @@ export class CertificateDirectory {
       all.find((each) => each.kind === 'client' && each.name === name)
     if (found === undefined) {
       const names = all.map(({ certificate }) => basename(certificate, CERTIFICATE_EXTENSION)).join(', ')
-      throw new UsageError(`${this.path} has no certificate for ${name}. Existing certificates: ${names || 'none'}`)
+      throw new UsageError(
+        `${this.path} has no certificate for ${name}. Existing certificates: ${names || 'none'}`,
+      )
     }
     const { publicKey } = readCertificate(found.certificate)
     const path = join(this.path, REPLACED_FILE)
@@ -183,10 +188,7 @@ export class CertificateDirectory {
 
   #readSigner(): Promise<Authority> {
     const { certificate, key } = filesIn(this.path, AUTHORITY)
-    if (!existsSync(key))
-      throw new UsageError(
-        `${key} is missing: put it back to sign certificates`,
-      )
+    if (!existsSync(key)) throw new UsageError(`${key} is missing: put it back to sign certificates`)
     const found = readKey(key)
     if (!this.#authority.checkPrivateKey(found) || found.asymmetricKeyDetails?.namedCurve !== CURVE)
       throw new UsageError(`${key} is not the key that \`balsa certs init\` created for ${certificate}`)

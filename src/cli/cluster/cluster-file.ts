@@ -142,7 +142,9 @@ export async function runningNodes(
     () => [],
   )
   return candidates.flatMap((node) => {
-    const reportedPid = statuses.map((nodeStatus) => pidFromStatus(node, nodeStatus)).find((pid) => pid !== undefined)
+    const reportedPid = statuses
+      .map((nodeStatus) => pidFromStatus(node, nodeStatus))
+      .find((pid) => pid !== undefined)
     // A node that is hung or still starting does not respond, so fall back to the process id in the file.
     const pid = reportedPid ?? (node.pid !== null && isProcessAlive(node.pid) ? node.pid : undefined)
     return pid === undefined ? [] : [{ ...node, pid }]

@@ -168,7 +168,9 @@ export class LocalCluster {
       const pid = this.#supervisor.pid(node.id)
       if (pid !== undefined) this.#pids.set(node.id, pid)
       this.#writeFile()
-      printLine(`Started ${node.id} (${node.clientAddress}, pid ${pid ?? '-'}), which is joining the cluster.`)
+      printLine(
+        `Started ${node.id} (${node.clientAddress}, pid ${pid ?? '-'}), which is joining the cluster.`,
+      )
       return node
     })
   }
@@ -251,7 +253,9 @@ export class LocalCluster {
   #detectManualStarts({ nodes }: ClusterStatus): void {
     for (const node of this.#layout) {
       if (this.#supervisor.pid(node.id) !== undefined) continue
-      const pid = nodes.map((nodeStatus) => pidFromStatus(node, nodeStatus)).find((found) => found !== undefined)
+      const pid = nodes
+        .map((nodeStatus) => pidFromStatus(node, nodeStatus))
+        .find((found) => found !== undefined)
       // The response may predate the node's death. Only a new process id means that the node is back.
       if (pid === undefined || pid === this.#pids.get(node.id)) continue
       this.#dead.delete(node.id)

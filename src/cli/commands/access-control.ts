@@ -14,7 +14,8 @@ const NOTATION = 'utf8'
 
 /** Shown when access control is turned on over an unencrypted connection. */
 const NO_TLS_WARNING =
-  'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' + '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
+  'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' +
+  '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
 
 /** `$(cat FILE)` strips trailing newlines, so logging in with the same file that set such a password would fail. */
 const PADDED_PASSWORD_WARNING =
@@ -37,7 +38,9 @@ export function addAuth(program: Command, invocation: Invocation): void {
   )
   for (const action of ['enable', 'disable'] as const) {
     const description =
-      action === 'enable' ? 'require authentication and enforce permissions' : 'allow all requests without authentication'
+      action === 'enable'
+        ? 'require authentication and enforce permissions'
+        : 'allow all requests without authentication'
     setChangeAction(auth.command(action).description(description), invocation, () => ({ action }))
   }
 }
@@ -122,10 +125,14 @@ export function addRole(program: Command, invocation: Invocation): void {
     ['add', 'addRole', 'add a role with no permissions'],
     ['delete', 'deleteRole', 'delete a role and revoke it from all users'],
   ] as const) {
-    setChangeAction(role.command(name).description(description).argument('<role>'), invocation, ([subject = '']) => ({
-      action,
-      role: subject,
-    }))
+    setChangeAction(
+      role.command(name).description(description).argument('<role>'),
+      invocation,
+      ([subject = '']) => ({
+        action,
+        role: subject,
+      }),
+    )
   }
   const withRangeArguments = (command: Command): Command =>
     command
@@ -142,13 +149,16 @@ export function addRole(program: Command, invocation: Invocation): void {
     ),
     invocation,
     ([subject = '', mode, key = '', to], flags) => {
-      if (!ACCESS_MODES.includes(mode as AccessMode)) throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
+      if (!ACCESS_MODES.includes(mode as AccessMode))
+        throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
       const [read, write] = [mode !== 'write', mode !== 'read']
       return { action: 'grantPermission', role: subject, range: rangeOf(key, to, flags), read, write }
     },
   )
   setChangeAction(
-    withRangeArguments(role.command('revoke').description("revoke a role's permission for these keys").argument('<role>')),
+    withRangeArguments(
+      role.command('revoke').description("revoke a role's permission for these keys").argument('<role>'),
+    ),
     invocation,
     ([subject = '', key = '', to], flags) => ({
       action: 'revokePermission',
@@ -186,7 +196,11 @@ function setChangeAction(
 }
 
 /** Without a subcommand, the command lists the users or roles. */
-function setListAction(command: Command, invocation: Invocation, format: (accessControl: Rights) => string): void {
+function setListAction(
+  command: Command,
+  invocation: Invocation,
+  format: (accessControl: Rights) => string,
+): void {
   const show = async (call: Call): Promise<number> => {
     const accessControl = await call.client.rights({ timeoutMs: call.options.timeoutMs })
     const roles = accessControl.roles.map(({ name, permissions }) => ({
@@ -199,14 +213,18 @@ function setListAction(command: Command, invocation: Invocation, format: (access
   command.action(() => withClient(command, invocation, show))
 }
 
-async function readPassword(password: string | undefined, { context }: Invocation): Promise<string | undefined> {
+async function readPassword(
+  password: string | undefined,
+  { context }: Invocation,
+): Promise<string | undefined> {
   const text = password === '-' ? (await readText(password, context)).replace(/\r?\n$/, '') : password
   if (text !== undefined && text !== text.trim()) await write(context.stderr, PADDED_PASSWORD_WARNING)
   return text
 }
 
 function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range {
-  if (prefix && to !== undefined) throw new UsageError('specify either the end of the range or --prefix, not both')
+  if (prefix && to !== undefined)
+    throw new UsageError('specify either the end of the range or --prefix, not both')
   const from = decode(key, NOTATION)
   if (prefix) return { prefix: from }
   return to === undefined ? { key: from } : { from, to: decode(to, NOTATION) }

@@ -51,7 +51,10 @@ export function addArchiveReadCommands(group: Command, invocation: Invocation): 
     group
       .command(name)
       .description(description)
-      .option('--from <location>', 's3://bucket/path or a directory (default: the archive of the running cluster)')
+      .option(
+        '--from <location>',
+        's3://bucket/path or a directory (default: the archive of the running cluster)',
+      )
 
   add('log', 'show who changed or deleted which keys, and when')
     .argument('[prefix]', 'key prefix, such as jobs/ (default: all keys)')
@@ -206,12 +209,17 @@ async function get(
   return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
 }
 
-async function verify({ timeline, context, json, signal }: ReadContext, flags: RestorePointFlags): Promise<number> {
+async function verify(
+  { timeline, context, json, signal }: ReadContext,
+  flags: RestorePointFlags,
+): Promise<number> {
   const { openRestorePoint: materialOf, verifyAll, withState } = await loadRebuildModule()
   const { archive, catalog, end } = timeline
   const { location } = archive
   const restorePoint =
-    (flags.at ?? flags.revision ?? flags.base) === undefined ? undefined : await chooseRestorePoint(timeline, flags)
+    (flags.at ?? flags.revision ?? flags.base) === undefined
+      ? undefined
+      : await chooseRestorePoint(timeline, flags)
   {
     using progress = showProgress(context.stderr, 'Verifying', 0)
     const onRead = progressReporter(progress, signal)

@@ -17,9 +17,7 @@ const DEFAULT_TIMEOUT_MS = 20_000
 
 /** `balsa archive`: manages and reads the cluster's continuous backup. */
 export function addArchive(program: Command, invocation: Invocation): void {
-  const group = program
-    .command('archive')
-    .description('manage continuous backup to S3 or a shared directory')
+  const group = program.command('archive').description('manage continuous backup to S3 or a shared directory')
   addStart(group, invocation)
   addStop(group, invocation)
   addStatus(group, invocation)
@@ -31,10 +29,18 @@ function addStart(group: Command, invocation: Invocation): void {
     .command('start')
     .description('start archiving, or change the archive settings')
     .argument('<target>', 's3://bucket/path, or a directory shared by all nodes')
-    .addOption(durationOption('--archive-lag <duration>', 'maximum delay before a change is archived (default: 5s)', 1, 100))
+    .addOption(
+      durationOption(
+        '--archive-lag <duration>',
+        'maximum delay before a change is archived (default: 5s)',
+        1,
+        100,
+      ),
+    )
     .addOption(durationOption('--keep <duration>', 'how long to retain changes (default: 30d)', 36_500))
   command.action(async (target: string, { archiveLag, keep }: { archiveLag?: number; keep?: number }) => {
-    if (target.trim() === '') throw new UsageError('the target must not be empty: specify s3://bucket/path or a directory')
+    if (target.trim() === '')
+      throw new UsageError('the target must not be empty: specify s3://bucket/path or a directory')
     const location = /^[a-z][a-z\d+.-]+:/i.test(target) ? target : resolve(target)
     await withClient(command, invocation, async (call) => {
       const archive = await configureArchive(call, location, archiveLag, keep)
@@ -75,7 +81,12 @@ function addStatus(group: Command, invocation: Invocation): void {
   })
 }
 
-function configureArchive({ options }: Call, location: string, lagMs = 0, keepMs = 0): Promise<ArchiveStatus> {
+function configureArchive(
+  { options }: Call,
+  location: string,
+  lagMs = 0,
+  keepMs = 0,
+): Promise<ArchiveStatus> {
   return setArchive(
     { location, lagMs, keepMs },
     { ...options, timeoutMs: options.isTimeoutGiven ? options.timeoutMs : DEFAULT_TIMEOUT_MS },

@@ -54,7 +54,8 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .addOption(allowIncompleteOption())
   command.addHelpText(
     'after',
-    '\nFor this command, --timeout limits how long a node may go without sending data (default: 30s).\n' + 'The backup as a whole has no time limit.',
+    '\nFor this command, --timeout limits how long a node may go without sending data (default: 30s).\n' +
+      'The backup as a whole has no time limit.',
   )
   command.action(async (file: string, flags: BackupFlags) => {
     await backUp(file, flags, command, invocation)

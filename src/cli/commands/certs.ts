@@ -11,7 +11,12 @@ import { quote } from '../shell-words.ts'
 import { write, type Invocation } from '../context.ts'
 import { withOptionErrors, parseCount, parseDirectory } from '../option-values.ts'
 
-const DIR_OPTION = ['--dir <dir>', 'directory for the CA and the certificates', parseDirectory, 'certs'] as const
+const DIR_OPTION = [
+  '--dir <dir>',
+  'directory for the CA and the certificates',
+  parseDirectory,
+  'certs',
+] as const
 
 /** The certificates that `certs init` creates by default: enough for a cluster on one machine. */
 const DEFAULT_SUBJECTS: readonly Subject[] = [...['n1', 'n2', 'n3'].map(parseNode), parseClient('root')]
@@ -34,10 +39,12 @@ export function addCerts(program: Command, invocation: Invocation): void {
       .command(name)
       .description(description)
       .option(...DIR_OPTION)
-      .addOption(
-        new Option('--days <n>', 'validity period in days').argParser(parseCount).default(365),
-      )
-  const report = async (command: Command, directory: CertificateDirectory, { issued, words: output }: Outcome) => {
+      .addOption(new Option('--days <n>', 'validity period in days').argParser(parseCount).default(365))
+  const report = async (
+    command: Command,
+    directory: CertificateDirectory,
+    { issued, words: output }: Outcome,
+  ) => {
     const { json } = command.optsWithGlobals<{ json?: boolean }>()
     const result = { authority: directory.authority, certificates: issued }
     await write(invocation.context.stdout, json ? `${JSON.stringify(result)}\n` : output)
@@ -59,7 +66,11 @@ export function addCerts(program: Command, invocation: Invocation): void {
     async ({ dir, days, node = [], client = [] }: Flags & { node?: Subject[]; client?: Subject[] }) => {
       const directory = await CertificateDirectory.init(dir)
       const requested = [...node, ...client]
-      const issued = await ensureCertificates(directory, requested.length === 0 ? DEFAULT_SUBJECTS : requested, days)
+      const issued = await ensureCertificates(
+        directory,
+        requested.length === 0 ? DEFAULT_SUBJECTS : requested,
+        days,
+      )
       await report(init, directory, { issued, words: formatInitSummary(directory, issued) })
     },
   )
@@ -76,7 +87,10 @@ export function addCerts(program: Command, invocation: Invocation): void {
     command.action(async (subject: Subject, { dir, days }: Flags) => {
       const directory = CertificateDirectory.open(dir)
       const issued = await ensureCertificates(directory, [subject], days)
-      await report(command, directory, { issued, words: `${formatCertificates(issued)}\n${formatExamples(directory, issued)}` })
+      await report(command, directory, {
+        issued,
+        words: `${formatCertificates(issued)}\n${formatExamples(directory, issued)}`,
+      })
     })
   }
   addIssueCommand('new-node', 'create a certificate for a new node', '<id=host,…>', parseNode)
@@ -125,7 +139,9 @@ async function ensureCertificates(
 
 function formatInitSummary(directory: CertificateDirectory, issued: readonly CertificateFiles[]): string {
   const { certificate, key, list } = directory.authority
-  const [crt, secret, revoked] = [certificate, key, list].map((path) => basename(path).padEnd(FILE_COLUMN_WIDTH))
+  const [crt, secret, revoked] = [certificate, key, list].map((path) =>
+    basename(path).padEnd(FILE_COLUMN_WIDTH),
+  )
   return `The files are in ${directory.path}. Keep the .key files secret.
 
   ${crt} the certificate authority (CA): copy it to every node and client

@@ -39,7 +39,9 @@ The HistoryRecorder class in balsa/check writes this format.`
 export function addCheck(program: Command, invocation: Invocation): void {
   const command = program
     .command('check')
-    .description('check whether a recorded history is linearizable; exits with 1 if it is not, or if undecided')
+    .description(
+      'check whether a recorded history is linearizable; exits with 1 if it is not, or if undecided',
+    )
     .argument('<file>', 'history file with one event per line, or - for standard input')
     .addOption(
       new Option('--model <name>', 'model to check against (default: detected from the operations)').choices(
@@ -59,7 +61,8 @@ export function addCheck(program: Command, invocation: Invocation): void {
       if (checkResult.operations > 0) return checkResult
       throw new HistoryError('nothing to check: the history has no operations that could have taken effect')
     })
-    if (html !== undefined) await withFileErrors(html, () => writeFile(html, renderHtml(result, { title: file })))
+    if (html !== undefined)
+      await withFileErrors(html, () => writeFile(html, renderHtml(result, { title: file })))
     const { json } = globalOptions(command, invocation.context.env)
     await write(invocation.context.stdout, json ? `${JSON.stringify(asJson(result))}\n` : renderText(result))
     invocation.exitCode = result.verdict === 'linearizable' ? ExitCode.Ok : ExitCode.NotFound
@@ -70,7 +73,8 @@ function chooseModel(events: readonly HistoryEvent[], requested: ModelName | und
   const name = requested ?? modelFor(events)
   if (name === undefined) throw new HistoryError('no model supports all of the operations in this history')
   const unsupported = foreignTo(name, events)
-  if (unsupported !== undefined) throw new HistoryError(`the ${name} model does not support the operation "${unsupported}"`)
+  if (unsupported !== undefined)
+    throw new HistoryError(`the ${name} model does not support the operation "${unsupported}"`)
   return name
 }
 

@@ -22,9 +22,10 @@ export function addCluster(program: Command, invocation: Invocation): void {
     .command('start')
     .description('start the nodes, one process each, and run until Ctrl-C')
     .addOption(
-      new Option('--nodes <n>', 'number of nodes, 1 to 9 (default: the size of the existing cluster, or 3)').argParser(
-        integerParser(1, 9),
-      ),
+      new Option(
+        '--nodes <n>',
+        'number of nodes, 1 to 9 (default: the size of the existing cluster, or 3)',
+      ).argParser(integerParser(1, 9)),
     )
     .option(...DIR_OPTION)
     .addOption(
@@ -33,7 +34,10 @@ export function addCluster(program: Command, invocation: Invocation): void {
         'first client port, or 0 for any free ports; peer ports are 1000 higher (default: 7001)',
       ).argParser(integerParser(0, MAX_PORT - 1008)),
     )
-    .option('--cluster-name <name>', 'name for a new cluster; a standby needs a different name than its source')
+    .option(
+      '--cluster-name <name>',
+      'name for a new cluster; a standby needs a different name than its source',
+    )
     .option('--relay', 'connect the nodes through a relay, so that `balsa chaos` can partition them')
     .option('--tls', 'create certificates and encrypt all connections')
     .action(async (options: StartOptions) => {

@@ -48,7 +48,10 @@ export function addCopy(program: Command, invocation: Invocation): void {
   const command = program
     .command('copy')
     .description('copy all keys under one prefix to another')
-    .addHelpText('after', `${COMMON_HELP}\nThe copy is a consistent snapshot, regardless of concurrent writes.`)
+    .addHelpText(
+      'after',
+      `${COMMON_HELP}\nThe copy is a consistent snapshot, regardless of concurrent writes.`,
+    )
   configureRelocation(command, invocation, { doing: 'copying', done: 'copied' })
 }
 
@@ -59,7 +62,8 @@ export function addMove(program: Command, invocation: Invocation): void {
     .description('move all keys under one prefix to another')
     .addHelpText(
       'after',
-      `${COMMON_HELP}\nIf a key is modified during the move, its new value is moved.\n` + 'Keys created during the move stay in place, and the command reports how many there are.',
+      `${COMMON_HELP}\nIf a key is modified during the move, its new value is moved.\n` +
+        'Keys created during the move stay in place, and the command reports how many there are.',
     )
   configureRelocation(command, invocation, { doing: 'moving', done: 'moved' })
 }
@@ -105,7 +109,10 @@ async function relocate(relocator: Relocator, call: Call, { doing }: Verbs, writ
   written.revision = found.revision
   if (found.keys === 0) return
   if (found.parts > 1 && !call.options.json)
-    await write(stderr, `${doing} ${formatKeyCount(found.keys)} in batches: they do not fit in one transaction\n`)
+    await write(
+      stderr,
+      `${doing} ${formatKeyCount(found.keys)} in batches: they do not fit in one transaction\n`,
+    )
   await accumulate(relocator.write(found.revision, found.parts === 1), written, stderr, doing, found.bytes)
 }
 
@@ -247,7 +254,12 @@ class Relocator {
     let deadline = performance.now() + timeoutMs
     let start: Uint8Array | undefined = this.#mapper.from
     while (start !== undefined) {
-      const batch: Batch = await this.#read(start, maxKeys, isMove ? undefined : checkedRevision, checkedRevision)
+      const batch: Batch = await this.#read(
+        start,
+        maxKeys,
+        isMove ? undefined : checkedRevision,
+        checkedRevision,
+      )
       if (batch.entries.length > 0) {
         const revision = await this.#writeBatch(batch)
         if (revision === undefined) {
@@ -308,7 +320,11 @@ class Relocator {
    */
   async #mapKeys({ entries }: Batch): Promise<MappedEntry[]> {
     const mapper = this.#mapper
-    const mapped = entries.map((entry) => ({ entry, name: mapper.destinationOf(entry.key), existingRevision: 0 }))
+    const mapped = entries.map((entry) => ({
+      entry,
+      name: mapper.destinationOf(entry.key),
+      existingRevision: 0,
+    }))
     const [first, last] = [mapped[0]?.name, mapped.at(-1)?.name]
     if (this.#options.overwrite || first === undefined || last === undefined) return mapped
     const byName = new Map(mapped.map((each) => [toMapKey(each.name), each]))

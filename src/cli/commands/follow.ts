@@ -35,7 +35,8 @@ export function addFollow(program: Command, invocation: Invocation): void {
       source: string | undefined,
       { prefix, promote = false, force = false, recopy = false }: FollowOptions,
     ) => {
-      if (promote && source !== undefined) throw new UsageError('specify either a source or --promote, not both')
+      if (promote && source !== undefined)
+        throw new UsageError('specify either a source or --promote, not both')
       if (force && !promote) throw new UsageError('--force requires --promote')
       if (source === '' || ((prefix !== undefined || recopy) && source === undefined))
         throw new UsageError('specify the address of the cluster to follow')

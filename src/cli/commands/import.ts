@@ -32,7 +32,9 @@ interface ImportStats {
 export function addImport(program: Command, invocation: Invocation): void {
   const command = program
     .command('import')
-    .description('import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites existing keys')
+    .description(
+      'import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites existing keys',
+    )
     .argument('<file>', 'input file, or - for standard input')
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
     .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')

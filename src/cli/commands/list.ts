@@ -19,7 +19,9 @@ import { printResult, withClient } from '../with-client.ts'
 export function addList(program: Command, invocation: Invocation): void {
   const command = program
     .command('ls')
-    .description('list the keys directly under a prefix; deeper keys are collapsed into one line that ends in /')
+    .description(
+      'list the keys directly under a prefix; deeper keys are collapsed into one line that ends in /',
+    )
     .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
   addNotationOptions(command).action(async (prefix: string, flags: NotationFlags) => {
     const notation = notationOf(flags)

@@ -18,7 +18,8 @@ interface HoldOptions {
 export function addLock(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('lock'))
     .description(
-      "run a command while holding a lock; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing token, " + "and returns the command's exit code",
+      'run a command while holding a lock; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing token, ' +
+        "and returns the command's exit code",
     )
     .usage('[options] <name> -- <command> [arguments...]')
     .argument('<name>')
@@ -37,7 +38,8 @@ export function addLock(program: Command, invocation: Invocation): void {
 export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
-      'campaign in a leader election; once elected, stays leader until Ctrl-C or runs a command like `lock`; ' + '`get --prefix NAME/` lists all candidates',
+      'campaign in a leader election; once elected, stays leader until Ctrl-C or runs a command like `lock`; ' +
+        '`get --prefix NAME/` lists all candidates',
     )
     .usage('[options] <name> [-- <command> [arguments...]]')
     .argument('<name>')
@@ -61,10 +63,10 @@ export function addElect(program: Command, invocation: Invocation): void {
 function addHoldOptions(command: Command): Command {
   return command
     .addOption(
-      durationOption('--ttl <duration>', 'release automatically if this process is unresponsive for this long').default(
-        10_000,
-        '10s',
-      ),
+      durationOption(
+        '--ttl <duration>',
+        'release automatically if this process is unresponsive for this long',
+      ).default(10_000, '10s'),
     )
     .addOption(
       durationOption(

@@ -37,7 +37,11 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
   })
 }
 
-async function queryNode(node: NodeStatus, level: string | undefined, options: GlobalOptions): Promise<NodeLevel> {
+async function queryNode(
+  node: NodeStatus,
+  level: string | undefined,
+  options: GlobalOptions,
+): Promise<NodeLevel> {
   const { id, clientAddress: endpoint } = node
   if (!node.reachable) return { id, endpoint, error: node.health }
   let failure: string | undefined

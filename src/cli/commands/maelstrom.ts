@@ -16,17 +16,21 @@ export function addMaelstrom(program: Command, invocation: Invocation): void {
     .description('run an in-memory node for Maelstrom on standard input and output')
     .configureHelp({ showGlobalOptions: false })
     .addOption(
-      new Option('--reads <mode>', 'how to confirm reads: with a majority, through the log, or not at all (not linearizable)')
+      new Option(
+        '--reads <mode>',
+        'how to confirm reads: with a majority, through the log, or not at all (not linearizable)',
+      )
         .choices(READ_MODES)
         .default('index'),
     )
     .addOption(
-      new Option('--heartbeat-ms <ms>', 'heartbeat interval')
-        .argParser(parseMilliseconds)
-        .default(50),
+      new Option('--heartbeat-ms <ms>', 'heartbeat interval').argParser(parseMilliseconds).default(50),
     )
     .addOption(
-      new Option('--election-ms <ms>', 'election timeout; a follower waits between one and two times this long')
+      new Option(
+        '--election-ms <ms>',
+        'election timeout; a follower waits between one and two times this long',
+      )
         .argParser(parseMilliseconds)
         .default(500),
     )

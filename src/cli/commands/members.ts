@@ -48,24 +48,33 @@ export function addMembers(program: Command, invocation: Invocation): void {
         const members = await call.client.changeMembers([requested], options)
         return printMembers(
           call,
-          requested.action === 'replace' && !flags.learner ? await promoteWhenReady(call, id, options) : members,
+          requested.action === 'replace' && !flags.learner
+            ? await promoteWhenReady(call, id, options)
+            : members,
         )
       }),
     )
   }
-  addChangeCommand('add', 'add a node as a learner, which receives all data but does not vote', (id, flags) => ({
-    action: 'learner',
-    id,
-    peerAddress: flags.peerAddress,
-    clientAddress: flags.clientAddress,
-  }))
+  addChangeCommand(
+    'add',
+    'add a node as a learner, which receives all data but does not vote',
+    (id, flags) => ({
+      action: 'learner',
+      id,
+      peerAddress: flags.peerAddress,
+      clientAddress: flags.clientAddress,
+    }),
+  )
     .requiredOption('--peer-address <host:port>', 'address that other nodes connect to')
     .option('--client-address <host:port>', 'address that clients connect to')
     .option(...FORCE_OPTION)
-  addChangeCommand('promote', 'promote a caught-up learner to a voter', (id) => ({ action: 'voter', id })).option(
+  addChangeCommand('promote', 'promote a caught-up learner to a voter', (id) => ({
+    action: 'voter',
+    id,
+  })).option(...FORCE_OPTION)
+  addChangeCommand('remove', 'remove a node from the cluster', (id) => ({ action: 'remove', id })).option(
     ...FORCE_OPTION,
   )
-  addChangeCommand('remove', 'remove a node from the cluster', (id) => ({ action: 'remove', id })).option(...FORCE_OPTION)
   addChangeCommand('update', 'update the addresses of a node', (id, flags) => ({
     action: 'update',
     id,
@@ -89,7 +98,11 @@ async function isMember({ client, options: { timeoutMs } }: Call, id: string): P
 }
 
 /** Promotes a learner as soon as it has caught up. */
-async function promoteWhenReady(call: Call, id: string, { timeoutMs }: ChangeOptions): Promise<readonly Member[]> {
+async function promoteWhenReady(
+  call: Call,
+  id: string,
+  { timeoutMs }: ChangeOptions,
+): Promise<readonly Member[]> {
   for (;;) {
     try {
       return await call.client.changeMembers([{ action: 'voter', id }], { timeoutMs })

@@ -18,7 +18,10 @@ export function addPut(program: Command, invocation: Invocation): void {
     .command('put')
     .description('set one or more keys atomically')
     .addArgument(
-      new TextArgument('<pairs...>', 'key value [key value …]; a value of "-" is read from standard input, byte for byte'),
+      new TextArgument(
+        '<pairs...>',
+        'key value [key value …]; a value of "-" is read from standard input, byte for byte',
+      ),
     )
     .usage('[options] <key> <value> [<key> <value> ...]')
     .addOption(
@@ -28,15 +31,13 @@ export function addPut(program: Command, invocation: Invocation): void {
         MAX_TTL_DAYS,
       ),
     )
-    .option(
-      '--fast',
-      'complete in one round trip if the nodes allow it (--write-mode); prints no revision',
-    )
+    .option('--fast', 'complete in one round trip if the nodes allow it (--write-mode); prints no revision')
   addNotationOptions(command).action(async (args: string[], flags: PutFlags) => {
     const { ttl: ttlMs, fast = false } = flags
     if (args.length % 2 !== 0) {
       throw new UsageError(
-        `put takes key-value pairs, but "${args.at(-1)}" has no value ` + '(use "" for an empty value, and put arguments that start with a dash after --)',
+        `put takes key-value pairs, but "${args.at(-1)}" has no value ` +
+          '(use "" for an empty value, and put arguments that start with a dash after --)',
       )
     }
     if (ttlMs !== undefined && fast) throw new UsageError('specify either --ttl or --fast, not both')

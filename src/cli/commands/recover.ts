@@ -123,7 +123,8 @@ async function recover(
       flags = { data: directory }
     }
     if (found.damage?.part === 'promises') return await handleLostPromises(directory, found, flags)
-    if (found.verdict?.leftBehind === true) return await handleLeftBehind(disk, found, flags, options, context)
+    if (found.verdict?.leftBehind === true)
+      return await handleLeftBehind(disk, found, flags, options, context)
     if (found.verdict !== undefined) return await handleLostPromises(directory, found, flags)
     if (found.damage === undefined && flags.rebuild !== true) return reportIntact(directory, found)
     return await handleDamagedState(disk, found, flags, options, context)
@@ -135,9 +136,11 @@ async function recover(
 function reportIntact(directory: string, { identity, log, leftBehind }: Examination): Report {
   const intactNote = `No damage found: identity, mark, log (${describeLog(log!)}) and state are intact.`
   const olderCopyNote =
-    'If this is an older copy of the directory, the other nodes will reject the node when it starts. ' + 'In a single-node cluster, an older copy goes undetected.'
+    'If this is an older copy of the directory, the other nodes will reject the node when it starts. ' +
+    'In a single-node cluster, an older copy goes undetected.'
   const missingWritesNote =
-    'However, it was an older copy, and the cluster has continued from it. Acknowledged writes may be ' + `missing that still exist on ${leftBehind.join(' and ')}. Run \`balsa recover\` there.`
+    'However, it was an older copy, and the cluster has continued from it. Acknowledged writes may be ' +
+    `missing that still exist on ${leftBehind.join(' and ')}. Run \`balsa recover\` there.`
   return {
     ...identityFields(directory, identity),
     damaged: 'nothing',
@@ -149,17 +152,26 @@ function reportIntact(directory: string, { identity, log, leftBehind }: Examinat
 }
 
 /** Reports a directory whose node may have forgotten a vote or an acknowledged entry, or sets it aside. */
-async function handleLostPromises(directory: string, found: Examination, flags: RecoverFlags): Promise<Report> {
+async function handleLostPromises(
+  directory: string,
+  found: Examination,
+  flags: RecoverFlags,
+): Promise<Report> {
   const { identity, damage, verdict } = found
   const report = {
     ...identityFields(directory, identity),
     damaged: damage === undefined ? ('copy' as const) : ('promises' as const),
     found: damage?.error.message ?? verdict!.finding,
     meaning:
-      'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' + 'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' + 'this cannot be repaired from the other nodes. ' + 'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' + 'running. If there are no other nodes, the data exists only in backups.',
+      'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' +
+      'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' +
+      'this cannot be repaired from the other nodes. ' +
+      'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' +
+      'running. If there are no other nodes, the data exists only in backups.',
   }
   const nextStep =
-    'Then start the node with the empty directory and replace the old member: balsa members replace ' + `${identity?.nodeId ?? 'ID'}. If it was the only node in its cluster, restore a backup (\`balsa restore FILE\`).`
+    'Then start the node with the empty directory and replace the old member: balsa members replace ' +
+    `${identity?.nodeId ?? 'ID'}. If it was the only node in its cluster, restore a backup (\`balsa restore FILE\`).`
   if (flags.setAside !== true) {
     const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${nextStep}`
     return { ...report, remedy, done: false }
@@ -183,12 +195,15 @@ async function handleLeftBehind(
     damaged: 'leftBehind' as const,
     found: found.verdict!.finding,
     meaning:
-      `The log (${describeLog(found.log!)}) and state are intact, and may hold the only copy of some writes. ` + 'The cluster has since accepted different writes, and the two histories cannot be merged.',
+      `The log (${describeLog(found.log!)}) and state are intact, and may hold the only copy of some writes. ` +
+      'The cluster has since accepted different writes, and the two histories cannot be merged.',
   }
   if (flags.yes !== true) {
     const repairCommand = `balsa recover --data ${quote(disk.path)} --yes --endpoints HOST:PORT,…`
     const remedy =
-      `Back up this directory with \`balsa backup FILE --data ${quote(disk.path)}\`, and restore it as a separate ` + `cluster (\`balsa restore\`) to look for the missing writes. Then run \`${repairCommand}\`, which renames ` + "the log and state and gives the node the cluster's state."
+      `Back up this directory with \`balsa backup FILE --data ${quote(disk.path)}\`, and restore it as a separate ` +
+      `cluster (\`balsa restore\`) to look for the missing writes. Then run \`${repairCommand}\`, which renames ` +
+      "the log and state and gives the node the cluster's state."
     return { ...report, remedy, done: false }
   }
   const { rejoin } = await import('../../storage/recovery/rebuild.ts')
@@ -216,15 +231,21 @@ async function handleDamagedState(
       found.damage?.error.message ??
       "The state's checksums are valid, but --rebuild treats it as diverged from the other nodes.",
     meaning:
-      `The log is intact (${describeLog(log)}), so the node still has all its votes and acknowledged entries. ` + 'Only the state, which is derived from the log, is damaged. It can be rebuilt, and the node keeps its id.',
+      `The log is intact (${describeLog(log)}), so the node still has all its votes and acknowledged entries. ` +
+      'Only the state, which is derived from the log, is damaged. It can be rebuilt, and the node keeps its id.',
   }
   const canReplayLog = log.recovered.boundary.index === 0
   const source = canReplayLog
     ? 'the node rebuilds it from its log when it starts'
-    : `replaces it with a copy fetched from ${options.endpoints.join(', ')} ` + `(the log alone is not enough, because it starts after entry ${log.recovered.boundary.index})`
+    : `replaces it with a copy fetched from ${options.endpoints.join(', ')} ` +
+      `(the log alone is not enough, because it starts after entry ${log.recovered.boundary.index})`
   if (flags.yes !== true) {
     const repairCommand = `balsa recover --data ${quote(disk.path)}${found.damage === undefined ? ' --rebuild' : ''} --yes${canReplayLog ? '' : ' --endpoints HOST:PORT,…'}`
-    return { ...report, remedy: `\`${repairCommand}\` sets the damaged state aside, and ${source}.`, done: false }
+    return {
+      ...report,
+      remedy: `\`${repairCommand}\` sets the damaged state aside, and ${source}.`,
+      done: false,
+    }
   }
   const { rebuildFromLog } = await import('../../storage/recovery/rebuild.ts')
   const aside = canReplayLog
@@ -249,7 +270,8 @@ async function fetchStateFromPeer(
   const { head, chunks } = await requestBackup(context, options, context.signal)
   if (!Buffer.from(head.clusterId).equals(identity.clusterId)) {
     throw new UsageError(
-      `${head.nodeId} belongs to cluster "${head.clusterName}", but this directory belongs to "${identity.clusterName}": ` + 'set --endpoints to nodes of that cluster',
+      `${head.nodeId} belongs to cluster "${head.clusterName}", but this directory belongs to "${identity.clusterName}": ` +
+        'set --endpoints to nodes of that cluster',
     )
   }
   try {
@@ -308,7 +330,9 @@ async function forceNewCluster(
   const { index, term } = log!.recovered.last
   const found =
     `The directory is intact. Its last entry has term ${term} and index ${index}.` +
-    (verdict === undefined ? '' : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
+    (verdict === undefined
+      ? ''
+      : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
     (following === undefined
       ? ''
       : ` It belongs to a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
@@ -318,9 +342,13 @@ async function forceNewCluster(
     return {
       ...report,
       meaning:
-        'If a majority of nodes is permanently lost, this directory can become a new cluster with this node as ' + 'its only member. All of its data is kept. Writes that only the lost nodes had are lost, even if they ' + 'were acknowledged. The latest entries are kept, even if they were never acknowledged.',
+        'If a majority of nodes is permanently lost, this directory can become a new cluster with this node as ' +
+        'its only member. All of its data is kept. Writes that only the lost nodes had are lost, even if they ' +
+        'were acknowledged. The latest entries are kept, even if they were never acknowledged.',
       remedy:
-        'If more than one directory survived, run this command on each. Pick the one whose last entry has the ' + 'highest term, then the highest index. Make sure that the other nodes are stopped and will not restart. ' + `Then run: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
+        'If more than one directory survived, run this command on each. Pick the one whose last entry has the ' +
+        'highest term, then the highest index. Make sure that the other nodes are stopped and will not restart. ' +
+        `Then run: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
         (incomplete === undefined ? '' : ' --allow-incomplete'),
       done: false,
     }
@@ -335,18 +363,23 @@ async function forceNewCluster(
     ...report,
     revision,
     meaning:
-      `The directory is now a new cluster, with ${identity!.nodeId} as its only member. ` + `It continues at revision ${revision}, far above any that the old cluster could have reached.` +
+      `The directory is now a new cluster, with ${identity!.nodeId} as its only member. ` +
+      `It continues at revision ${revision}, far above any that the old cluster could have reached.` +
       (archive
         ? ` Its archive continues in a new directory, ${archive.location}/${archive.folder}; the old one is kept.`
         : ''),
     remedy:
-      'Start the node as before. Add other nodes with empty directories: balsa serve --id ID --join HOST:PORT. ' + 'Never start the other nodes with their old directories again.',
+      'Start the node as before. Add other nodes with empty directories: balsa serve --id ID --join HOST:PORT. ' +
+      'Never start the other nodes with their old directories again.',
     done: true,
   }
 }
 
 /** The report fields that identify the directory and its node. */
-function identityFields(directory: string, identity: Identity | undefined): Pick<Report, 'directory' | 'node'> {
+function identityFields(
+  directory: string,
+  identity: Identity | undefined,
+): Pick<Report, 'directory' | 'node'> {
   return { directory, node: identity?.nodeId ?? null }
 }
 

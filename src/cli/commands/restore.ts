@@ -98,15 +98,19 @@ interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
 export function addRestore(program: Command, invocation: Invocation): void {
   const command = program
     .command('restore')
-    .description('create a new cluster from a backup or an archive; restores all nodes on this machine, or a single node')
+    .description(
+      'create a new cluster from a backup or an archive; restores all nodes on this machine, or a single node',
+    )
     .argument(
       '<file>',
-      "a backup, an etcd snapshot or etcd's member/snap/db, optionally compressed with gzip or zip " + '(- for standard input); or an archive: s3://bucket/path or a directory',
+      "a backup, an etcd snapshot or etcd's member/snap/db, optionally compressed with gzip or zip " +
+        '(- for standard input); or an archive: s3://bucket/path or a directory',
     )
     .addOption(
-      new Option('--dir <dir>', 'new or empty directory for a local cluster (`balsa cluster start --dir`)').argParser(
-        parseDirectory,
-      ),
+      new Option(
+        '--dir <dir>',
+        'new or empty directory for a local cluster (`balsa cluster start --dir`)',
+      ).argParser(parseDirectory),
     )
     .addOption(
       new Option(
@@ -119,12 +123,10 @@ export function addRestore(program: Command, invocation: Invocation): void {
         'dir',
       ),
     )
+    .addOption(new Option('--data <dir>', 'new or empty data directory for --node').argParser(parseDirectory))
     .addOption(
-      new Option('--data <dir>', 'new or empty data directory for --node').argParser(parseDirectory),
-    )
-    .addOption(
-      new Option('--members <ids>', 'comma-separated ids of all nodes in the new cluster').argParser(
-        (text) => text.split(',').map((id) => id.trim()),
+      new Option('--members <ids>', 'comma-separated ids of all nodes in the new cluster').argParser((text) =>
+        text.split(',').map((id) => id.trim()),
       ),
     )
     .addOption(
@@ -201,7 +203,9 @@ async function restore(
         ? (['at', 'revision', 'base'] as const).find((flag) => flags[flag] !== undefined)
         : 'restore-point'
     if (flag !== undefined)
-      throw new UsageError(`--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`)
+      throw new UsageError(
+        `--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`,
+      )
     await using source = await detectFormat(await decompressed(opened, signal))
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
@@ -349,7 +353,9 @@ function parseRestorePointId(id: string, { catalog, archive, end }: Timeline): R
     /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
   if (base === undefined)
-    throw new UsageError(`${archive.location} has no restore point ${id}. Run without --restore-point to get a valid id`)
+    throw new UsageError(
+      `${archive.location} has no restore point ${id}. Run without --restore-point to get a valid id`,
+    )
   const reached = later || revision
   // Ordinary writes cannot advance the revision this far.
   if (end.revision - reached > 2 ** 39) {
@@ -408,7 +414,13 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
   readClusterFile(resolve(flags.dir)) // throws if a restore into it is running or was killed
   const directory = await EmptyDirectory.claim(flags.dir)
   const dir = directory.path
-  const layoutOptions = { nodes: flags.nodes ?? DEFAULT_NODES, dir, basePort: DEFAULT_BASE_PORT, self, env: {} }
+  const layoutOptions = {
+    nodes: flags.nodes ?? DEFAULT_NODES,
+    dir,
+    basePort: DEFAULT_BASE_PORT,
+    self,
+    env: {},
+  }
   const nodes = layoutCluster(layoutOptions).map(({ id, dataDir }) => ({ id, directory: dataDir }))
   try {
     markUnfinished(dir)
@@ -449,7 +461,8 @@ async function planNode({
     throw new UsageError('--nodes applies only to --dir; with --node, use --members n1,n2,…')
   if (node === undefined || data === undefined || members === undefined || clusterName === undefined) {
     throw new UsageError(
-      '--node requires --data DIR, --members n1,n2,… and --cluster-name NAME; ' + 'the last two must be the same on all nodes',
+      '--node requires --data DIR, --members n1,n2,… and --cluster-name NAME; ' +
+        'the last two must be the same on all nodes',
     )
   }
   if (!members.includes(node)) throw new UsageError(`${node} is not one of the members ${members.join(', ')}`)
@@ -511,7 +524,8 @@ class EmptyDirectory {
     }
     if (names.length === 0) return new EmptyDirectory(path, realPath, firstCreated)
     throw new UsageError(
-      `${path} is not empty (it contains ${names[0]}). A backup can only be restored into a new or empty ` + 'directory: choose another, or move its contents away',
+      `${path} is not empty (it contains ${names[0]}). A backup can only be restored into a new or empty ` +
+        'directory: choose another, or move its contents away',
     )
   }
 

@@ -78,8 +78,7 @@ async function serve(
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
-  const joiner =
-    config.join === undefined ? undefined : new Joiner(config.join, config, logger, loginOf(env))
+  const joiner = config.join === undefined ? undefined : new Joiner(config.join, config, logger, loginOf(env))
   let node: RunningNode | string
   try {
     const started = context.startNode(config, {

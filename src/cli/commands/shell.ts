@@ -206,7 +206,10 @@ class Shell {
     if (words.length === 0 && 'exit'.startsWith(last)) completions.push('exit')
     const typed = text.slice(line.lastWordIndex)
     const end = completions.length === 1 && !completions[0]!.endsWith('/') ? `${openQuote} ` : ''
-    return [completions.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end), typed]
+    return [
+      completions.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end),
+      typed,
+    ]
   }
 
   /** Lists the shell's commands by group, with their descriptions. */

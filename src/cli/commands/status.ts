@@ -153,7 +153,8 @@ function upgradeLines(status: ClusterStatus): string[] {
   if (versions.length < 2) return []
   const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   return [
-    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` + 'new features stay disabled until all nodes are upgraded.',
+    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` +
+      'new features stay disabled until all nodes are upgraded.',
   ]
 }
 

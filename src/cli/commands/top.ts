@@ -77,7 +77,12 @@ function statusPoller({ client, options, invocation }: Call): () => Promise<Clus
       return status
     }
     if (members.every((address) => options.endpoints.includes(address))) return status
-    await using fallbackClient = await invocation.context.connect({ endpoints: members, timeoutMs, tls, login })
+    await using fallbackClient = await invocation.context.connect({
+      endpoints: members,
+      timeoutMs,
+      tls,
+      login,
+    })
     return await fallbackClient.status({ timeoutMs })
   }
 }
@@ -118,7 +123,8 @@ function overview(status: ClusterStatus, width: number, paint: Colors): string[]
 
 /** The columns, in order of usefulness. */
 function columns({ nodes }: ClusterStatus): Column[] {
-  const figure = (name: ActivityMetric) => (node: NodeStatus) => formatMetric(name, metricOf(node.activity, name))
+  const figure = (name: ActivityMetric) => (node: NodeStatus) =>
+    formatMetric(name, metricOf(node.activity, name))
   return columnsOf(nodes, {
     node: ({ id }) => id || '?',
     role: ({ role }) => role,

@@ -29,14 +29,19 @@ interface WatchCommandOptions extends NotationFlags {
 export function addWatch(program: Command, invocation: Invocation): void {
   const command = program
     .command('watch')
-    .description('print changes as they happen; prints a tab-separated revision, key and value per line until Ctrl-C')
+    .description(
+      'print changes as they happen; prints a tab-separated revision, key and value per line until Ctrl-C',
+    )
     .argument('[prefix]', 'watch only keys with this prefix', '')
     .addOption(
-      new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(parseRevision),
+      new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(
+        parseRevision,
+      ),
     )
     .option(
       '--exec <command>',
-      'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' + '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
+      'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' +
+        '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
     )
   addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
     const notation = notationOf(flags)
@@ -73,7 +78,11 @@ export function addWatch(program: Command, invocation: Invocation): void {
   })
 }
 
-function formatChange({ revision, key, entry }: Change, notation: Notation, destination: Destination): string {
+function formatChange(
+  { revision, key, entry }: Change,
+  notation: Notation,
+  destination: Destination,
+): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
   return `${revision}\t${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
 }

@@ -22,7 +22,13 @@ export async function keysFor(
 ): Promise<string[]> {
   if (words.includes('--hex') || words.includes('--base64')) return []
   program.parseOptions([...words])
-  const { endpoints, tls, login, isTimeoutGiven, timeoutMs: explicitTimeoutMs } = globalOptions(program, context.env)
+  const {
+    endpoints,
+    tls,
+    login,
+    isTimeoutGiven,
+    timeoutMs: explicitTimeoutMs,
+  } = globalOptions(program, context.env)
   const timeoutMs = isTimeoutGiven ? explicitTimeoutMs : DEFAULT_TIMEOUT_MS
   const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
   try {

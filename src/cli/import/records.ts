@@ -120,7 +120,10 @@ function itemOf(fields: Fields, format: RecordFormat, line: number, warn: Warn):
       // Consul and etcd write canonical base64, so anything else is probably text.
       const bytes = Buffer.from(text, 'base64')
       if (bytes.toString('base64') === text) return bytes
-      throw lineError(line, `"${name}" is not base64, which the ${format} format requires; for plain text, pass --format balsa`)
+      throw lineError(
+        line,
+        `"${name}" is not base64, which the ${format} format requires; for plain text, pass --format balsa`,
+      )
     }
     try {
       return Buffer.from(decode(text, 'base64'))

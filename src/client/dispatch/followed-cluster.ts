@@ -98,7 +98,9 @@ export class FollowedCluster {
   #switchTo(cluster: ClusterIds): void {
     this.#ids = cluster
     this.#foreign.clear()
-    const reason = new RestoredError('the cluster was restored: read the current state again, and watch from there')
+    const reason = new RestoredError(
+      'the cluster was restored: read the current state again, and watch from there',
+    )
     for (const listener of this.#restoreListeners) listener(reason)
   }
 
@@ -112,7 +114,8 @@ export class FollowedCluster {
     if (2 * wrong.length <= this.#configured.length || now - this.#onlyForeignSince < WRONG_CLUSTER_GRACE_MS)
       return new UnavailableError(`${endpoint} belongs to another cluster`)
     return new WrongClusterError(
-      `the cluster at ${wrong.join(', ')} is not the one that this client was using: ` + 'fix the endpoints, or create a new client',
+      `the cluster at ${wrong.join(', ')} is not the one that this client was using: ` +
+        'fix the endpoints, or create a new client',
     )
   }
 }
@@ -178,7 +181,8 @@ export class EndpointCheck {
     await new Promise<void>((resolve) => {
       let outstanding = toProbe.length
       const onDone = (): void => {
-        if (--outstanding === 0 || this.#isMajority(groupByCluster(helloByEndpoint, this.#configured)[0])) resolve()
+        if (--outstanding === 0 || this.#isMajority(groupByCluster(helloByEndpoint, this.#configured)[0]))
+          resolve()
       }
       for (const endpoint of toProbe) streams.push(this.#probe(endpoint, helloByEndpoint, onDone))
     })
@@ -225,7 +229,10 @@ interface ClusterGroup {
 /**
  * Groups the responding nodes by cluster, largest first. Clusters that have been superseded by a restore are omitted.
  */
-function groupByCluster(helloByEndpoint: ReadonlyMap<string, ServerHello>, configured: readonly string[]): readonly ClusterGroup[] {
+function groupByCluster(
+  helloByEndpoint: ReadonlyMap<string, ServerHello>,
+  configured: readonly string[],
+): readonly ClusterGroup[] {
   // Sort nodes with an identity first, so that they represent their clusters.
   const hellos = [...helloByEndpoint.values()].sort((a, b) => Number(!a.identity) - Number(!b.identity))
   const current = hellos.filter(
@@ -238,7 +245,9 @@ function groupByCluster(helloByEndpoint: ReadonlyMap<string, ServerHello>, confi
     // An unresponsive node belongs to the cluster whose nodes know its address.
     const belongs = (address: string): boolean => {
       const hello = helloByEndpoint.get(address)
-      return hello === undefined ? clusterHellos.some(({ members }) => members.includes(address)) : clusterHellos.includes(hello)
+      return hello === undefined
+        ? clusterHellos.some(({ members }) => members.includes(address))
+        : clusterHellos.includes(hello)
     }
     return { ids, addresses: configured.filter(belongs) }
   })

@@ -122,7 +122,10 @@ export class MemberStreams implements NodeStreamEvents {
     else {
       stream.close()
       this.#streams.delete(endpoint)
-      this.#cooldowns.set(endpoint, { until: this.#clock.now() + SKIP_ADDRESS_MS, delayMs: INITIAL_REDIAL_MS })
+      this.#cooldowns.set(endpoint, {
+        until: this.#clock.now() + SKIP_ADDRESS_MS,
+        delayMs: INITIAL_REDIAL_MS,
+      })
     }
   }
 

@@ -82,7 +82,9 @@ export class ClusterSurvey {
         id,
         clientAddress: status?.clientAddress ?? member.clientAddress,
         isLearner: this.#deps.learners().includes(id),
-        ...(status ? { reachable: true, health: status.health } : explainMissingStatus(member, failure, self)),
+        ...(status
+          ? { reachable: true, health: status.health }
+          : explainMissingStatus(member, failure, self)),
         lag: lagOf(id, responseOf(leader)),
         details: status && detailsOf(status),
         activity: samples
@@ -133,7 +135,9 @@ function explainMissingStatus(
     return { reachable: false, health: `unreachable: ${refusal || `${self} has no connection to it`}` }
   if (failure === 'late')
     return { reachable: false, health: `unreachable: it did not respond to ${self} in time` }
-  const reason = failure ? 'does not report its status; it may be running an older version' : 'has not responded yet'
+  const reason = failure
+    ? 'does not report its status; it may be running an older version'
+    : 'has not responded yet'
   return { reachable: true, health: `connected, but ${reason}` }
 }
 

@@ -118,7 +118,9 @@ export function keyReadMethods({
       const matches = matcher(parseKey(request, 'part'))
       const found = { rows: [] as KeyState[], searched: 0, ...(await summary(caller, prefix)) }
       let batchCount = 0
-      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), { limit: SEARCH_BATCH_KEYS })) {
+      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), {
+        limit: SEARCH_BATCH_KEYS,
+      })) {
         const shouldStop = ++batchCount > MAX_SEARCH_BATCHES || caller.signal.aborted
         for (const entry of batch) {
           const isMatch = matches(entry.key)

@@ -33,7 +33,11 @@ export function keyWriteMethods({
 
   return {
     async saveKey(request, caller) {
-      const [key, newValue, seen] = [parseKey(request, 'key'), parseValue(request), parseRevision(request, 'seen')]
+      const [key, newValue, seen] = [
+        parseKey(request, 'key'),
+        parseValue(request),
+        parseRevision(request, 'seen'),
+      ]
       // Writing without the lease would make the key permanent. If the lease changes in the meantime, so does the
       // revision.
       const { entries } = await store.range(caller, { ...rangeOf(key), keysOnly: true })
@@ -88,11 +92,14 @@ export function keyWriteMethods({
     },
 
     async copyTree(request, caller) {
-      const [prefix, to, from] = [parseKey(request, 'prefix'), parseKey(request, 'to'), parseBytes(request, 'from')]
+      const [prefix, to, from] = [
+        parseKey(request, 'prefix'),
+        parseKey(request, 'to'),
+        parseBytes(request, 'from'),
+      ]
       const revision = parseRevision(request, 'revision', 1)
       const isInTree = (key: Buffer): boolean => key.subarray(0, prefix.length).equals(prefix)
-      if (isInTree(to))
-        throw new InvalidArgumentError('the new prefix must not start with the old prefix')
+      if (isInTree(to)) throw new InvalidArgumentError('the new prefix must not start with the old prefix')
       if (from.length === 0) {
         const { count } = await store.range(caller, { ...prefixRange(to), countOnly: true })
         if (count > 0) throw prefixInUseError()

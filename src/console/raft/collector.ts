@@ -59,9 +59,7 @@ export class RaftCollector {
   }
 
   async #collect(): Promise<RaftOverview> {
-    const members = this.#deps
-      .members()
-      .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
+    const members = this.#deps.members().toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
     for (const id of this.#reports.keys())
       if (!members.some((member) => member.id === id)) this.#reports.delete(id)
     const nodes = await Promise.all(

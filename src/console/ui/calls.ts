@@ -81,7 +81,9 @@ export function useCall<Name extends keyof Api>(
   intervalMs?: number,
 ): CallState<ResponseOf<Name>> {
   const requestKey = JSON.stringify([name, request])
-  const [last, setLast] = useState<{ requestKey: string; data?: ResponseOf<Name>; error?: CallError }>({ requestKey })
+  const [last, setLast] = useState<{ requestKey: string; data?: ResponseOf<Name>; error?: CallError }>({
+    requestKey,
+  })
   const [reloads, setReloads] = useState(0)
   useEffect(() => {
     const controller = new AbortController()
@@ -93,7 +95,11 @@ export function useCall<Name extends keyof Api>(
           (error: CallError) => ({ error }),
         )
         if (signal.aborted) return
-        setLast((previous) => ({ ...(previous.requestKey === requestKey && previous), requestKey, ...outcome }))
+        setLast((previous) => ({
+          ...(previous.requestKey === requestKey && previous),
+          requestKey,
+          ...outcome,
+        }))
         if (intervalMs === undefined) return
         await nextPoll(intervalMs)
       }

@@ -10,9 +10,7 @@ export function Login({ session, onLogin }: { readonly session: Session; readonl
     return (
       <section class="card login">
         <h1>Logging in requires TLS</h1>
-        <p>
-          This cluster requires a login, but at this address your password would be sent unencrypted.
-        </p>
+        <p>This cluster requires a login, but at this address your password would be sent unencrypted.</p>
         <p>
           Enable TLS for clients, or forward the port with <code>ssh -L</code> and open the console at{' '}
           <code>localhost</code>.

@@ -35,7 +35,10 @@ export function snapshotResponder(
     try {
       // A caller holds only one cancellation listener, and the read must not replace ours.
       const onCancel = (listener: () => void): void => cancellation.signal.addEventListener('abort', listener)
-      await using file = await write(await currentRevision(node, { ...caller, onCancel }), cancellation.signal)
+      await using file = await write(
+        await currentRevision(node, { ...caller, onCancel }),
+        cancellation.signal,
+      )
       const header = node.header(file.revision)
       let remaining = file.databaseBytes
       for await (const blob of file.chunks()) {

@@ -35,7 +35,10 @@ export function electionMethods(
   callers: Pick<Callers, 'userOf'>,
 ): Readonly<Record<string, MethodHandler>> {
   return {
-    async Campaign(request: ElectionRequest & { readonly lease: string; readonly value: Uint8Array }, caller) {
+    async Campaign(
+      request: ElectionRequest & { readonly lease: string; readonly value: Uint8Array },
+      caller,
+    ) {
       const { name, value } = request
       const blockingCaller = await BlockingCaller.of(caller, callers)
       const queue = new KeyQueue(node, name)

@@ -151,7 +151,8 @@ class NumberLiteral {
  * is far too large.
  */
 function parseInteger(value: unknown): bigint | undefined {
-  if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof NumberLiteral)) return undefined
+  if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof NumberLiteral))
+    return undefined
   const text = value instanceof NumberLiteral ? value.text : String(value)
   if (text.length > MAX_NUMBER_LENGTH) return undefined
   const [, sign, whole, fraction = '', exponent = '0'] = NUMBER.exec(text) ?? []
@@ -176,7 +177,9 @@ function formatToken(value: unknown): string {
 }
 
 function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof NumberLiteral)
+  return (
+    typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof NumberLiteral)
+  )
 }
 
 function toCamelCase(name: string): string {

@@ -91,7 +91,12 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     return requests
   }
 
-  function respond(response: PlainResponse, type: string, message: OutgoingMessage, { connection }: Caller): void {
+  function respond(
+    response: PlainResponse,
+    type: string,
+    message: OutgoingMessage,
+    { connection }: Caller,
+  ): void {
     const chunks = responses.chunks(type, message)
     const bytes = sizeOf(message)
     if (bytes <= SMALL_BYTES) return sendText(response, 200, JSON_TYPE, [...chunks].join(''))

@@ -92,7 +92,9 @@ export class JsonResponses {
     const watchParts = parts.map((part) => this.#watchPart(part))
     const otherFields = new PartsReader(watchParts.flatMap((part) => part.others))
     const out = { text: '' }
-    const head = [...chunksOf(this.#message(WATCH_RESPONSE, otherFields, otherFields.length, out), out)].join('')
+    const head = [...chunksOf(this.#message(WATCH_RESPONSE, otherFields, otherFields.length, out), out)].join(
+      '',
+    )
     let pending = before + head.slice(0, -1)
     let hasEvents = false
     for (const { events } of watchParts) {
@@ -222,7 +224,9 @@ export class JsonResponses {
     if (field.type === 'TYPE_BOOL') return String(Number(number) !== 0)
     if (field.type.endsWith('64')) return `"${number}"`
     if (field.type !== 'TYPE_ENUM') return String(number)
-    const name = this.#codec.enumOf(type, field).find((candidate) => candidate.number === Number(number))?.name
+    const name = this.#codec
+      .enumOf(type, field)
+      .find((candidate) => candidate.number === Number(number))?.name
     return name === undefined ? String(number) : `"${name}"`
   }
 }

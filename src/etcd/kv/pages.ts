@@ -73,7 +73,16 @@ async function readPage<Entries>(
   const isLast = !more || isFull || lastKey === undefined
   if (!isLast && !job.tryAdmit()) return undefined
   const cursor = cursorAt(job, query, response.revision)
-  return { revision: response.revision, entries, length, lastKey, more: more && isFull, count, isLast, cursor }
+  return {
+    revision: response.revision,
+    entries,
+    length,
+    lastKey,
+    more: more && isFull,
+    count,
+    isLast,
+    cursor,
+  }
 }
 
 /** The query for the rest of a range. */

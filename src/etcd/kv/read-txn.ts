@@ -30,7 +30,10 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
       nested ? reads(nested, level + 1) : Boolean(range)
     items += compare.length + success.length + failure.length
     return (
-      level <= MAX_NESTING_DEPTH && items <= MAX_REQUEST_ITEMS && success.every(isRead) && failure.every(isRead)
+      level <= MAX_NESTING_DEPTH &&
+      items <= MAX_REQUEST_ITEMS &&
+      success.every(isRead) &&
+      failure.every(isRead)
     )
   }
   return reads(request, 1)

@@ -107,7 +107,8 @@ function retag(bytes: Buffer, start: number, end: number): void {
  * @param response its entries are overwritten
  */
 export function transcodeRange({ revision, entries, rest }: ReadResponse): RangeRead<readonly Uint8Array[]> {
-  if (!(entries instanceof EncodedEntries)) throw new TypeError('expected encoded entries in a range response')
+  if (!(entries instanceof EncodedEntries))
+    throw new TypeError('expected encoded entries in a range response')
   const { more = false, count = 0 } = rest ?? {}
   const { length } = entries
   let lastKey: Uint8Array | undefined

@@ -27,7 +27,8 @@ export function transactionOf(request: TxnRequest): Transaction {
 export function checkSizes({ compare, success, failure }: TxnRequest, maxOps: number): void {
   const count = Math.max(compare.length, success.length, failure.length)
   if (count > maxOps) throw errors.tooManyOps
-  for (const { request_txn: nested } of [...success, ...failure]) if (nested) checkSizes(nested, maxOps - count)
+  for (const { request_txn: nested } of [...success, ...failure])
+    if (nested) checkSizes(nested, maxOps - count)
 }
 
 function translate({ compare, success, failure }: TxnRequest): Transaction {

@@ -79,7 +79,9 @@ export function pastRefusal(
   const readable = lineage.beyondGap(requested)
   if (readable !== requested)
     return { ...refusal('COMPACTED', notInheritedMessage(requested, readable)), oldestRevision: readable }
-  return requested <= revision ? undefined : refusalFor('FUTURE_REVISION', futureRevision(requested, revision))
+  return requested <= revision
+    ? undefined
+    : refusalFor('FUTURE_REVISION', futureRevision(requested, revision))
 }
 
 /**
@@ -89,6 +91,7 @@ export function pastRefusal(
  */
 export function notInheritedMessage(revision: number, next: number): string {
   return (
-    `revision ${revision} is not available: this cluster inherited another cluster's state without that revision, ` + `and continues from revision ${next}. Read the keys again`
+    `revision ${revision} is not available: this cluster inherited another cluster's state without that revision, ` +
+    `and continues from revision ${next}. Read the keys again`
   )
 }

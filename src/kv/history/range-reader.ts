@@ -89,7 +89,8 @@ export class RangeReader implements RangeRead {
         isFirst = false
         if (!this.#existed(cell, location)) continue
         const commonPrefix = this.#commonPrefixOf(cell)
-        const fits = commonPrefix === undefined ? this.#add(cell, location) : this.#addCommonPrefix(commonPrefix)
+        const fits =
+          commonPrefix === undefined ? this.#add(cell, location) : this.#addCommonPrefix(commonPrefix)
         if (fits && commonPrefix === undefined) continue
         this.#more = !fits
         this.#remaining = fits ? rangeAfter(range, commonPrefix!, reverse) : undefined

@@ -105,7 +105,10 @@ export class Cleaner {
     if (this.#next < this.#end) return
     this.#next = 1
     this.#end = directory.end
-    this.#threshold = directory.neededFraction() >= TARGET_UTILIZATION ? MIN_THRESHOLD : Math.min(MAX_THRESHOLD, this.#threshold + THRESHOLD_STEP)
+    this.#threshold =
+      directory.neededFraction() >= TARGET_UTILIZATION
+        ? MIN_THRESHOLD
+        : Math.min(MAX_THRESHOLD, this.#threshold + THRESHOLD_STEP)
     const tooMany = directory.tombstoneCount > Math.max(this.#tuning.maxTombstones, index.size)
     // A row that is not entirely before the compaction starts after this revision.
     this.#tombstonesUpTo = tooMany ? Math.max(0, compactedRevision - MAX_ROW_CHANGES) : 0

@@ -153,7 +153,8 @@ export class RowDirectory {
   /** Records whether a change was its key's current one at the last checkpoint, or will be at the next. */
   setLive(location: number, live: boolean): void {
     if (live === this.isLive(location)) return
-    if (this.isNeeded(location)) this.#liveBytes += live ? this.#changeSizes.of(location) : -this.#changeSizes.of(location)
+    if (this.isNeeded(location))
+      this.#liveBytes += live ? this.#changeSizes.of(location) : -this.#changeSizes.of(location)
     const bit = 1 << (location & 15)
     if (live) this.#live[location >>> 4]! |= bit
     else this.#live[location >>> 4]! &= ~bit
@@ -196,7 +197,11 @@ export class RowDirectory {
   neededFractionOf(slot: number): number {
     let needed = 0
     let all = 0
-    for (let location = slot * MAX_ROW_CHANGES, end = location + this.#changeCounts[slot]!; location < end; location++) {
+    for (
+      let location = slot * MAX_ROW_CHANGES, end = location + this.#changeCounts[slot]!;
+      location < end;
+      location++
+    ) {
       all += this.#changeSizes.of(location)
       if (this.isNeeded(location)) needed += this.#changeSizes.of(location)
     }
@@ -279,7 +284,8 @@ export class RowSizes {
 
   /** Registers a change in a row. */
   addChange(number: number, location: number, bytes: number): void {
-    this.#sizes[location] = bytes < KIB_THRESHOLD ? bytes : KIB_THRESHOLD + Math.min(bytes >>> 10, KIB_THRESHOLD - 1)
+    this.#sizes[location] =
+      bytes < KIB_THRESHOLD ? bytes : KIB_THRESHOLD + Math.min(bytes >>> 10, KIB_THRESHOLD - 1)
     this.#addBytes(number, this.of(location))
   }
 

@@ -55,7 +55,8 @@ export class Rows {
       if (this.#last?.number !== number) {
         const row = this.#stored(storeKey)
         this.#last = { number, row, reader: new RowReader(row) }
-      } else if (this.#last.reader.position > (location & 15)) this.#last.reader = new RowReader(this.#last.row)
+      } else if (this.#last.reader.position > (location & 15))
+        this.#last.reader = new RowReader(this.#last.row)
       const change = find(this.#last.reader, location)
       if (!change.isDeletion && change.computeChecksum() === checksum) return change.value!
     } catch (error) {

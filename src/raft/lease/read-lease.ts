@@ -39,7 +39,9 @@ export class ReadLease {
   /** Adds a request for the promise to an outgoing heartbeat, if clients are using the lease. */
   withLeaseRequest(heartbeat: Heartbeat): Heartbeat {
     const leaseFrom = Math.floor(this.#now)
-    return this.#ticksInUse > 0 && !this.#isRelinquished && leaseFrom > 0 ? { ...heartbeat, leaseFrom } : heartbeat
+    return this.#ticksInUse > 0 && !this.#isRelinquished && leaseFrom > 0
+      ? { ...heartbeat, leaseFrom }
+      : heartbeat
   }
 
   /**

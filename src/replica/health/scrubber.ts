@@ -136,7 +136,8 @@ export class Scrubber {
   async #pace(bytes: number): Promise<void> {
     const { clock } = this.#deps
     if (this.#stopped) throw new InterruptedError()
-    this.#resumeAt = Math.max(this.#resumeAt, clock.now()) + (bytes / this.#settings.scrubBytesPerSecond) * 1000
+    this.#resumeAt =
+      Math.max(this.#resumeAt, clock.now()) + (bytes / this.#settings.scrubBytesPerSecond) * 1000
     this.#turnBytes += bytes
     if (this.#turnBytes < TURN_BYTES) return
     this.#turnBytes = 0

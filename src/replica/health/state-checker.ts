@@ -93,7 +93,9 @@ export class StateChecker {
     if (wrong === 'own') {
       this.#events.damaged(
         new DamagedDataError(
-          `This node's state differs from that of ${others.join(' and ')} after entry ${index}, and a majority ` + 'disagrees with it. The state is damaged and is no longer served. ' + 'Run `balsa recover --data DIR --rebuild` to see how to rebuild it.',
+          `This node's state differs from that of ${others.join(' and ')} after entry ${index}, and a majority ` +
+            'disagrees with it. The state is damaged and is no longer served. ' +
+            'Run `balsa recover --data DIR --rebuild` to see how to rebuild it.',
         ),
       )
     } else if (wrong === undefined) this.#events.suspicious()

@@ -170,7 +170,10 @@ export class OlderCopies {
     const [peerNames, pronoun] = [leftBehind.join(' and '), leftBehind.length === 1 ? 'its' : 'their']
     logger.error(
       { leftBehind },
-      `this node was started on an older copy of its data directory while ${peerNames} was offline, ` + 'and the cluster has moved on with it. ' + `It may be missing acknowledged writes that ${peerNames} still has in ${pronoun} data directory. ` + 'Run `balsa recover --data DIR` there to see the options',
+      `this node was started on an older copy of its data directory while ${peerNames} was offline, ` +
+        'and the cluster has moved on with it. ' +
+        `It may be missing acknowledged writes that ${peerNames} still has in ${pronoun} data directory. ` +
+        'Run `balsa recover --data DIR` there to see the options',
     )
   }
 
@@ -223,13 +226,18 @@ export function isOlderCopy(starts: readonly Start[], known: Start): boolean {
 
 function olderCopyError(id: NodeId, witness: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
-    `${path} is an older copy of ${id}'s data directory (a restored disk, a VM snapshot, or a copy running ` + `alongside the original): ${witness} knows of a newer one. This copy lacks votes that ${id} has since cast and ` + `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` + `Restart ${id} with its newest data directory.`,
+    `${path} is an older copy of ${id}'s data directory (a restored disk, a VM snapshot, or a copy running ` +
+      `alongside the original): ${witness} knows of a newer one. This copy lacks votes that ${id} has since cast and ` +
+      `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` +
+      `Restart ${id} with its newest data directory.`,
   )
 }
 
 function leftBehindError(id: NodeId, copy: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
-    `While ${id} was offline, ${copy} was started on an older copy of its data directory, and the cluster has moved on ` + `with it. The cluster may be missing acknowledged writes; those that ${id} still has are in ${path}. ` + `${id} has stopped so that the cluster does not overwrite them.`,
+    `While ${id} was offline, ${copy} was started on an older copy of its data directory, and the cluster has moved on ` +
+      `with it. The cluster may be missing acknowledged writes; those that ${id} still has are in ${path}. ` +
+      `${id} has stopped so that the cluster does not overwrite them.`,
     { leftBehind: true },
   )
 }

@@ -89,7 +89,8 @@ export class Checkpointer {
   /** Writes a checkpoint if one is due, and does some cleanup in between. Store errors propagate. */
   async writeIfDue(): Promise<void> {
     if (this.#writing !== undefined || this.#paused) return
-    for (let step = 0; step < CLEANUP_STEPS && this.#needsCleanup; step++) this.#needsCleanup = this.#state.machine.tidy()
+    for (let step = 0; step < CLEANUP_STEPS && this.#needsCleanup; step++)
+      this.#needsCleanup = this.#state.machine.tidy()
     const {
       checkpointIntervalMs,
       checkpointBytes,

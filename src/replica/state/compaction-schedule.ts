@@ -93,7 +93,8 @@ export class CompactionSchedule {
     const { machine } = this.#state
     const { policy } = this.#limit
     const isEarly = this.#clock.now() - this.#lastAt < COMPACTION_INTERVAL_MS
-    if (isEarly && machine.compactionTarget(sizeOnlyPolicy(URGENT_FACTOR, policy)) === undefined) return undefined
+    if (isEarly && machine.compactionTarget(sizeOnlyPolicy(URGENT_FACTOR, policy)) === undefined)
+      return undefined
     this.#limit.check(machine.historyUsage)
     const policyTarget = machine.compactionTarget(policy)
     if (policyTarget === undefined) return undefined

@@ -40,7 +40,8 @@ export class HistoryLimit {
   /** The current retention policy. */
   get policy(): Required<RetentionPolicy> {
     const { maxHistoryBytes } = this.#settings
-    const { historyRevisions, historyMs } = this.#keepsAll && this.#deps.isLow() ? LOW_SPACE_RETENTION : this.#settings
+    const { historyRevisions, historyMs } =
+      this.#keepsAll && this.#deps.isLow() ? LOW_SPACE_RETENTION : this.#settings
     const budgets = indexBudgetsFor(this.#deps.memoryBytes?.() ?? Infinity)
     if (maxHistoryBytes !== Infinity) {
       // With no other limit set, far more than a few minutes of history is kept, and it must fit in memory too.
@@ -79,7 +80,8 @@ export class HistoryLimit {
     if (!this.#keepsAll || this.#hasWarned || this.usedRatio(use) < WARNING_RATIO) return
     this.#hasWarned = true
     const message =
-      `history is nearing its size limit: revisions before ${use.nextRevision} will be discarded first. ` + 'To keep more, raise --max-history-bytes'
+      `history is nearing its size limit: revisions before ${use.nextRevision} will be discarded first. ` +
+      'To keep more, raise --max-history-bytes'
     this.#deps.logger.warn({ ...use, maxHistoryBytes, maxIndexBytes }, message)
   }
 }

@@ -69,7 +69,11 @@ export class FastWrites implements CoreHeldWrites {
   }
 
   get counts(): FastWriteCounts {
-    return { held: this.#heldCount, refused: this.#refusedCount, pending: this.#followerWrites.size + this.#leaderWrites.size }
+    return {
+      held: this.#heldCount,
+      refused: this.#refusedCount,
+      pending: this.#followerWrites.size + this.#leaderWrites.size,
+    }
   }
 
   // ---- queries from the core ----
@@ -156,7 +160,8 @@ export class FastWrites implements CoreHeldWrites {
     for (let i = 0; i < writes.length; i++) {
       const write = writes[i]!
       if (write.fast !== undefined) this.#leaderWrites.appended(first + i, write.fast, write)
-      else if (write.kind !== EntryKind.Command || write.changesPermissions) this.#leaderWrites.accessChangeAppended(first + i)
+      else if (write.kind !== EntryKind.Command || write.changesPermissions)
+        this.#leaderWrites.accessChangeAppended(first + i)
     }
   }
 

@@ -126,7 +126,10 @@ export class Proposals {
     if (used < 1) return true
     const source = sourceOf(write)
     return (
-      used < RESERVE_FACTOR && source !== undefined && this.#backlogged.size > 0 && !this.#backlogged.has(source)
+      used < RESERVE_FACTOR &&
+      source !== undefined &&
+      this.#backlogged.size > 0 &&
+      !this.#backlogged.has(source)
     )
   }
 

@@ -293,8 +293,11 @@ export class Connection implements StreamOwner, FrameHandler {
     const stream = this.#streams.get(id)
     if (stream !== undefined) {
       if (headers.isTruncated) return this.refuse(id, ErrorCode.EnhanceYourCalm)
-      const isExpected = this.#isServer ? ended && headers.isTrailers : headers.isResponse || headers.isTrailers
-      const errorCode = isExpected && !isMalformed ? stream.receiveHeaders(headers, ended) : ErrorCode.ProtocolError
+      const isExpected = this.#isServer
+        ? ended && headers.isTrailers
+        : headers.isResponse || headers.isTrailers
+      const errorCode =
+        isExpected && !isMalformed ? stream.receiveHeaders(headers, ended) : ErrorCode.ProtocolError
       if (errorCode !== undefined) this.refuse(id, errorCode)
       return
     }

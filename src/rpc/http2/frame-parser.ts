@@ -62,7 +62,8 @@ export class FrameParser {
     to: number,
   ): void => {
     if (!this.#hasSettings) {
-      if (type !== FrameType.Settings || has(flags, Flag.Ack)) throw protocolError('the first frame is not SETTINGS')
+      if (type !== FrameType.Settings || has(flags, Flag.Ack))
+        throw protocolError('the first frame is not SETTINGS')
       this.#hasSettings = true
     }
     if (this.#blocks.isOpen && (type !== FrameType.Continuation || id !== this.#blocks.stream)) {
@@ -191,7 +192,8 @@ function protocolError(message: string): ConnectionError {
 }
 
 function assertLength(type: string, length: number, expected: number): void {
-  if (length !== expected) throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has an invalid length of ${length} bytes`)
+  if (length !== expected)
+    throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has an invalid length of ${length} bytes`)
 }
 
 function assertConnection(type: string, stream: number): void {

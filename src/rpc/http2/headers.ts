@@ -40,7 +40,8 @@ export class Headers {
   /** True if these are valid request headers (section 8.3.1). */
   get isRequest(): boolean {
     this.#isRequest ??=
-      [':method', ':scheme', ':path'].every((name) => this.#values.get(name)) && this.#isWellFormed(REQUEST_PSEUDO_HEADERS)
+      [':method', ':scheme', ':path'].every((name) => this.#values.get(name)) &&
+      this.#isWellFormed(REQUEST_PSEUDO_HEADERS)
     return this.#isRequest
   }
 

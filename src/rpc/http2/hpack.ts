@@ -70,7 +70,9 @@ const STATIC_TABLE: readonly Field[] = Object.freeze([
 
 /** Static table indexes by name, and by name and value. */
 const INDEX_BY_NAME = new Map(STATIC_TABLE.map(([name], at): [string, number] => [name, at + 1]).reverse())
-const INDEX_BY_FIELD = new Map(STATIC_TABLE.map(([name, value], at): [string, number] => [`${name}\0${value}`, at + 1]))
+const INDEX_BY_FIELD = new Map(
+  STATIC_TABLE.map(([name, value], at): [string, number] => [`${name}\0${value}`, at + 1]),
+)
 
 /** Per-field overhead counted in the dynamic table, in bytes (section 4.1). */
 const FIELD_OVERHEAD = 32
@@ -146,7 +148,9 @@ export class HeaderDecoder {
 
   #lookUp(index: number): Field {
     const field =
-      index <= STATIC_TABLE.length ? STATIC_TABLE[index - 1] : this.#fields[this.#fields.length - (index - STATIC_TABLE.length)]
+      index <= STATIC_TABLE.length
+        ? STATIC_TABLE[index - 1]
+        : this.#fields[this.#fields.length - (index - STATIC_TABLE.length)]
     if (field === undefined) throw compressionError(`invalid field index ${index}`)
     return field
   }
@@ -221,7 +225,8 @@ export function encodeHeaders(fields: readonly Field[]): Buffer {
     const index = INDEX_BY_NAME.get(name) ?? 0
     const fieldIndex = index === 0 ? undefined : INDEX_BY_FIELD.get(`${name}\0${value}`)
     if (fieldIndex !== undefined) block += encodeInteger(0x80, 0x7f, fieldIndex)
-    else block += encodeInteger(0, 0x0f, index) + (index === 0 ? encodeString(name) : '') + encodeString(value)
+    else
+      block += encodeInteger(0, 0x0f, index) + (index === 0 ? encodeString(name) : '') + encodeString(value)
   }
   return Buffer.from(block, 'latin1')
 }

@@ -44,7 +44,10 @@ export const CONNECTION_LIMITS: ConnectionLimits = Object.freeze({
 })
 
 /** Limits for a connection from another node, which may cancel all of its clients' calls at the same time. */
-export const PEER_LIMITS: ConnectionLimits = Object.freeze({ ...CONNECTION_LIMITS, overheadFrames: 1_000_000 })
+export const PEER_LIMITS: ConnectionLimits = Object.freeze({
+  ...CONNECTION_LIMITS,
+  overheadFrames: 1_000_000,
+})
 
 /** Overhead frames are counted over this period, in milliseconds. */
 const PERIOD_MS = 10_000

@@ -168,7 +168,8 @@ export class Http2Stream implements Sender {
       return
     }
     // Copy the first part, because the caller reuses its memory.
-    if (!this.#tryAppend(first)) this.#enqueue({ type: FrameType.Data, bytes: Uint8Array.from(first), last: false })
+    if (!this.#tryAppend(first))
+      this.#enqueue({ type: FrameType.Data, bytes: Uint8Array.from(first), last: false })
     if (!this.#tryAppend(second)) this.#enqueue({ type: FrameType.Data, bytes: second, last: false })
   }
 

@@ -143,7 +143,10 @@ export class Credentials implements DialTls {
 
   #schedulePoll(): void {
     if (this.#isClosed) return
-    this.#timer = this.#deps.clock.after(POLL_INTERVAL_MS, () => void this.#poll().then(() => this.#schedulePoll()))
+    this.#timer = this.#deps.clock.after(
+      POLL_INTERVAL_MS,
+      () => void this.#poll().then(() => this.#schedulePoll()),
+    )
   }
 
   async #poll(): Promise<void> {
@@ -241,7 +244,8 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
   const unlisted = authorities.find((authority) => !lists.some((list) => list.isIssuedBy(authority)))
   if (crl !== undefined && unlisted !== undefined) {
     throw new ConfigurationError(
-      `${flags}-crl ${files.crl} has no revocation list for the authority ${unlisted.subject}, which is in ${flags}-ca: add one, or ` + 'all certificates from this authority would be rejected',
+      `${flags}-crl ${files.crl} has no revocation list for the authority ${unlisted.subject}, which is in ${flags}-ca: add one, or ` +
+        'all certificates from this authority would be rejected',
     )
   }
   const options = {
@@ -251,7 +255,9 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
     ca: ca === undefined ? undefined : authorities.map(String),
     ...(crl !== undefined && { crl: lists.map(({ pem }) => pem) }),
   }
-  const context = parseOrThrow(`${flags}-cert ${files.cert}`, 'a usable certificate', () => createSecureContext(options))
+  const context = parseOrThrow(`${flags}-cert ${files.cert}`, 'a usable certificate', () =>
+    createSecureContext(options),
+  )
   return { options, context, expiresAt: expiryOf(leaf, authorities), lists }
 }
 
@@ -272,7 +278,8 @@ function checkUses(leaf: X509Certificate, uses: readonly (keyof typeof KEY_USAGE
   const missing = uses.find((use) => usages?.includes(KEY_USAGES[use]) === false)
   if (missing === undefined) return
   throw new ConfigurationError(
-    `${file} is not valid for ${missing}s according to its extended key usage, so peers would reject it: ` + 'use the certificate that was issued for this node',
+    `${file} is not valid for ${missing}s according to its extended key usage, so peers would reject it: ` +
+      'use the certificate that was issued for this node',
   )
 }
 

@@ -40,7 +40,10 @@ export function startTls(socket: Socket, host: string, tls: DialTls, listener: H
   })
   const failed = (error: NodeJS.ErrnoException): void => {
     const { details, ...failure } = statusOf(error, serverName)
-    listener.failed({ ...failure, details: tls.problem === undefined ? details : `${details}; ${tls.problem}` })
+    listener.failed({
+      ...failure,
+      details: tls.problem === undefined ? details : `${details}; ${tls.problem}`,
+    })
   }
   secured.once('error', failed)
   secured.once('secureConnect', () => {
@@ -52,7 +55,8 @@ export function startTls(socket: Socket, host: string, tls: DialTls, listener: H
 
 function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
   const configError = configErrorOf(error, name)
-  if (configError !== undefined) return { code: status.INVALID_ARGUMENT, details: configError, unprocessed: true }
+  if (configError !== undefined)
+    return { code: status.INVALID_ARGUMENT, details: configError, unprocessed: true }
   if (error.code === 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL')
     return { code: status.UNIMPLEMENTED, details: 'the server or proxy does not support HTTP/2: enable it' }
   const details =

@@ -20,7 +20,8 @@ export function blocksIn(pem: string, label: string): readonly string[] {
   if (parts.length === 0) throw new Error(`it has no ${begin} line, so it is not in PEM format`)
   return parts.map((part, index) => {
     const [content = ''] = part.split('-----', 1)
-    if (!part.startsWith(end, content.length)) throw new Error(`${describeBlock(index, parts)} has no ${end} line`)
+    if (!part.startsWith(end, content.length))
+      throw new Error(`${describeBlock(index, parts)} has no ${end} line`)
     const lines = content.replaceAll(/\s/g, '').match(/.{1,64}/g) ?? []
     return [begin, ...lines, end, ''].join('\n')
   })
@@ -38,7 +39,9 @@ export function certificatesIn(pem: string): readonly X509Certificate[] {
     try {
       return new X509Certificate(block)
     } catch (error) {
-      throw new Error(`${describeBlock(index, blocks)} cannot be read: ${(error as Error).message}`, { cause: error })
+      throw new Error(`${describeBlock(index, blocks)} cannot be read: ${(error as Error).message}`, {
+        cause: error,
+      })
     }
   })
 }

@@ -19,8 +19,7 @@ export class RevocationList {
     this.pem = pem
     const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'), INTEGER)
     const [issuer, issuedAt, next, ...rest] = signed
-    if (issuer?.tag !== SEQUENCE || issuedAt === undefined)
-      throw new Error('it is not a revocation list')
+    if (issuer?.tag !== SEQUENCE || issuedAt === undefined) throw new Error('it is not a revocation list')
     const hasExpiry = next?.tag === UTC_TIME || next?.tag === GENERALIZED_TIME
     const entries = hasExpiry ? rest[0] : next
     this.#issuer = issuer.whole

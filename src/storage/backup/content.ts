@@ -155,12 +155,7 @@ function decodeHeadMeta(head: BackupFileHead, name: string, format: number | und
 }
 
 function sameTally(a: BackupTally, b: BackupTally): boolean {
-  return (
-    a.chunks === b.chunks &&
-    a.rows === b.rows &&
-    a.keys === b.keys &&
-    a.sessions === b.sessions
-  )
+  return a.chunks === b.chunks && a.rows === b.rows && a.keys === b.keys && a.sessions === b.sessions
 }
 
 /**

@@ -99,7 +99,10 @@ export type BackupPart =
  *
  * @param name the file name, for error messages
  */
-export async function* readParts(source: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<BackupPart> {
+export async function* readParts(
+  source: AsyncIterable<Uint8Array>,
+  name: string,
+): AsyncGenerator<BackupPart> {
   const bytes = new ByteQueue(source)
   const hash = createHash('sha256')
   const { line, format } = await readFirstLine(bytes, name)
@@ -113,7 +116,8 @@ export async function* readParts(source: AsyncIterable<Uint8Array>, name: string
     if (content === undefined) throw damagedBackup(name, 'one of its parts is truncated')
     if (start[0] === PartType.Trailer && expected === 'more') {
       yield { type: 'trailer', tally: verifyTrailer(content, hash.digest('hex'), name) }
-      if ((await bytes.take(1)) !== undefined) throw damagedBackup(name, 'it has extra data after its trailer')
+      if ((await bytes.take(1)) !== undefined)
+        throw damagedBackup(name, 'it has extra data after its trailer')
       return
     }
     hash.update(start).update(content)

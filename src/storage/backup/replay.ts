@@ -51,7 +51,8 @@ export async function replayChanges(
         apply(machine, { type: 'promote', firstRevision, force: false })
       } else if (record.revision < revision) {
         throw new CompactedError(
-          `Revision ${revision} never reached this cluster before it was promoted. ` + `The nearest restore points are --revision ${record.revision} and --revision ${firstRevision}.`,
+          `Revision ${revision} never reached this cluster before it was promoted. ` +
+            `The nearest restore points are --revision ${record.revision} and --revision ${firstRevision}.`,
         )
       }
     }
@@ -77,7 +78,8 @@ function eventFilter({ featureLevel, mirroring }: KvStateMachine): (record: Revi
     if (sequence === undefined) return !isEvent || (featureLevel < Level.Identity && count === 0)
     if (sequence > count + Number(isEvent)) {
       throw new DamagedDataError(
-        `A change to users or leases is missing at or before revision ${revision}. ` + 'Choose an earlier restore point, or one at or after a later base backup.',
+        `A change to users or leases is missing at or before revision ${revision}. ` +
+          'Choose an earlier restore point, or one at or after a later base backup.',
       )
     }
     if (isEvent && sequence <= count) return false
@@ -102,5 +104,7 @@ function apply(machine: KvStateMachine, change: MirroringChange): void {
   const [entry] = sealEntries(machine.applied, machine.applied.term, [{ kind: EntryKind.Mirroring, data }])
   const result = machine.apply(entry!)
   if ('code' in result)
-    throw new DamagedDataError(`The changes after revision ${machine.revision} cannot be applied: ${result.message}`)
+    throw new DamagedDataError(
+      `The changes after revision ${machine.revision} cannot be applied: ${result.message}`,
+    )
 }

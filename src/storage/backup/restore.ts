@@ -222,7 +222,8 @@ async function requireEmpty(disk: Disk): Promise<Disk> {
   const found = (await disk.list()).find(countsAsData)
   if (found === undefined) return disk
   throw new WrongDirectoryError(
-    `${disk.path} is not empty (it contains ${found}). A backup can only be restored into a new or empty ` + 'directory: choose another one, or move its contents elsewhere.',
+    `${disk.path} is not empty (it contains ${found}). A backup can only be restored into a new or empty ` +
+      'directory: choose another one, or move its contents elsewhere.',
   )
 }
 
@@ -232,7 +233,8 @@ async function requireEmpty(disk: Disk): Promise<Disk> {
 function assertDistinctCluster(head: BackupFileHead, clusterName: string, members: readonly NodeId[]): void {
   if (Buffer.from(clusterIdOf(clusterName, members)).toString('hex') !== head.clusterId) return
   throw new ConfigurationError(
-    `The restored cluster would have the same name and members as the original ("${clusterName}"), ` + 'so their nodes could connect to each other. Choose a different name with --cluster-name.',
+    `The restored cluster would have the same name and members as the original ("${clusterName}"), ` +
+      'so their nodes could connect to each other. Choose a different name with --cluster-name.',
   )
 }
 
@@ -240,7 +242,8 @@ function assertDistinctCluster(head: BackupFileHead, clusterName: string, member
 function assertValidFirstRevision(firstRevision: number, revision: number): void {
   if (firstRevision > revision && firstRevision <= MAX_FIRST_REVISION) return
   throw new ConfigurationError(
-    `The restored cluster cannot start at revision ${firstRevision}: the backup is at revision ${revision}, ` + `and the maximum is ${MAX_FIRST_REVISION}. Choose a different --first-revision.`,
+    `The restored cluster cannot start at revision ${firstRevision}: the backup is at revision ${revision}, ` +
+      `and the maximum is ${MAX_FIRST_REVISION}. Choose a different --first-revision.`,
   )
 }
 

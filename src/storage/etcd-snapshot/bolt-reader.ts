@@ -64,8 +64,7 @@ export class BoltReader {
     if (this.#pages * this.#pageSize > size)
       throw new MalformedError('it is truncated (some pages are missing)')
     for (const { key, value, isBucket } of this.#tree(this.#page(pageId(meta, MetaField.Root)))) {
-      if (!isBucket || value.length < BUCKET_HEADER)
-        throw new MalformedError('its bucket list is damaged')
+      if (!isBucket || value.length < BUCKET_HEADER) throw new MalformedError('its bucket list is damaged')
       this.#buckets.set(key.toString(), value)
     }
   }

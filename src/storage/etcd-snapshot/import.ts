@@ -35,7 +35,9 @@ export async function importSnapshot(
   const hasher = new StateHasher()
   let batch: StateChange[] = []
   for (const { id, ttlSeconds } of snapshot.leases) {
-    const [key, value] = encodeLease(new Lease(id, Math.max(1, ttlSeconds) * 1000, IMPORT_POSITION.index, false))
+    const [key, value] = encodeLease(
+      new Lease(id, Math.max(1, ttlSeconds) * 1000, IMPORT_POSITION.index, false),
+    )
     hasher.add(key, value!, 0)
     batch.push([key, value])
   }
@@ -112,14 +114,17 @@ export async function importAccessControl(
   const root = users.find(({ name }) => name === ROOT)
   if (rootPassword === undefined && authEnabled && root?.options?.noPassword !== true)
     throw refusal(
-      "has access control enabled, and etcd's passwords cannot be imported: " + 'set one for root with --root-password',
+      "has access control enabled, and etcd's passwords cannot be imported: " +
+        'set one for root with --root-password',
     )
   if (rootPassword !== undefined && root === undefined)
     throw refusal('has no root user: omit --root-password')
   const invalid = [...users, ...roles].find(({ name }) => !NAME.test(name))
   if (invalid !== undefined)
     throw refusal(
-      `has a user or role ${JSON.stringify(invalid.name).replace(/\p{C}/gu, '?')} with an invalid name. ` + 'Names can have up to 128 characters, with no invisible characters or leading space: ' + 'replace it in etcd, then save a new snapshot',
+      `has a user or role ${JSON.stringify(invalid.name).replace(/\p{C}/gu, '?')} with an invalid name. ` +
+        'Names can have up to 128 characters, with no invisible characters or leading space: ' +
+        'replace it in etcd, then save a new snapshot',
     )
   // Use the snapshot's hash as the salt, because a random one would differ between members.
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
@@ -133,7 +138,8 @@ export async function importAccessControl(
   })
   if (accessControl.encoded.length > MAX_ACCESS_CONTROL_BYTES)
     throw refusal(
-      `has more than ${MAX_ACCESS_CONTROL_BYTES} bytes of users and roles: ` + 'delete some in etcd, then save a new snapshot',
+      `has more than ${MAX_ACCESS_CONTROL_BYTES} bytes of users and roles: ` +
+        'delete some in etcd, then save a new snapshot',
     )
   return accessControl
 }
@@ -144,5 +150,7 @@ function permissionOf({ access, key: from, rangeEnd }: StoredPermission): Permis
   const to = isOpenEnded ? NO_BYTES : rangeEnd.length === 0 ? keyAfter(from) : rangeEnd
   if (!isOpenEnded && Buffer.compare(from, to) >= 0) return []
   const isReadWrite = access === Access.ReadWrite
-  return [{ from, to, read: isReadWrite || access === Access.Read, write: isReadWrite || access === Access.Write }]
+  return [
+    { from, to, read: isReadWrite || access === Access.Read, write: isReadWrite || access === Access.Write },
+  ]
 }

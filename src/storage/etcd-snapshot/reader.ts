@@ -118,7 +118,8 @@ export async function readEtcdSnapshot(
   } catch (error) {
     if (!(error instanceof MalformedError || error instanceof WireError)) throw error
     throw new DamagedDataError(
-      `${name} is not a usable etcd snapshot: ${error.message}. ` + 'Nothing was restored; create a new one with `etcdctl snapshot save`.',
+      `${name} is not a usable etcd snapshot: ${error.message}. ` +
+        'Nothing was restored; create a new one with `etcdctl snapshot save`.',
       { cause: error },
     )
   }
@@ -136,7 +137,11 @@ async function hashOf(file: FileHandle, end: number, report: ProgressCallback): 
   return hash.digest()
 }
 
-async function verifyHistory(bolt: BoltReader, compactedRevision: number, report: ProgressCallback): Promise<History> {
+async function verifyHistory(
+  bolt: BoltReader,
+  compactedRevision: number,
+  report: ProgressCallback,
+): Promise<History> {
   const newest = new Map<string, number>()
   const changed = new Set<string>()
   let revision = Math.max(1, compactedRevision)
@@ -179,7 +184,8 @@ function changeOf(entry: BoltEntry): EtcdChange | undefined {
   if (entry.value.length === 0) return undefined
   const revision = readRevision(entry.key)
   const { key, value, createRevision, modRevision, version, lease } = storedKey.decode(entry.value)
-  const isConsistent = modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
+  const isConsistent =
+    modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
   if (key.length === 0 || revision === 0 || !(isDeletion || isConsistent))
     throw new MalformedError(`a change at revision ${revision} is invalid`)
   return isDeletion

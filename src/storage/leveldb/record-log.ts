@@ -62,7 +62,8 @@ export class RecordLogReader {
 
   /** Call this after the last block. */
   finish(): RecordLog {
-    if (this.#fragments !== undefined) this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
+    if (this.#fragments !== undefined)
+      this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
     return { records: this.#records, torn: this.#defect, damage: this.#damage }
   }
 
@@ -79,7 +80,8 @@ export class RecordLogReader {
       return this.#noteDefect(at, 'a record has a checksum mismatch')
     }
     if (type === Fragment.Full || type === Fragment.First) {
-      if (this.#fragments !== undefined) this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
+      if (this.#fragments !== undefined)
+        this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
       if (this.#defect !== undefined) this.#damage ??= this.#defect
       this.#fragments = []
       this.#fragmentBytes = 0
@@ -90,7 +92,8 @@ export class RecordLogReader {
     }
     if (this.#fragments === undefined) {
       // After a defect, this is the remainder of a record in the torn tail. Otherwise, its first fragment is missing.
-      if (this.#defect === undefined) this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
+      if (this.#defect === undefined)
+        this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
     } else {
       this.#append(this.#fragments, bytes.subarray(start, end))
       if (type === Fragment.Full || type === Fragment.Last) this.#complete(this.#fragments)
@@ -117,7 +120,8 @@ export class RecordLogReader {
   #checkTrailer(bytes: Buffer, position: number): void {
     if (position === bytes.length) return
     const isZero = bytes.subarray(position).every((byte) => byte === 0)
-    if (bytes.length < BLOCK_SIZE || !isZero) this.#noteDefect(this.#offset + position, 'a record is truncated')
+    if (bytes.length < BLOCK_SIZE || !isZero)
+      this.#noteDefect(this.#offset + position, 'a record is truncated')
   }
 
   #noteDefect(offset: number, what: string): undefined {

@@ -57,8 +57,7 @@ export async function verifyTable(read: ReadRange, size: number, entry: TableEnt
 }
 
 function footerOf(footer: Buffer): { metaindex: BlockHandle; index: BlockHandle } {
-  if (footer.readBigUInt64LE(FOOTER_SIZE - 8) !== MAGIC)
-    throw new FormatError('its footer is invalid')
+  if (footer.readBigUInt64LE(FOOTER_SIZE - 8) !== MAGIC) throw new FormatError('its footer is invalid')
   const cursor = new Cursor(footer.subarray(0, FOOTER_SIZE - 8))
   const metaindex = handleOf(cursor)
   const index = handleOf(cursor)
@@ -170,7 +169,8 @@ export function decompressSnappy(compressed: Buffer): Buffer {
   while (!cursor.done) {
     const tag = cursor.take(1)[0]!
     const element = elementOf(tag, cursor)
-    if (position + element.length > length) throw new FormatError('a block is longer than its declared length')
+    if (position + element.length > length)
+      throw new FormatError('a block is longer than its declared length')
     if (element.offset === 0) output.set(cursor.take(element.length), position)
     else {
       const from = position - element.offset

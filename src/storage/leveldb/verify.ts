@@ -117,7 +117,8 @@ class DatabaseVerifier {
         if (log.damage !== undefined) throw corruptionError(location, log.damage)
         for (const record of log.records) {
           if (torn !== undefined) throw torn
-          if (record.length < BATCH_HEADER_BYTES) throw new CorruptFileError(`${location}: a batch is too short`)
+          if (record.length < BATCH_HEADER_BYTES)
+            throw new CorruptFileError(`${location}: a batch is too short`)
           const sequence = Number(record.readBigUInt64LE(0))
           if (next === undefined ? sequence > lastSequence + 1 : sequence !== next) {
             throw new CorruptFileError(

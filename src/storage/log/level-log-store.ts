@@ -181,7 +181,10 @@ export class LevelLogStore implements LogStore {
       } catch (error) {
         if (truncations === this.#truncations && truncations % 2 === 0) {
           // The entry before `from` may have just been trimmed.
-          if (boundary === this.#requireState().boundary && (this.#trimBatch === undefined || !this.#appending))
+          if (
+            boundary === this.#requireState().boundary &&
+            (this.#trimBatch === undefined || !this.#appending)
+          )
             throw error
           await this.#pendingAppend
           return this.read(from, upTo, maxBytes)
@@ -325,7 +328,11 @@ export class LevelLogStore implements LogStore {
     }
     this.#truncations++
     const batch = this.#database.batch()
-    const obsoleteKeys = await keysBetween(this.#database, 1, keepSuffix ? boundary.index : Number.MAX_SAFE_INTEGER)
+    const obsoleteKeys = await keysBetween(
+      this.#database,
+      1,
+      keepSuffix ? boundary.index : Number.MAX_SAFE_INTEGER,
+    )
     for (const key of obsoleteKeys) batch.del(key)
     if (keepSuffix) await this.#keepSuffix(batch, boundary)
     const kept = this.#configurations.filter((index) => index <= boundary.index || keepSuffix)
@@ -355,7 +362,11 @@ export class LevelLogStore implements LogStore {
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
     const at = entries.findIndex(({ index }) => index === boundary.index)
     const boundaryEntry = entries[at]
-    if (boundaryEntry === undefined || boundaryEntry.term !== boundary.term || boundaryEntry.checksum !== boundary.checksum) {
+    if (
+      boundaryEntry === undefined ||
+      boundaryEntry.term !== boundary.term ||
+      boundaryEntry.checksum !== boundary.checksum
+    ) {
       throw damaged(`The log in ${this.#path}: entry ${boundary.index} does not match the snapshot`)
     }
     const rest = entries.slice(at + 1)

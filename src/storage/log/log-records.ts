@@ -68,7 +68,8 @@ export function readState(database: Database, path: string): LogState | undefine
   const value = database.getSync(STATE_KEY)
   if (value === undefined) return undefined
   const encoded = stripChecksum(value)
-  if (encoded === undefined) throw damaged(`The log in ${path}: the checksum of its state record does not match`)
+  if (encoded === undefined)
+    throw damaged(`The log in ${path}: the checksum of its state record does not match`)
   return decodeLogState(encoded)
 }
 

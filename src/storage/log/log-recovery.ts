@@ -89,7 +89,8 @@ class LogScanner {
     if (first === undefined) throw this.#damaged(`the record for entry ${expected} is empty`)
     if (first.index !== expected || first.term < previous.term) {
       throw this.#damaged(
-        `the record for entry ${expected} starts at entry ${first.index} of term ${first.term}, ` + `after term ${previous.term}`,
+        `the record for entry ${expected} starts at entry ${first.index} of term ${first.term}, ` +
+          `after term ${previous.term}`,
       )
     }
     this.#addEntries(entries, previous.term)
@@ -105,7 +106,9 @@ class LogScanner {
       throw this.#damaged(`it ends at entry ${last.index}, but entry ${lastIndex} had been written`)
     }
     if (last.checksum !== lastChecksum) {
-      throw this.#damaged(`the checksum of its last entry (${lastIndex}) does not match the one that was written`)
+      throw this.#damaged(
+        `the checksum of its last entry (${lastIndex}) does not match the one that was written`,
+      )
     }
     if (firstIndex !== boundary.index + 1) {
       throw this.#damaged(

@@ -96,7 +96,8 @@ export function describeMismatch(log: MarkContent, mark: MarkContent): string | 
   }
   if (log.batchNumber === mark.batchNumber && !sameHardState(log, mark)) {
     return (
-      `at batch ${log.batchNumber} the log has term ${log.currentTerm} and ${describeVote(log.votedFor)}, ` + `but term ${mark.currentTerm} and ${describeVote(mark.votedFor)} had been written`
+      `at batch ${log.batchNumber} the log has term ${log.currentTerm} and ${describeVote(log.votedFor)}, ` +
+      `but term ${mark.currentTerm} and ${describeVote(mark.votedFor)} had been written`
     )
   }
   return undefined

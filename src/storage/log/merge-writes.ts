@@ -34,7 +34,8 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
       const entry = write.entries[position]!
       const end = entries.length > 0 ? entries[entries.length - 1]!.index : last
       // Only the first entry of a write may truncate earlier entries.
-      const isValidIndex = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
+      const isValidIndex =
+        position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
       if (!isValidIndex) {
         throw new BrokenInvariantError(
           `Entry ${entry.index} cannot be written to a log with entries ${boundary + 1} to ${end}`,

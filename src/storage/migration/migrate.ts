@@ -61,7 +61,8 @@ export async function migrateDirectory(disk: Disk, options: MigrationOptions): P
   } catch (error) {
     if (!(error instanceof DamagedDataError)) throw error
     throw new DamagedDataError(
-      `${disk.path} is from an earlier version of Balsa and cannot be migrated because it is damaged: ` + `${error.message} (Use the earlier version's \`balsa recover\`.)`,
+      `${disk.path} is from an earlier version of Balsa and cannot be migrated because it is damaged: ` +
+        `${error.message} (Use the earlier version's \`balsa recover\`.)`,
       { cause: error },
     )
   } finally {
@@ -129,6 +130,8 @@ async function assertSpace(disk: Disk, stateBytes: number): Promise<void> {
   if (freeBytes >= needed) return
   const megabytes = (bytes: number): number => Math.ceil(bytes / 1e6)
   throw new DiskFullError(
-    `${disk.path} is from an earlier version of Balsa. Migrating it requires ${megabytes(needed)} MB of ` + `free space, but only ${megabytes(freeBytes)} MB is available. Nothing was changed. ` + 'Free up some space, then try again.',
+    `${disk.path} is from an earlier version of Balsa. Migrating it requires ${megabytes(needed)} MB of ` +
+      `free space, but only ${megabytes(freeBytes)} MB is available. Nothing was changed. ` +
+      'Free up some space, then try again.',
   )
 }

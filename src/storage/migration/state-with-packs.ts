@@ -99,7 +99,8 @@ function readChange(storeKey: Uint8Array, reader: Reader): PackedChange {
   if (revision === 0 || keySize < 1 || keyAndRecord === undefined || keyAndRecord.length < keySize)
     throw damaged(storeKey, 'it contains an incomplete change')
   const key = keyAndRecord.subarray(0, keySize)
-  const replaced = keyAndRecord.length === keySize ? undefined : ([key, keyAndRecord.subarray(keySize)] as const)
+  const replaced =
+    keyAndRecord.length === keySize ? undefined : ([key, keyAndRecord.subarray(keySize)] as const)
   return { revision, key: key.subarray(1), replaced }
 }
 

@@ -45,9 +45,7 @@ export async function makeNewCluster(
   { drawIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
 ): Promise<Pick<InheritedState, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
-    throw new WrongDirectoryError(
-      `${disk.path} has no data yet: start a new cluster with an empty directory`,
-    )
+    throw new WrongDirectoryError(`${disk.path} has no data yet: start a new cluster with an empty directory`)
   }
   const name = await unusedStateName(disk)
   let inherited: InheritedState

@@ -87,18 +87,21 @@ export async function rebuildFromPeer(
 function assertNotBehind(position: LogPosition, { boundary }: RecoveredLog, path: string): void {
   if (position.index < boundary.index) {
     throw new UnavailableError(
-      `The received state ends at entry ${position.index}, but the log in ${path} starts after entry ` + `${boundary.index}: use a node that is more up to date`,
+      `The received state ends at entry ${position.index}, but the log in ${path} starts after entry ` +
+        `${boundary.index}: use a node that is more up to date`,
     )
   }
   if (position.index === boundary.index && position.checksum !== boundary.checksum) {
-    throw damaged(
-      `The log in ${path} starts after entry ${boundary.index}, which differs from the cluster's`,
-    )
+    throw damaged(`The log in ${path} starts after entry ${boundary.index}, which differs from the cluster's`)
   }
 }
 
 /** True if the log contains the state's last entry, in which case its later entries are kept (Figure 5.3). */
-async function containsEntry(store: LogStore, { last }: RecoveredLog, position: LogPosition): Promise<boolean> {
+async function containsEntry(
+  store: LogStore,
+  { last }: RecoveredLog,
+  position: LogPosition,
+): Promise<boolean> {
   if (position.index > last.index) return false
   const { entries } = await store.read(position.index, position.index, 1)
   return entries[0]?.term === position.term && entries[0].checksum === position.checksum

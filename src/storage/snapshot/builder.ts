@@ -132,8 +132,10 @@ export class StateBuilder implements SnapshotBuilder {
         }
         this.#addFragment(chunk, fragment)
       }
-      if (chunk.rows !== rows) throw this.#invalidChunk(chunk, `it should end at row ${chunk.rows}, not ${rows}`)
-      if (chunk.last && this.#partialRow !== undefined) throw this.#invalidChunk(chunk, 'it ends in the middle of a row')
+      if (chunk.rows !== rows)
+        throw this.#invalidChunk(chunk, `it should end at row ${chunk.rows}, not ${rows}`)
+      if (chunk.last && this.#partialRow !== undefined)
+        throw this.#invalidChunk(chunk, 'it ends in the middle of a row')
     } catch (error) {
       throw (this.#failure = this.#toSnapshotError(chunk, error))
     }
@@ -195,7 +197,8 @@ export class StateBuilder implements SnapshotBuilder {
 
   #addFragment(chunk: DecodedChunk, fragment: RowFragment): void {
     if (fragment.key === undefined) {
-      if (this.#partialRow === undefined) throw this.#invalidChunk(chunk, 'it continues a row that is already complete')
+      if (this.#partialRow === undefined)
+        throw this.#invalidChunk(chunk, 'it continues a row that is already complete')
       if (!this.#partialRow.add(fragment)) throw this.#invalidChunk(chunk, 'a row has the wrong length')
     } else {
       if (this.#partialRow !== undefined) throw this.#invalidChunk(chunk, 'a row is incomplete')

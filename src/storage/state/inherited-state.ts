@@ -70,7 +70,11 @@ export async function inheritState(
   return inherited
 }
 
-async function convertToSuccessor(store: LevelStateStore, path: string, from: InheritOptions): Promise<InheritedState> {
+async function convertToSuccessor(
+  store: LevelStateStore,
+  path: string,
+  from: InheritOptions,
+): Promise<InheritedState> {
   const stored = store.get(META_KEY)
   if (stored === undefined) throw new DamagedDataError(`The state in ${path} has no meta record`)
   const successor = successorOf(decodeMeta(stored), from)

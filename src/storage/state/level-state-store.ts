@@ -72,7 +72,9 @@ export class LevelStateStore implements StateStore {
   async *scan(prefix: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array][]> {
     const end = prefixEnd(prefix)
     await this.#awaitCheckpoint()
-    const iterator = this.#requireDatabase().iterator(end === undefined ? { gte: prefix } : { gte: prefix, lt: end })
+    const iterator = this.#requireDatabase().iterator(
+      end === undefined ? { gte: prefix } : { gte: prefix, lt: end },
+    )
     // The next page is read while the caller works on this one.
     let next = iterator.nextv(PAGE_ROWS)
     try {
@@ -159,8 +161,7 @@ export class LevelStateStore implements StateStore {
   }
 
   #requireDatabase(): Database {
-    if (this.#database === undefined)
-      throw new BrokenInvariantError('The state store is not open')
+    if (this.#database === undefined) throw new BrokenInvariantError('The state store is not open')
     return this.#database
   }
 }

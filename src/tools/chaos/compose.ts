@@ -39,7 +39,8 @@ export async function openComposeTarget(options: ComposeOptions): Promise<ChaosT
   if (await project.isRunning(DISKS_SERVICE)) supports.add('disk')
   // Faults left behind by an interrupted run would spoil this one.
   if (probed.cut) await links.clearLeftovers(pids)
-  if (supports.has('disk')) await project.compose('exec', '-T', DISKS_SERVICE, 'sh', '-c', `rm -f /disks/*/${FILL_FILE}`)
+  if (supports.has('disk'))
+    await project.compose('exec', '-T', DISKS_SERVICE, 'sh', '-c', `rm -f /disks/*/${FILL_FILE}`)
   return new ComposeTarget(project, links, nodes, supports)
 }
 
@@ -248,7 +249,8 @@ class ComposeProject {
   /** Runs a program in the network namespace of a process. Requires root, so it uses `sudo` if necessary. */
   runInNetworkOf(pid: number, program: string, args: readonly string[], input?: string): Promise<string> {
     const command = ['nsenter', '--target', String(pid), '--net', program, ...args]
-    const [first = '', ...rest] = process.getuid?.() === 0 ? command : ['sudo', '--non-interactive', ...command]
+    const [first = '', ...rest] =
+      process.getuid?.() === 0 ? command : ['sudo', '--non-interactive', ...command]
     return this.#run(first, rest, input)
   }
 
@@ -265,7 +267,13 @@ class ComposeProject {
   }
 }
 
-function nodeOf({ Id, State, Config, NetworkSettings, HostConfig }: InspectOutput): NodeContainer | undefined {
+function nodeOf({
+  Id,
+  State,
+  Config,
+  NetworkSettings,
+  HostConfig,
+}: InspectOutput): NodeContainer | undefined {
   const id = envValue(Config.Env, 'BALSA_ID')
   if (id === undefined || Config.Labels[SERVICE_LABEL] === undefined) return undefined
   const port = (envValue(Config.Env, 'BALSA_LISTEN') ?? '').split(':').at(-1)
@@ -405,7 +413,8 @@ class ComposeLinks {
     const previous = this.#installed.get(id)
     const isSameProcess = previous?.pid === pid
     // This namespace has no rules and needs none.
-    if (!isSameProcess && inbound.length === 0 && outbound.length === 0) return void this.#installed.delete(id)
+    if (!isSameProcess && inbound.length === 0 && outbound.length === 0)
+      return void this.#installed.delete(id)
     const runInNode = (program: string, args: readonly string[], input?: string) =>
       this.#project.runInNetworkOf(pid, program, args, input)
     await runInNode('iptables-restore', ['--noflush', '--wait'], iptablesInput(inbound))

@@ -111,7 +111,8 @@ function guaranteeSection({ checked, unique, terms, loggedTerms, stateHash, prob
     row(
       broken('two-leaders'),
       'Each term has at most one leader',
-      `polled every node ten times per second and read all logs; ${formatCount(terms)} terms had a leader, ` + `${formatCount(loggedTerms)} of them found in a log`,
+      `polled every node ten times per second and read all logs; ${formatCount(terms)} terms had a leader, ` +
+        `${formatCount(loggedTerms)} of them found in a log`,
     ),
     row(
       broken('replicas-differ', 'not-settled'),
@@ -134,7 +135,8 @@ function faultSection({ faults, skipped }: ChaosResult): string {
       ({ fromMs, toMs, label }) =>
         `<tr><td class="num">${formatDuration(fromMs)}</td><td class="num">${formatDuration(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
     )
-  const skippedNote = skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
+  const skippedNote =
+    skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
   return (
     `<section><details><summary>${faults.length} faults</summary><table><tr><th class="num">at</th><th class="num">duration</th>` +
     `<th>fault</th></tr>${rows.join('')}</table>${skippedNote}</details></section>`
@@ -202,7 +204,9 @@ function renderCharts(result: ChaosResult): string {
 }
 
 function drawThroughput(canvas: Canvas, perSecond: readonly Second[], top: number): void {
-  const maxValue = niceCeiling(Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown)))
+  const maxValue = niceCeiling(
+    Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown)),
+  )
   const y = (value: number) => top + PLOT_HEIGHT - (value / maxValue) * PLOT_HEIGHT
   drawScale(canvas, 'throughput', 'operations per second', top, [0, maxValue / 2, maxValue], y)
   for (const [index, { ok, failed, unknown }] of perSecond.entries()) {
@@ -225,7 +229,8 @@ function drawLatency(canvas: Canvas, perSecond: readonly Second[], top: number):
   const lowest = 10 ** Math.floor(Math.log10(Math.max(0.1, Math.min(...values, 1))))
   const highest = 10 ** Math.ceil(Math.log10(Math.max(...values, lowest * 10)))
   const decades = Math.log10(highest / lowest)
-  const y = (value: number) => top + PLOT_HEIGHT - (Math.log10(Math.max(value, lowest) / lowest) / decades) * PLOT_HEIGHT
+  const y = (value: number) =>
+    top + PLOT_HEIGHT - (Math.log10(Math.max(value, lowest) / lowest) / decades) * PLOT_HEIGHT
   const ticks = Array.from({ length: Math.round(decades) + 1 }, (_, power) => lowest * 10 ** power)
   drawScale(canvas, 'latency', 'ms', top, ticks, y)
   for (const kind of ['p99', 'p50'] as const) {
@@ -343,7 +348,9 @@ function niceCeiling(value: number): number {
 
 function axisTime(milliseconds: number): string {
   const totalSeconds = Math.round(milliseconds / 1000)
-  return totalSeconds < 60 ? `${totalSeconds} s` : `${Math.floor(totalSeconds / 60)}:${String(totalSeconds % 60).padStart(2, '0')}`
+  return totalSeconds < 60
+    ? `${totalSeconds} s`
+    : `${Math.floor(totalSeconds / 60)}:${String(totalSeconds % 60).padStart(2, '0')}`
 }
 
 function round(value: number): number {

@@ -150,7 +150,11 @@ export class ChaosRun {
       const gaps = this.#meter.gaps()
       return await this.#verify(workload, controlClient, { healedMs, gaps })
     } finally {
-      await Promise.all([this.#watcher.stop(), controlClient.close(), ...clients.map((client) => client.close())])
+      await Promise.all([
+        this.#watcher.stop(),
+        controlClient.close(),
+        ...clients.map((client) => client.close()),
+      ])
     }
   }
 
@@ -190,9 +194,8 @@ export class ChaosRun {
     await this.#injector.run({ do: 'heal' })
     await this.#injector.run({ do: 'resume', node: 'all' })
     const unreachableNodes = () =>
-      this.#injector.expectedAlive
-        .filter((id) => this.#watcher.view(id).role === 'unreachable')
-        .join(', ') || undefined
+      this.#injector.expectedAlive.filter((id) => this.#watcher.view(id).role === 'unreachable').join(', ') ||
+      undefined
     const died = await pollUntilOk(this.#clock, RECOVERY_TIMEOUT_MS, unreachableNodes)
     if (died !== undefined) {
       this.#problems.push({
@@ -296,7 +299,10 @@ export class ChaosRun {
   }
 
   /** Reads the current versions of keys. If that fails, reports a problem and returns undefined. */
-  async #readVersions(client: BalsaClient, keys: readonly string[]): Promise<Map<string, number> | undefined> {
+  async #readVersions(
+    client: BalsaClient,
+    keys: readonly string[],
+  ): Promise<Map<string, number> | undefined> {
     const versions = new Map<string, number>()
     try {
       for (let from = 0; from < keys.length; from += KEYS_PER_READ) {
@@ -306,7 +312,10 @@ export class ChaosRun {
       }
       return versions
     } catch (error) {
-      this.#problems.push({ kind: 'not-settled', text: `cannot read back the written keys: ${String(error)}` })
+      this.#problems.push({
+        kind: 'not-settled',
+        text: `cannot read back the written keys: ${String(error)}`,
+      })
       return undefined
     }
   }
@@ -445,7 +454,9 @@ async function expectUnavailable(label: string, call: Promise<unknown>): Promise
     return `${label} succeeded`
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
-    return UNAVAILABLE_CODES.has(error.code) ? undefined : `${label} failed with ${error.code}: ${error.message}`
+    return UNAVAILABLE_CODES.has(error.code)
+      ? undefined
+      : `${label} failed with ${error.code}: ${error.message}`
   }
 }
 

@@ -52,8 +52,7 @@ export function parseScenario(text: string): Scenario {
     throw new FaultsError(error instanceof TextError ? message : `invalid JSON: ${message}`)
   }
   const { name, about = '', nodes = 1, steps } = (content ?? {}) as Fields
-  if (typeof name !== 'string' || name === '')
-    throw new FaultsError('"name" must be a non-empty string')
+  if (typeof name !== 'string' || name === '') throw new FaultsError('"name" must be a non-empty string')
   if (typeof about !== 'string') throw new FaultsError('"about" must be a string')
   if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1) {
     throw new FaultsError('"nodes" must be a positive integer: the minimum number of nodes required')

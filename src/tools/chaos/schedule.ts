@@ -102,7 +102,10 @@ function randomShutdown(
     { do: 'start', node: name },
     { do: kind, node: name },
   ] as const
-  return { begin: [{ do: kind, node, as: name }, ...restartCycle, ...restartCycle], end: [{ do: 'start', node: name }] }
+  return {
+    begin: [{ do: kind, node, as: name }, ...restartCycle, ...restartCycle],
+    end: [{ do: 'start', node: name }],
+  }
 }
 
 function randomCut(rng: Rng, nodes: readonly string[], node: string): Action {

@@ -71,14 +71,17 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
       const event = normalize(recorded)
       if (event.type === 'invoke') {
         if (pending.has(event.process)) {
-          throw new HistoryError(`process ${event.process} invokes an operation before its previous one has completed`)
+          throw new HistoryError(
+            `process ${event.process} invokes an operation before its previous one has completed`,
+          )
         }
         partsOf(event)
         pending.set(event.process, { event, call })
         continue
       }
       const invocation = pending.get(event.process)
-      if (!invocation) throw new HistoryError(`process ${event.process} completes an operation that it never invoked`)
+      if (!invocation)
+        throw new HistoryError(`process ${event.process} completes an operation that it never invoked`)
       pending.delete(event.process)
       if (event.type !== 'fail') operations.push(...pair(invocation, event, call))
     } catch (error) {
@@ -149,7 +152,9 @@ function partsOf(event: HistoryEvent): readonly Part[] {
 function translatorFor({ op }: HistoryEvent): Translator {
   const translator = op === undefined ? undefined : TRANSLATORS[op]
   if (!translator) {
-    throw new HistoryError(`unknown "op" ${JSON.stringify(op)}: expected one of ${Object.keys(TRANSLATORS).join(', ')}`)
+    throw new HistoryError(
+      `unknown "op" ${JSON.stringify(op)}: expected one of ${Object.keys(TRANSLATORS).join(', ')}`,
+    )
   }
   return translator
 }
@@ -198,10 +203,13 @@ const TRANSLATORS: Readonly<Record<string, Translator>> = Object.freeze({
   // Operations on a store with revisions, or on a string.
   get: {
     parts: (event) => (event.keys ?? [keyOf(event)]).map((key) => ({ key, input: { op: 'get' } })),
-    answer: ({ entry, entries, revision, value }, part) => {
+    output: ({ entry, entries, revision, value }, part) => {
       if (value !== undefined) return { value }
       const seen = entries ? entries[part] : entry
-      return definedFields({ entry: required(seen, entries ? 'entries' : 'entry', 'a get response'), revision })
+      return definedFields({
+        entry: required(seen, entries ? 'entries' : 'entry', 'a get response'),
+        revision,
+      })
     },
   },
   put: {
@@ -209,7 +217,7 @@ const TRANSLATORS: Readonly<Record<string, Translator>> = Object.freeze({
       event.pairs
         ? event.pairs.map(([key, value]) => ({ key, input: { op: 'put', value } }))
         : [{ key: keyOf(event), input: { op: 'put', value: required(event.value, 'value', 'a put') } }],
-    answer: ({ revision }) => definedFields({ revision }),
+    output: ({ revision }) => definedFields({ revision }),
   },
   append: singleKey(
     ({ value }) => ({ op: 'append', value: required(value, 'value', 'an append') }),

@@ -26,7 +26,8 @@ export function explainWindow<State, Input, Output>(
     ? 'The window may not be minimal: the step limit was reached before all smaller ones were tried.'
     : operations.length === 1
       ? 'No other operation can account for its result.'
-      : `Without any one of these ${operations.length} operations, there would be a legal order: ` + `${describeAll(operations, '; ')}.`
+      : `Without any one of these ${operations.length} operations, there would be a legal order: ` +
+        `${describeAll(operations, '; ')}.`
   return `${start} ${end} ${minimal}`
 }
 

@@ -139,7 +139,10 @@ function surroundings<Input, Output>({
   )
   if (during.length <= MAX_SURROUNDING_OPERATIONS) return during
   // Keep the end, which explains the most, and everything in the window.
-  const kept = new Set([...during.slice(-MAX_SURROUNDING_OPERATIONS), ...during.filter((operation) => inWindow.has(operation))])
+  const kept = new Set([
+    ...during.slice(-MAX_SURROUNDING_OPERATIONS),
+    ...during.filter((operation) => inWindow.has(operation)),
+  ])
   return byCall([...kept])
 }
 

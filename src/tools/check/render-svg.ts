@@ -29,7 +29,10 @@ export function renderSvg<State, Input, Output>(
 ): string {
   const labelOf = (operation: Operation): string =>
     truncate(model.describe(operation.input as Input, operation.output as Output | undefined))
-  const layout = layOut(diagram.operations, (each) => labelOf(each).length * CHARACTER_WIDTH + 2 * BAR_PADDING)
+  const layout = layOut(
+    diagram.operations,
+    (each) => labelOf(each).length * CHARACTER_WIDTH + 2 * BAR_PADDING,
+  )
   const margin =
     Math.max(...layout.clients.map(({ process }) => `client ${process}`.length)) * CHARACTER_WIDTH + 24
   const width = margin + layout.width

@@ -54,12 +54,18 @@ function timeline<State, Input, Output>(
     const description = model.describe(operation.input, operation.output)
     const position = window.order.indexOf(operation)
     const mark = operation === window.blocked ? ' ✗' : position >= 0 ? ` #${position + 1}` : ''
-    const text = description.length > MAX_LABEL_LENGTH ? `${description.slice(0, MAX_LABEL_LENGTH - 1)}…` : description
+    const text =
+      description.length > MAX_LABEL_LENGTH ? `${description.slice(0, MAX_LABEL_LENGTH - 1)}…` : description
     return (window.context.includes(operation) ? `(${text})` : text) + mark
   }
   const widths = processes.map((process) => {
     const clientOperations = operations.filter((operation) => operation.process === process)
-    return Math.max(`client ${process}`.length, ...clientOperations.map((operation) => label(operation).length + 2)) + 2
+    return (
+      Math.max(
+        `client ${process}`.length,
+        ...clientOperations.map((operation) => label(operation).length + 2),
+      ) + 2
+    )
   })
   const rows = operations.flatMap((operation) => [
     { at: operation.call, isEnd: false, operation },
@@ -89,7 +95,10 @@ function timeline<State, Input, Output>(
       const isOpen = others.length > 0 && others.every(({ output }) => output === undefined)
       return (others.length === 0 ? '' : isOpen ? '┆' : '│').padEnd(width)
     })
-    running.set(operation.process, isEnd ? clientOperations.filter((other) => other !== operation) : [...clientOperations, operation])
+    running.set(
+      operation.process,
+      isEnd ? clientOperations.filter((other) => other !== operation) : [...clientOperations, operation],
+    )
     lines.push([times[index]!.padStart(margin), ...cells])
   })
   const legend = [

@@ -119,7 +119,8 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     newStateName: () => 'none',
     buildState: () =>
       Promise.reject(new SnapshotError('an in-memory node cannot receive snapshots', { resumable: false })),
-    replaceState: () => Promise.reject(new BrokenInvariantError('An in-memory node has only one state store')),
+    replaceState: () =>
+      Promise.reject(new BrokenInvariantError('An in-memory node has only one state store')),
     removeState: () => Promise.reject(new BrokenInvariantError('An in-memory node has only one state store')),
     peerIncarnations: () => new Map(incarnations),
     async rememberPeer(id, incarnation) {

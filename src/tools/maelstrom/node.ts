@@ -131,8 +131,7 @@ export class MaelstromNode {
     if (this.#joined !== undefined) throw new MalformedRequest('this node is already initialized')
     if (typeof id !== 'string') throw new MalformedRequest('init requires "node_id" to be a string')
     const members = Array.isArray(ids) ? ids.filter((each): each is string => typeof each === 'string') : []
-    if (!members.includes(id))
-      throw new MalformedRequest('init requires "node_ids" to include this node')
+    if (!members.includes(id)) throw new MalformedRequest('init requires "node_ids" to include this node')
     // Respond immediately, because Maelstrom waits for this before it starts anything else.
     respond({ type: 'init_ok' })
     const { clock, logger, settings } = this.#deps

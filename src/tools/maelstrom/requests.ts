@@ -51,7 +51,11 @@ function readRequest(body: Body): StoreRequest {
 }
 
 function writeRequest(body: Body): StoreRequest {
-  const operation = { type: 'put', key: requiredField(body, 'key'), value: requiredField(body, 'value') } as const
+  const operation = {
+    type: 'put',
+    key: requiredField(body, 'key'),
+    value: requiredField(body, 'value'),
+  } as const
   return writeRequestFor(operation, () => ({ type: 'write_ok' }))
 }
 
@@ -121,7 +125,9 @@ type Lists = ReadonlyMap<string, readonly Json[]>
  */
 function transactionRequest({ txn }: Body): StoreRequest {
   if (!isTransaction(txn))
-    throw new MalformedRequest('txn requires "txn" to be a list of ["r", key, null] and ["append", key, value]')
+    throw new MalformedRequest(
+      'txn requires "txn" to be a list of ["r", key, null] and ["append", key, value]',
+    )
   // Reject it up front if any part of it cannot be stored.
   jsonBytes('txn', txn)
   return {
@@ -155,7 +161,8 @@ function attempt(
     write(store, commitOperation(found, extended), reply, ({ succeeded }) => {
       if (succeeded) respond()
       else if (attemptsLeft > 1) attempt(store, txn, reads, reply, attemptsLeft - 1)
-      else reply.respond(errorBody(MaelstromError.TxnConflict, 'transaction aborted after repeated conflicts'))
+      else
+        reply.respond(errorBody(MaelstromError.TxnConflict, 'transaction aborted after repeated conflicts'))
     })
   })
 }

@@ -86,7 +86,11 @@ export class Router {
     parseStoreRequest(request).execute(store, reads, {
       respond: (response) => done({ type: FORWARD_OK, answer: response }),
       fail: (detail) => {
-        done(isNotLeaderError(detail) ? { type: FORWARD_REFUSED } : { type: FORWARD_OK, answer: errorOf(detail) })
+        done(
+          isNotLeaderError(detail)
+            ? { type: FORWARD_REFUSED }
+            : { type: FORWARD_OK, answer: errorOf(detail) },
+        )
       },
     })
   }

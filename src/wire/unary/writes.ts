@@ -44,7 +44,10 @@ export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
   (request) =>
     commandOf(
       request.header,
-      transactionOperation({ ...request, maxAnswerBytes: request.maxAnswerBytes || DEFAULT_MAX_RESPONSE_BYTES }),
+      transactionOperation({
+        ...request,
+        maxAnswerBytes: request.maxAnswerBytes || DEFAULT_MAX_RESPONSE_BYTES,
+      }),
     ),
 )
 

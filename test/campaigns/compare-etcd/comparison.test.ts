@@ -20,7 +20,7 @@ async function compare(
 }
 
 describe('the comparison with etcd', () => {
-  it("finds no differences between identical systems, and is deterministic for a seed", async () => {
+  it('finds no differences between identical systems, and is deterministic for a seed', async () => {
     const asked: (readonly Request[])[] = []
     for (let time = 0; time < 2; time++) {
       await compare(async (comparison) => {
@@ -36,7 +36,7 @@ describe('the comparison with etcd', () => {
     assert.deepEqual(asked[0], asked[1])
   })
 
-  it("reports a differing response", async () => {
+  it('reports a differing response', async () => {
     await compare(async (comparison, [, second]) => {
       using ask = byGrpc(second)
       await ask('Lease.LeaseGrant', { ID: 7, TTL: 600 })
@@ -53,7 +53,7 @@ describe('the comparison with etcd', () => {
     })
   })
 
-  it("reports a differing event, even if all responses match", async () => {
+  it('reports a differing event, even if all responses match', async () => {
     await compare(async (comparison, addresses) => {
       const create = { create_request: { key: 'a', range_end: 'c' } }
       assert.equal(await comparison.send({ method: 'Watch.Watch', fields: create, stream: 0 }), undefined)

@@ -39,9 +39,9 @@ const TOKENS = ['tokens protect registers']
 const FAILOVER = ['locks and the election recover when a holder dies']
 
 describe('the verdict of the coordination campaign', () => {
-  it("accepts a correct run", () => assert.deepEqual(broken({}), []))
+  it('accepts a correct run', () => assert.deepEqual(broken({}), []))
 
-  it("finds missing, duplicate, reordered, split and incorrect changes", () => {
+  it('finds missing, duplicate, reordered, split and incorrect changes', () => {
     const expected = [change(1), { revision: 2, changes: ['2: a = 1', '2: b = 1'] }]
     const [one, two] = expected as [Delivery, Delivery]
     const half = { revision: 2, changes: ['2: a = 1'] }
@@ -50,7 +50,7 @@ describe('the verdict of the coordination campaign', () => {
       assert.deepEqual(broken({ watches: [{ name: 'w', found, expected }] }), WATCH)
   })
 
-  it("finds two concurrent holders, and tokens that do not increase", () => {
+  it('finds two concurrent holders, and tokens that do not increase', () => {
     assert.deepEqual(broken({ tenures: [tenure(0, 10, 1), tenure(9, 20, 2)] }), ONE_HOLDER)
     assert.deepEqual(broken({ tenures: [tenure(0, 30, 1), tenure(2, 3, 2), tenure(9, 20, 3)] }), ONE_HOLDER)
     assert.deepEqual(broken({ tenures: [tenure(0, 10, 2), tenure(10, 20, 2)] }), ONE_HOLDER)
@@ -59,7 +59,7 @@ describe('the verdict of the coordination campaign', () => {
     ])
   })
 
-  it("expects nothing from a process after it was paused", () => {
+  it('expects nothing from a process after it was paused', () => {
     const tenures = [tenure(0, 500, 1, 'paused'), tenure(300, 600, 2)]
     const stalls = (from: number, until: number) => new Map([['paused', [{ from, until }]]])
     assert.deepEqual(broken({ tenures, stalls: stalls(200, 490) }), [])
@@ -68,14 +68,14 @@ describe('the verdict of the coordination campaign', () => {
     assert.deepEqual(broken({ tenures, stalls: stalls(-400, -200) }), ONE_HOLDER)
   })
 
-  it("finds a lease that expired early", () => {
+  it('finds a lease that expired early', () => {
     const tenures = [{ ...tenure(0, 500, 1, 'robbed'), taken: true }]
     const stalls = new Map([['robbed', [{ from: 200, until: 490 }]]])
     assert.deepEqual(broken({ tenures }), ['leases stay alive while they are renewed'])
     assert.deepEqual(broken({ tenures, stalls }), [])
   })
 
-  it("finds a lock that is never acquired", () => {
+  it('finds a lock that is never acquired', () => {
     const late = { tenures: [tenure(0, 10, 1), tenure(6000, 6001, 2)], end: 6001 }
     assert.deepEqual(broken(late), FAILOVER)
     assert.deepEqual(broken({ end: 6000 }), FAILOVER)
@@ -99,7 +99,7 @@ describe('the verdict of the coordination campaign', () => {
     assert.deepEqual(broken({ lostWrites: registers.lostWrites() }), TOKENS)
   })
 
-  it("finds stale reports of the leader", () => {
+  it('finds stale reports of the leader', () => {
     const led = [tenure(0, 10, 1), tenure(10, 20, 2)].map((each) => ({ ...each, resource: 'election' }))
     const at = (...observed: [number, number][]) =>
       broken({ tenures: led, observations: observed.map(([from, token]) => ({ from, until: from, token })) })
@@ -108,7 +108,7 @@ describe('the verdict of the coordination campaign', () => {
     assert.deepEqual(at([5, 2], [9, 1]), ['leaderOf is up to date'])
   })
 
-  it("finds lost jobs", () => {
+  it('finds lost jobs', () => {
     const jobs = { put: ['1', '2'], done: new Set(['1', '2']), left: 0 }
     assert.deepEqual(broken({ jobs }), [])
     assert.deepEqual(broken({ jobs: { ...jobs, done: new Set(['1']) } }), ['each job is done'])

@@ -12,8 +12,8 @@ function failingSync(error: InjectedError, nth: number): ProcessOptions {
 const skip = injectionObstacle() ?? false
 if (skip !== false) process.stderr.write(`# injected disk faults: ${skip}\n`)
 
-describe("a failing disk", { skip }, () => {
-  it("EIO on a follower: it exits immediately with 5 and logs why, the others continue, and it restarts cleanly", async () => {
+describe('a failing disk', { skip }, () => {
+  it('EIO on a follower: it exits immediately with 5 and logs why, the others continue, and it restarts cleanly', async () => {
     await using cluster = await TestCluster.start()
     const leader = await cluster.leader()
     const [victim] = cluster.othersThan(leader.id)
@@ -22,13 +22,13 @@ describe("a failing disk", { skip }, () => {
     await continuesWithout(cluster, victim!, 5, /Input\/output error|EIO/)
   })
 
-  it("ENOSPC on the leader: it exits with 6, no acknowledged write is lost, and the client fails over", async () => {
+  it('ENOSPC on the leader: it exits with 6, no acknowledged write is lost, and the client fails over', async () => {
     await using cluster = await TestCluster.start()
     const victim = await leaderUnder(cluster, failingSync('ENOSPC', 40))
     await continuesWithout(cluster, victim, 6, /no space left on device\. Free up/)
   })
 
-  it("EIO on first start: it exits with 5, and the next start recreates the directory", async () => {
+  it('EIO on first start: it exits with 5, and the next start recreates the directory', async () => {
     await using cluster = await TestCluster.create({ nodes: 1 })
     const [node] = cluster.nodes
     node!.start({}, failingSync('EIO', 1))

@@ -3,7 +3,7 @@ import { balsaCases } from '../../../campaigns/interop/balsa-client.ts'
 import { grpcJsCases } from '../../../campaigns/interop/grpc-js-client.ts'
 import { startGrpcJsServer, startTestServer, type TestServer } from '../../../campaigns/interop/server.ts'
 
-describe("the gRPC test service", () => {
+describe('the gRPC test service', () => {
   let balsa: TestServer
   let grpcJs: TestServer
 

@@ -18,7 +18,7 @@ async function maelstrom(lines: readonly string[], ...flags: readonly string[]) 
 const INIT = line({ type: 'init', msg_id: 1, node_id: 'n1', node_ids: ['n1'] })
 
 describe('balsa maelstrom', () => {
-  it("responds to pending requests at end of input, and exits with 0", async () => {
+  it('responds to pending requests at end of input, and exits with 0', async () => {
     const { code, output } = await maelstrom([
       INIT,
       line({ type: 'write', msg_id: 2, key: 'x', value: 1 }),
@@ -43,11 +43,11 @@ describe('balsa maelstrom', () => {
     assert.match(log, /not a valid message/)
   })
 
-  it("exits if it never received a request", async () => {
+  it('exits if it never received a request', async () => {
     assert.deepEqual(await maelstrom([]), { code: 0, output: [], log: '' })
   })
 
-  it("rejects invalid settings", async () => {
+  it('rejects invalid settings', async () => {
     for (const flags of [
       ['--reads', 'guess'],
       ['--election-ms', '100'],

@@ -12,7 +12,7 @@ function reversed(value: Json): Json {
 }
 
 describe('canonical JSON', () => {
-  it("preserves the value, and is identical for equal values", () => {
+  it('preserves the value, and is identical for equal values', () => {
     fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 4 }), (any) => {
         const value = JSON.parse(JSON.stringify(any)) as Json
@@ -24,25 +24,25 @@ describe('canonical JSON', () => {
     )
   })
 
-  it("distinguishes different values", () => {
+  it('distinguishes different values', () => {
     const values = ['1', '"1"', 'null', '"null"', '[]', '{}', '[1]', '[[1]]', '{"1":1}', 'true', '0', '""']
     const texts = new Set(values.map((text) => canonicalJson(JSON.parse(text) as Json)))
     assert.equal(texts.size, values.length)
   })
 
-  it("treats keys literally", () => {
+  it('treats keys literally', () => {
     assert.equal(
       canonicalJson(JSON.parse('{"__proto__":{"a":1},"10":1,"9":2}') as Json),
       '{"10":1,"9":2,"__proto__":{"a":1}}',
     )
   })
 
-  it("handles numbers as JavaScript does", () => {
+  it('handles numbers as JavaScript does', () => {
     assert.equal(canonicalJson(JSON.parse('[1.0,-0,1e2,0.5]') as Json), '[1,0,100,0.5]')
     assert.throws(() => canonicalJson(JSON.parse('[9007199254740993]') as Json), JsonError)
   })
 
-  it("rejects values that are nested too deeply", () => {
+  it('rejects values that are nested too deeply', () => {
     assert.throws(() => canonicalJson(JSON.parse('['.repeat(5000) + ']'.repeat(5000)) as Json), JsonError)
   })
 })

@@ -13,8 +13,8 @@ function outcome(body: Body | undefined): unknown {
   return body?.type === 'txn_ok' ? body.txn : body?.code
 }
 
-describe("list transactions", () => {
-  it("read and append in order, and see their own appends", async () => {
+describe('list transactions', () => {
+  it('read and append in order, and see their own appends', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     const first = await nodes.reply('n0', txn(r(1), append(1, 8), r(1), append(1, 6), append('y', [9])))
@@ -30,7 +30,7 @@ describe("list transactions", () => {
     assert.deepEqual(outcome(await nodes.reply('n0', txn(append(1, 2), r(1)))), [append(1, 2), r(1, [2])])
   })
 
-  it("reject malformed input with a definite error", async () => {
+  it('reject malformed input with a definite error', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     const wrong: Json[] = [null, 'r', [], [['w', 1, 2]], [['r', 1]], [r(1), append(1, 2 ** 60)]]
@@ -63,10 +63,12 @@ describe("list transactions", () => {
     })
   }
 
-  it("fail with error 30 if they keep losing to other transactions", async () => {
+  it('fail with error 30 if they keep losing to other transactions', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
-    const requests = Array.from({ length: 30 }, (_, value) => nodes.sendRequest('n0', txn(append('x', value))))
+    const requests = Array.from({ length: 30 }, (_, value) =>
+      nodes.sendRequest('n0', txn(append('x', value))),
+    )
     await nodes.clock.advance(1000)
     const outcomes = requests.map((request) => outcome(nodes.replyTo(request)))
     const refused = outcomes.filter((each) => each === MaelstromError.TxnConflict)
@@ -75,7 +77,7 @@ describe("list transactions", () => {
     assert.equal(list.length, 30 - refused.length)
   })
 
-  it("return no definite error if they append and may be in the log", async () => {
+  it('return no definite error if they append and may be in the log', async () => {
     const nodes = new Nodes(3)
     const { leader } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== leader && dest !== leader

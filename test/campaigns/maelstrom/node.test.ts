@@ -21,8 +21,8 @@ function error(code: MaelstromError): unknown {
   return { type: 'error', code }
 }
 
-describe("a single node", () => {
-  it("sends init_ok before anything else can happen", () => {
+describe('a single node', () => {
+  it('sends init_ok before anything else can happen', () => {
     const nodes = new Nodes(1)
     const request = nodes.sendRequest('n0', { type: 'init', node_id: 'n0', node_ids: ['n0'] })
     assert.deepEqual(gist(nodes.replyTo(request)), { type: 'init_ok' })
@@ -44,7 +44,7 @@ describe("a single node", () => {
     for (const [body, answer] of asked) assert.deepEqual(gist(await nodes.reply('n0', body)), answer)
   })
 
-  it("accepts any JSON as key and value, ignoring property order", async () => {
+  it('accepts any JSON as key and value, ignoring property order', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     const values: Json[] = [null, false, 0, '', '0', [], {}, { a: [1, { b: null, c: 'é' }], d: 1.5 }]
@@ -58,7 +58,7 @@ describe("a single node", () => {
     assert.deepEqual(gist(await nodes.reply('n0', read({ a: 1, b: 2 }))), { type: 'read_ok', value: null })
   })
 
-  it("handles echo and generate, with unique IDs", async () => {
+  it('handles echo and generate, with unique IDs', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     assert.deepEqual(gist(await nodes.reply('n0', { type: 'echo', echo: { a: [1] } })), {
@@ -72,7 +72,7 @@ describe("a single node", () => {
     assert.equal(new Set(ids).size, 20)
   })
 
-  it("rejects malformed and unsupported requests with a definite error", async () => {
+  it('rejects malformed and unsupported requests with a definite error', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     const wrong: [Body, MaelstromError][] = [
@@ -92,14 +92,14 @@ describe("a single node", () => {
     }
   })
 
-  it("is unavailable before init", async () => {
+  it('is unavailable before init', async () => {
     const nodes = new Nodes(1)
     assert.deepEqual(gist(await nodes.reply('n0', read('x'))), error(MaelstromError.TemporarilyUnavailable))
     const wrong = { type: 'init', node_id: 'n9', node_ids: ['n0'] }
     assert.deepEqual(gist(await nodes.reply('n0', wrong)), error(MaelstromError.MalformedRequest))
   })
 
-  it("ignores unexpected replies and requests without a message ID", async () => {
+  it('ignores unexpected replies and requests without a message ID', async () => {
     const nodes = new Nodes(1)
     await nodes.start()
     const before = nodes.clientMessages.length
@@ -127,7 +127,7 @@ describe('three nodes', () => {
     })
   }
 
-  it("append an entry for a log read, but not for an index read", async () => {
+  it('append an entry for a log read, but not for an index read', async () => {
     const lengths: number[] = []
     for (const reads of ['index', 'log'] as const) {
       const nodes = new Nodes(3, reads)
@@ -142,7 +142,7 @@ describe('three nodes', () => {
     assert.ok(lengths[1]! > 0)
   })
 
-  it("return a stale value only with local reads", async () => {
+  it('return a stale value only with local reads', async () => {
     for (const reads of ['index', 'local'] as const) {
       const nodes = new Nodes(3, reads)
       const { leader, follower } = await nodes.start()
@@ -155,12 +155,14 @@ describe('three nodes', () => {
     }
   })
 
-  it("return error 11 after a short wait when no leader is known", async () => {
+  it('return error 11 after a short wait when no leader is known', async () => {
     const nodes = new Nodes(3)
     const { follower } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== follower && dest !== follower
     await nodes.clock.advance(3 * ELECTION_MS)
-    const requests = [write('x', 1), read('x'), cas('x', 1, 2)].map((body) => nodes.sendRequest(follower, body))
+    const requests = [write('x', 1), read('x'), cas('x', 1, 2)].map((body) =>
+      nodes.sendRequest(follower, body),
+    )
     await nodes.clock.advance(2 * ELECTION_MS)
     for (const request of requests) {
       assert.deepEqual(gist(nodes.replyTo(request)), error(MaelstromError.TemporarilyUnavailable))
@@ -171,7 +173,7 @@ describe('three nodes', () => {
     assert.deepEqual(gist(nodes.replyTo(late)), { type: 'write_ok' })
   })
 
-  it("return no definite result for a write that may be in the log", async () => {
+  it('return no definite result for a write that may be in the log', async () => {
     const nodes = new Nodes(3)
     const { leader } = await nodes.start()
     nodes.passes = ({ src, dest }) => src !== leader && dest !== leader
@@ -182,7 +184,7 @@ describe('three nodes', () => {
     assert.deepEqual(gist(nodes.replyTo(lonely)), error(MaelstromError.TemporarilyUnavailable))
   })
 
-  it("return error 0 for a write whose leader does not respond, and do not resend it", async () => {
+  it('return error 0 for a write whose leader does not respond, and do not resend it', async () => {
     const nodes = new Nodes(3)
     const { leader, follower } = await nodes.start()
     const forwarded: string[] = []
@@ -199,7 +201,7 @@ describe('three nodes', () => {
     assert.deepEqual(forwarded, [leader])
   })
 
-  it("retry on the new leader a read that was sent to the old one", async () => {
+  it('retry on the new leader a read that was sent to the old one', async () => {
     const nodes = new Nodes(3)
     const { leader, follower } = await nodes.start()
     await nodes.reply(leader, write('x', 1))
@@ -209,7 +211,7 @@ describe('three nodes', () => {
     assert.deepEqual(gist(nodes.replyTo(request)), { type: 'read_ok', value: 1 })
   })
 
-  it("do not rely on a node that restarted without its state", async () => {
+  it('do not rely on a node that restarted without its state', async () => {
     const nodes = new Nodes(3)
     const { leader, follower } = await nodes.start()
     const other = nodes.ids.find((id) => id !== leader && id !== follower)!
@@ -221,7 +223,7 @@ describe('three nodes', () => {
     assert.deepEqual(gist(nodes.replyTo(request)), error(MaelstromError.Crash))
   })
 
-  it("respond to pending requests when stopped", async () => {
+  it('respond to pending requests when stopped', async () => {
     const nodes = new Nodes(3)
     const { leader, follower } = await nodes.start()
     nodes.passes = () => false

@@ -63,7 +63,7 @@ class Harness {
 }
 
 describe('the router', () => {
-  it("forwards to the leader and relays its response", () => {
+  it('forwards to the leader and relays its response', () => {
     const stage = new Harness()
     stage.setLeader('n2')
     stage.request({ ...WRITE, msg_id: 7 })
@@ -74,7 +74,7 @@ describe('the router', () => {
     assert.deepEqual(stage.responses, [DONE])
   })
 
-  it("ignores responses from other nodes", () => {
+  it('ignores responses from other nodes', () => {
     const stage = new Harness()
     stage.setLeader('n2')
     stage.request()
@@ -82,7 +82,7 @@ describe('the router', () => {
     assert.deepEqual(stage.responses, [])
   })
 
-  it("queues requests until there is a leader", async () => {
+  it('queues requests until there is a leader', async () => {
     const stage = new Harness()
     stage.request()
     await stage.clock.advance(50)
@@ -92,7 +92,7 @@ describe('the router', () => {
     assert.deepEqual(stage.responses, [])
   })
 
-  it("retries on the next leader when the previous one rejects the request", () => {
+  it('retries on the next leader when the previous one rejects the request', () => {
     const stage = new Harness()
     stage.setLeader('n2')
     stage.request()
@@ -105,7 +105,7 @@ describe('the router', () => {
     assert.deepEqual(stage.responses, [DONE])
   })
 
-  it("fails with error 11 when no node accepts the request", async () => {
+  it('fails with error 11 when no node accepts the request', async () => {
     const stage = new Harness()
     stage.request()
     for (let change = 0; change < 10; change++) {
@@ -120,7 +120,7 @@ describe('the router', () => {
     assert.equal(stage.responses[1]!.code, MaelstromError.TemporarilyUnavailable)
   })
 
-  it("does not retry a write unless the leader confirmed that it was not executed", async () => {
+  it('does not retry a write unless the leader confirmed that it was not executed', async () => {
     const stage = new Harness()
     stage.setLeader('n2')
     stage.request()
@@ -135,7 +135,7 @@ describe('the router', () => {
     assert.equal(stage.writes.length, 1)
   })
 
-  it("rejects forwarded requests while it is not the leader", () => {
+  it('rejects forwarded requests while it is not the leader', () => {
     const stage = new Harness()
     stage.router.serve({ type: 'forward', request: WRITE }, (answer) => void stage.responses.push(answer))
     stage.writes[0]!.request!.fail({ ...SENT_BACK, code: 'NOT_LEADER' })

@@ -28,7 +28,7 @@ const SMALL = {
 } as const
 
 describe('the workbench', { concurrency: true }, () => {
-  it("finds balsa maelstrom linearizable under a partition and message loss", async () => {
+  it('finds balsa maelstrom linearizable under a partition and message loss', async () => {
     const report = await runWorkbench({ ...SMALL, loss: 0.01, partitionMs: 1000 })
     assert.deepEqual(report.problems, [])
     assert.equal(report.verdict, 'valid', report.explanation)
@@ -50,7 +50,7 @@ describe('the workbench', { concurrency: true }, () => {
     assert.deepEqual(report.problems, [])
     assert.equal(report.verdict, 'violation')
   })
-  it("finds list transactions strictly serializable under a partition", async () => {
+  it('finds list transactions strictly serializable under a partition', async () => {
     const report = await runWorkbench({
       ...SMALL,
       workload: 'txn-list-append',

@@ -49,8 +49,8 @@ const CLASSICS: Readonly<Record<string, string>> = {
 
 const places = new SourceLocator(fileURLToPath(new URL('../../..', import.meta.url)))
 
-describe("the mutant table", () => {
-  it("includes every classic bug, and has unique names", () => {
+describe('the mutant table', () => {
+  it('includes every classic bug, and has unique names', () => {
     const names = MUTANTS.map(({ name }) => name)
     assert.ok(names.length >= 30)
     assert.deepEqual(
@@ -66,7 +66,7 @@ describe("the mutant table", () => {
     })
   }
 
-  it("refers only to catchers that exist", () => {
+  it('refers only to catchers that exist', () => {
     for (const { name, caughtBy } of MUTANTS) {
       const files = caughtBy.kind === 'tests' ? caughtBy.files : []
       for (const file of files)
@@ -76,7 +76,7 @@ describe("the mutant table", () => {
 })
 
 describe('docs/testing.md', () => {
-  it("uses only existing mutants as examples", () => {
+  it('uses only existing mutants as examples', () => {
     const page = readFileSync(new URL('../../../docs/testing.md', import.meta.url), 'utf8')
     const [section = ''] = /^## Mutants$.*?(?=^## )/ms.exec(page) ?? []
     const examples = Array.from(section.matchAll(/`([a-z]+(?:-[a-z]+)+)`/g), ([, name]) => name!)
@@ -100,7 +100,7 @@ describe('an edit', () => {
   }
   const edit = { file: 'src/a.ts', find: 'if (old(term)) return\n', replace: 'if (!old(term)) return\n' }
 
-  it("still matches in another file, with other formatting and other names", () => {
+  it('still matches in another file, with other formatting and other names', () => {
     const places = source({ 'b.ts': 'x()\n  if (\n    isStale(round) // why\n  )\n    return\ny()\n' })
     const [[file, text] = []] = [...places.edit([edit])]
     assert.equal(file, 'src/b.ts')
@@ -116,8 +116,11 @@ describe('an edit', () => {
     assert.deepEqual(changed, ['src/a.ts', 'if (!old(term)) return\nif (young(term)) return\n'])
   })
 
-  it("is rejected with an explanation if it has no match or several", () => {
-    assert.throws(() => source({ 'a.ts': 'if (old) return' }).edit([edit]), /no longer matches anything in src/)
+  it('is rejected with an explanation if it has no match or several', () => {
+    assert.throws(
+      () => source({ 'a.ts': 'if (old) return' }).edit([edit]),
+      /no longer matches anything in src/,
+    )
     const twice = 'if (old(term)) return\n'.repeat(2)
     assert.throws(() => source({ 'a.ts': twice }).edit([edit]), /matches more than once/)
     assert.throws(

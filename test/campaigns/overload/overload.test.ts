@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { memoryCgroupIn } from '../../../campaigns/overload/cgroups.ts'
 import { type Observations, problemsOf, type Result } from '../../../campaigns/overload/verdict.ts'
 
-test("each criterion can fail an overload scenario on its own", () => {
+test('each criterion can fail an overload scenario on its own', () => {
   const fast = new Array<number>(100).fill(5)
   const latencies = { put: fast, get: fast, watch: fast }
   const problems = (result: Partial<Result>, client: Partial<Observations> = {}): string[] => {

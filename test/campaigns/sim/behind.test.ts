@@ -6,7 +6,7 @@ import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 
 describe('a member that was down', () => {
-  it("finds a leader that joined in the meantime", () =>
+  it('finds a leader that joined in the meantime', () =>
     outsidePromises(() => {
       const calm = new CalmCluster(1, 5)
       const { world } = calm

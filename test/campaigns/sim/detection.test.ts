@@ -83,8 +83,8 @@ function watched(): { invariants: Invariants; broken: string[] } {
   return { invariants: new Invariants(['n1', 'n2', 'n3'], (rule) => broken.push(rule)), broken }
 }
 
-describe("the invariants detect", () => {
-  it("two leaders in one term", () => {
+describe('the invariants detect', () => {
+  it('two leaders in one term', () => {
     const { invariants, broken } = watched()
     invariants.stepped('n1', TICKS, NOTHING, { ...VIEW, role: 'leader' })
     assert.deepEqual(broken, [])
@@ -92,7 +92,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['election safety'])
   })
 
-  it("a lease read on a leader that has been replaced", () => {
+  it('a lease read on a leader that has been replaced', () => {
     const { invariants, broken } = watched()
     const read = (): void => {
       const served = { ...NOTHING, reads: [7] }
@@ -105,7 +105,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['leases'])
   })
 
-  it("a read that misses an entry committed before it arrived", () => {
+  it('a read that misses an entry committed before it arrived', () => {
     const { invariants, broken } = watched()
     const read = (id: number): Input[] => [{ type: 'readIndex', id }]
     invariants.stepped('n3', read(1), NOTHING, VIEW)
@@ -121,7 +121,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['read index'])
   })
 
-  it("nothing when late votes elect a leader for a past term", () => {
+  it('nothing when late votes elect a leader for a past term', () => {
     const { invariants, broken } = watched()
     const written = writing(entries(2, 'a'))
     for (const id of ['n1', 'n2']) {
@@ -152,14 +152,14 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['leader completeness'])
   })
 
-  it("a different entry with the same index and term", () => {
+  it('a different entry with the same index and term', () => {
     const { invariants, broken } = watched()
     invariants.stepped('n1', TICKS, writing(entries(1, 'a')), { ...VIEW, lastIndex: 1 })
     invariants.stepped('n2', TICKS, writing(entries(1, 'b')), { ...VIEW, lastIndex: 1 })
     assert.deepEqual(broken, ['log matching'])
   })
 
-  it("a committed entry that is not on a majority", () => {
+  it('a committed entry that is not on a majority', () => {
     const { invariants, broken } = watched()
     const view = { ...VIEW, role: 'leader', lastIndex: 1 } as const
     invariants.stepped('n1', TICKS, writing(entries(1, 'a')), view)
@@ -167,7 +167,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['commit'])
   })
 
-  it("an index that decreases", () => {
+  it('an index that decreases', () => {
     const { invariants, broken } = watched()
     const view = { ...VIEW, lastIndex: 1 }
     invariants.stepped('n1', TICKS, writing(entries(1, 'a')), { ...view, term: 2 })
@@ -182,7 +182,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['promises kept'])
   })
 
-  it("a promise lost in a restart", () => {
+  it('a promise lost in a restart', () => {
     const { invariants, broken } = watched()
     const found = {
       hardState: { currentTerm: 0, votedFor: undefined },
@@ -204,7 +204,7 @@ describe("the invariants detect", () => {
     assert.deepEqual(broken, ['promises kept'])
   })
 
-  it("an entry that is applied without being committed", () => {
+  it('an entry that is applied without being committed', () => {
     const { invariants, broken } = watched()
     const [entry] = entries(1, 'a')
     invariants.applied('n1', entry!, { revision: 0, succeeded: true, current: undefined, session: 0 }, 'x')
@@ -212,7 +212,7 @@ describe("the invariants detect", () => {
   })
 })
 
-describe("the ledger detects", () => {
+describe('the ledger detects', () => {
   const START = { revision: 1, compacted: 0, promised: [] }
   const put = (key: string, value: string): ClientRequest => ({ type: 'put', key, value })
 
@@ -229,7 +229,7 @@ describe("the ledger detects", () => {
 
   const done = (revision: number) => ({ revision, succeeded: true, current: undefined, session: 0 })
 
-  it("a missing acknowledged write", () => {
+  it('a missing acknowledged write', () => {
     const { ledger: books, broken } = ledger()
     books.responded(put('k', 'v'), { revision: 2 }, START)
     assert.deepEqual(broken, ['acknowledged writes'])
@@ -251,7 +251,7 @@ describe("the ledger detects", () => {
     assert.deepEqual(broken, ['applied once'])
   })
 
-  it("a read that misses an acknowledged but unapplied fast write", () => {
+  it('a read that misses an acknowledged but unapplied fast write', () => {
     const { ledger: books, broken } = ledger()
     books.fastWriteAcknowledged(put('k', 'v'), START)
     const nothing = { revision: 1, entries: [undefined] }
@@ -261,14 +261,14 @@ describe("the ledger detects", () => {
     assert.deepEqual(broken, ['real-time order'])
   })
 
-  it("a write that was refused but applied", () => {
+  it('a write that was refused but applied', () => {
     const { ledger: books, broken } = ledger()
     books.refused(put('k', 'v'), 'UNAVAILABLE')
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
     assert.deepEqual(broken, ['no false failure'])
   })
 
-  it("a stale read", () => {
+  it('a stale read', () => {
     const { ledger: books, broken } = ledger()
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
     books.responded(put('k', 'v'), { revision: 2 }, START)
@@ -286,7 +286,7 @@ describe("the ledger detects", () => {
     assert.deepEqual(broken, ['real-time order'])
   })
 
-  it("a read of a value that never existed", () => {
+  it('a read of a value that never existed', () => {
     const { ledger: books, broken } = ledger()
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
     const seen = { value: 'w', createRevision: 2, modRevision: 2, version: 1 }
@@ -294,7 +294,7 @@ describe("the ledger detects", () => {
     assert.deepEqual(broken, ['acknowledged writes'])
   })
 
-  describe("in reads of an older revision", () => {
+  describe('in reads of an older revision', () => {
     const entry = (value: string, modRevision: number) => ({
       value,
       createRevision: 2,
@@ -313,7 +313,7 @@ describe("the ledger detects", () => {
       return books
     }
 
-    it("nothing when the read is correct", () => {
+    it('nothing when the read is correct', () => {
       const { ledger: books, broken } = written()
       books.responded(at(3), { revision: 3, entries: [entry('b', 3)] }, books.now)
       books.responded(at(2), { revision: 2, entries: [entry('a', 2)] }, START)
@@ -321,7 +321,7 @@ describe("the ledger detects", () => {
       assert.deepEqual(broken, [])
     })
 
-    it("a wrong value, version or revision", () => {
+    it('a wrong value, version or revision', () => {
       for (const answer of [
         { revision: 3, entries: [entry('a', 3)] },
         { revision: 3, entries: [{ ...entry('b', 3), version: 1 }] },
@@ -333,7 +333,7 @@ describe("the ledger detects", () => {
       }
     })
 
-    it("a compacted revision that is served, and an uncompacted one that is refused", () => {
+    it('a compacted revision that is served, and an uncompacted one that is refused', () => {
       const { ledger: books, broken } = written()
       books.responded(at(2), { revision: 2, entries: [entry('a', 2)] }, books.now)
       books.refused(at(3), 'COMPACTED')
@@ -342,7 +342,7 @@ describe("the ledger detects", () => {
     })
   })
 
-  describe("in the rows on disk", () => {
+  describe('in the rows on disk', () => {
     const change = (key: string, revision: number, value?: string, version = 1): StoredChange => {
       const numbers = value === undefined ? { createRevision: 0, version: 0 } : { createRevision: 2, version }
       return { key, revision, value, ...numbers }
@@ -363,7 +363,7 @@ describe("the ledger detects", () => {
       return books.storedProblem(stored, 5, compactedRevision)
     }
 
-    it("nothing when at least all readable rows are present", () => {
+    it('nothing when at least all readable rows are present', () => {
       assert.equal(problem(0, first, second, deletion, other), undefined)
       assert.equal(problem(3, second, deletion, other), undefined)
       assert.equal(problem(3, other, deletion, first, second), undefined)
@@ -371,7 +371,7 @@ describe("the ledger detects", () => {
       assert.equal(problem(4, deletion, second, other), undefined)
     })
 
-    it("a missing or different row", () => {
+    it('a missing or different row', () => {
       assert.match(problem(2, second, deletion, other)!, /k at revision 2 is missing/)
       assert.match(problem(3, second, other)!, /k at revision 4 is missing/)
       assert.match(problem(4, deletion)!, /l at revision 5 is missing/)
@@ -379,7 +379,7 @@ describe("the ledger detects", () => {
       assert.match(problem(4, { ...other, createRevision: 2 })!, /l at revision 5 is {/)
     })
 
-    it("a key that reappears because its deletion was lost", () => {
+    it('a key that reappears because its deletion was lost', () => {
       assert.match(problem(5, first, other)!, /deleted key k reappeared: .* revision 2/)
     })
   })
@@ -401,13 +401,13 @@ describe('the verdict', () => {
     ended: 4,
   }
 
-  it("rejects a read that misses an acknowledged write, unless it is a stale read", () => {
+  it('rejects a read that misses an acknowledged write, unless it is a stale read', () => {
     assert.match(problemOf([written, read])!, /not linearizable|violation/i)
     const stale: RecordedOp = { ...read, request: { type: 'get', keys: ['k'], stale: true } }
     assert.equal(problemOf([written, stale]), undefined)
   })
 
-  it("allows a write with an unknown outcome to be applied or not", () => {
+  it('allows a write with an unknown outcome to be applied or not', () => {
     const unknown: RecordedOp = {
       ...written,
       outcome: { type: 'unknown', code: 'OUTCOME_UNKNOWN', message: '' },

@@ -9,7 +9,7 @@ const MiB = 1024 * 1024
 const EMPTY_DISK: DiskImage = { databases: new Map(), files: new Map(), slotFiles: new Map() }
 
 describe('a leader whose disk hangs', () => {
-  it("is replaced within a few election timeouts, and clients are served", () =>
+  it('is replaced within a few election timeouts, and clients are served', () =>
     outsidePromises(() => {
       for (const seed of [2]) {
         const calm = CalmCluster.underLoad(seed, 3)
@@ -34,7 +34,7 @@ describe('a leader whose disk hangs', () => {
 })
 
 describe('a leader that is low on disk space', () => {
-  it("refuses writes with a definite error, and accepts them again once there is space", () =>
+  it('refuses writes with a definite error, and accepts them again once there is space', () =>
     outsidePromises(() => {
       const calm = CalmCluster.underLoad(4, 3)
       const { world } = calm
@@ -74,8 +74,8 @@ describe('a leader that is low on disk space', () => {
     }))
 })
 
-describe("a node whose disk is rolled back", () => {
-  it("does not participate if a running peer knows of its newer state, and no acknowledged write is lost", () =>
+describe('a node whose disk is rolled back', () => {
+  it('does not participate if a running peer knows of its newer state, and no acknowledged write is lost', () =>
     outsidePromises(() => {
       for (const seed of [4, 6, 16, 36]) {
         const calm = CalmCluster.underLoad(seed, 3)

@@ -19,7 +19,7 @@ describe('a lock', () => {
     })
 
   it(
-    "goes to the next in line, and a waiter that gives up lets nobody jump the queue",
+    'goes to the next in line, and a waiter that gives up lets nobody jump the queue',
     inCalm((calm) => {
       const [one, two, three] = ['a', 'b', 'c'].map((name) => calm.client(name)) as [
         BalsaClient,
@@ -50,7 +50,7 @@ describe('a lock', () => {
   )
 
   it(
-    "goes to a client that starts waiting just as the holder releases it",
+    'goes to a client that starts waiting just as the holder releases it',
     inCalm((calm) => {
       const [one, two] = [calm.client('a'), calm.client('b')]
       for (let ms = 0; ms < 40; ms++) {
@@ -66,7 +66,7 @@ describe('a lock', () => {
   )
 
   it(
-    "has one holder at a time, even if all clients request it simultaneously",
+    'has one holder at a time, even if all clients request it simultaneously',
     inCalm((calm) => {
       const asked = ['a', 'b', 'c'].map((name) => new Outcome(calm.client(name).lock('work')))
       for (let turn = 1; turn <= 3; turn++) {
@@ -79,7 +79,7 @@ describe('a lock', () => {
   )
 
   it(
-    "keeps its holder and waiters when its changes are compacted while nodes are unreachable",
+    'keeps its holder and waiters when its changes are compacted while nodes are unreachable',
     inCalm((calm) => {
       const [one, two, other] = ['a', 'b', 'c'].map((name) => calm.client(name)) as [
         BalsaClient,
@@ -108,7 +108,7 @@ describe('a lock', () => {
   )
 
   it(
-    "is one of several that a client may hold, and is lost if its key is deleted",
+    'is one of several that a client may hold, and is lost if its key is deleted',
     inCalm((calm) => {
       const client = calm.client('a')
       const [one, other] = [calm.waitFor(client.lock('one')), calm.waitFor(client.lock('other'))]
@@ -122,7 +122,7 @@ describe('a lock', () => {
   )
 })
 
-describe("the lock rules detect", () => {
+describe('the lock rules detect', () => {
   const awake = { awake: true }
 
   function watched(): {
@@ -147,7 +147,7 @@ describe("the lock rules detect", () => {
   const aborted = { aborted: true, reason: undefined }
   const paused = { awake: false }
 
-  it("nothing when each holder is notified in time that it lost the lock", () => {
+  it('nothing when each holder is notified in time that it lost the lock', () => {
     const { lock, broken, grant } = watched()
     const signal = { aborted: false, reason: undefined }
     change(lock, 'work/2', 2, '')
@@ -247,8 +247,8 @@ const SHORT = { ...DEFAULT_PLAN, nodes: [3], rate: 20, troubleMs: 10_000, leaseH
 /** `npm run campaign -- sim --lease-holders 2 --lock-takers 3` has more of them. */
 const SEEDS = [1, 2, 3]
 
-describe("clients that hold leases and take locks under all faults", () => {
-  it("lose nothing they rely on, and leave nothing behind for longer than documented", async () => {
+describe('clients that hold leases and take locks under all faults', () => {
+  it('lose nothing they rely on, and leave nothing behind for longer than documented', async () => {
     let changesOfLeader = 0
     for (const seed of SEEDS) {
       const { breach, leaders, turns } = await run(planOf(seed, SHORT))

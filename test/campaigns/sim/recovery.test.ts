@@ -8,14 +8,14 @@ import { Totals } from '../../../campaigns/sim/totals.ts'
 const SEEDS = [1, 2, 3, 926]
 const OPTIONS = defaultsOf({ recovery: true })
 
-describe("the recovery simulation", () => {
+describe('the recovery simulation', () => {
   const results: RunResult[] = []
 
   before(async () => {
     for (const seed of SEEDS) results.push(await scenarioOf(seed, OPTIONS).run())
   })
 
-  it("violates no rule", () => {
+  it('violates no rule', () => {
     const broken = results.flatMap(({ seed, breach }) =>
       breach ? [`${breach.rule}: ${breach.what}\n  npm run campaign -- sim --recovery --replay ${seed}`] : [],
     )
@@ -39,7 +39,7 @@ describe("the recovery simulation", () => {
     )
   })
 
-  it("replays a seed exactly, with or without a trace", async () => {
+  it('replays a seed exactly, with or without a trace', async () => {
     const { seed, traceHash, recovery } = results[0]!
     const again = await scenarioOf(seed, OPTIONS).run(() => {})
     assert.deepEqual([again.traceHash, again.recovery], [traceHash, recovery])

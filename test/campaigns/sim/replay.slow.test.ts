@@ -10,7 +10,7 @@ const SEEDS = [1, 2]
 const SHORT = { ...DEFAULT_PLAN, rate: 14, troubleMs: 12_000 }
 
 describe('a replay', () => {
-  it("reproduces the run, even in a new process", async () => {
+  it('reproduces the run, even in a new process', async () => {
     const elsewhere = new Map<number, RunResult>()
     const waiting = [...SEEDS]
     const next = () => (waiting.length > 0 ? { ...SHORT, seed: waiting.shift()! } : undefined)

@@ -17,7 +17,7 @@ function brokenBy(...numbers: number[]): (options: PlanOptions) => Promise<Breac
 }
 
 describe('shrinking', () => {
-  it("keeps the faults that cause the violation, and stops right after them", async () => {
+  it('keeps the faults that cause the violation, and stops right after them', async () => {
     const shrunk = await shrink(SEED, DEFAULT_PLAN, () => {}, brokenBy(3, 7))
     assert.deepEqual(shrunk!.options.only, [3, 7])
     assert.deepEqual(
@@ -28,7 +28,7 @@ describe('shrinking', () => {
     assert.ok(planOf(SEED).faults.length > 10)
   })
 
-  it("keeps no faults if none are needed", async () => {
+  it('keeps no faults if none are needed', async () => {
     const shrunk = await shrink(
       SEED,
       DEFAULT_PLAN,

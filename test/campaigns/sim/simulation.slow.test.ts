@@ -39,7 +39,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     })
   })
 
-  it("violate no rule", () => {
+  it('violate no rule', () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
@@ -49,7 +49,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     assert.equal(totals.histories, SEEDS)
   })
 
-  it("each cover 30 simulated seconds and 200 completed operations", () => {
+  it('each cover 30 simulated seconds and 200 completed operations', () => {
     for (const { seed, simulatedMs, outcomes } of results) {
       assert.ok(simulatedMs >= 30_000, `seed ${seed}`)
       assert.ok((outcomes['ok'] ?? 0) >= 200, `seed ${seed}`)
@@ -60,17 +60,17 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     for (const { seed, faults } of results) assert.ok(Object.keys(faults).length >= 3, `seed ${seed}`)
   })
 
-  it("include a leader change in nine out of ten runs", () => {
+  it('include a leader change in nine out of ten runs', () => {
     assert.ok(totals.leaderChanges >= 0.9 * SEEDS, `${totals.leaderChanges}`)
   })
 
-  it("cover every kind of fault, cluster size and role transition", () => {
+  it('cover every kind of fault, cluster size and role transition', () => {
     assert.deepEqual([...totals.faults.keys()].sort(), [...ALL_FAULTS].sort())
     assert.deepEqual([...totals.nodes.keys()].sort(), ['1', '3', '5', '7'])
     for (const transition of TRANSITIONS) assert.ok(totals.transitions.has(transition), transition)
   })
 
-  it("clean up the on-disk state", () => {
+  it('clean up the on-disk state', () => {
     const least = {
       'rows deleted': 0.9,
       'changes moved': 0.6,
@@ -83,14 +83,14 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     }
   })
 
-  it("watch from current and past revisions, until a compaction overtakes the watch", () => {
+  it('watch from current and past revisions, until a compaction overtakes the watch', () => {
     const { watches } = totals
     assert.ok(watches.get('changes delivered')! >= 100 * SEEDS)
     for (const what of ['begun now', 'begun in the past', 'compacted'])
       assert.ok(watches.get(what)! >= SEEDS, what)
   })
 
-  it("read from every kind of node, and cover every forwarding path", () => {
+  it('read from every kind of node, and cover every forwarding path', () => {
     for (const what of [
       'etcd calls',
       'unary calls',
@@ -105,7 +105,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     assert.ok(totals.fastWrites.get('awaited by a read')! >= 10)
   })
 
-  it("cover every operation outcome", () => {
+  it('cover every operation outcome', () => {
     for (const outcome of [
       'ok',
       'failed UNAVAILABLE',

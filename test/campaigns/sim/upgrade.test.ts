@@ -7,7 +7,7 @@ import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 
 describe('a rolling upgrade', () => {
   // The simulator fails if a node on the older release has to apply an entry from the newer one.
-  it("raises the feature level once every node supports it, and only then changes membership", () =>
+  it('raises the feature level once every node supports it, and only then changes membership', () =>
     outsidePromises(() => {
       const calm = new CalmCluster(1, 3, ['n2', 'n3'])
       const { world } = calm
@@ -36,7 +36,7 @@ describe('a rolling upgrade', () => {
       calm.advance(1000)
     }))
 
-  it("terminates: an idle cluster writes one entry for the feature level", () =>
+  it('terminates: an idle cluster writes one entry for the feature level', () =>
     outsidePromises(() => {
       const calm = new CalmCluster(1, 3)
       calm.advance(1500)

@@ -25,7 +25,7 @@ async function recorded(cluster: TestCluster): Promise<void> {
 }
 
 describe('nodes that move to other addresses', () => {
-  it("are found by other nodes and by clients, even if most of them move together", async () => {
+  it('are found by other nodes and by clients, even if most of them move together', async () => {
     await using cluster = await TestCluster.start()
     const [stays, ...others] = cluster.nodes
     const client = cluster.client()
@@ -41,7 +41,7 @@ describe('nodes that move to other addresses', () => {
     await cluster.converged()
   })
 
-  it("are discovered by clients, even if only the client ports change", async () => {
+  it('are discovered by clients, even if only the client ports change', async () => {
     await using cluster = await TestCluster.start()
     const leader = await cluster.leader()
     const client = cluster.client()
@@ -56,7 +56,7 @@ describe('nodes that move to other addresses', () => {
     await client.put('a', '2')
   })
 
-  it("are found by a node that was down during the move", async () => {
+  it('are found by a node that was down during the move', async () => {
     await using cluster = await TestCluster.start()
     const [away, ...others] = cluster.nodes
     await away!.stop()
@@ -68,7 +68,7 @@ describe('nodes that move to other addresses', () => {
     assert.equal((await cluster.client({ nodes: [away!] }).get('a'))?.text(), '2')
   })
 
-  it("find each other if all move together and their settings have the new addresses", async () => {
+  it('find each other if all move together and their settings have the new addresses', async () => {
     await using cluster = await TestCluster.start()
     await cluster.client().put('a', '1')
     for (let round = 0; round < 2; round++) {

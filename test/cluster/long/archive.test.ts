@@ -7,7 +7,7 @@ import { setArchive } from '../../../src/client/operator-call.ts'
 import { TestCluster } from '../../support/cluster.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
-it("the archive has each write once, even if a deposed leader resumes and all nodes crash", async () => {
+it('the archive has each write once, even if a deposed leader resumes and all nodes crash', async () => {
   await using cluster = await TestCluster.start()
   const client = cluster.client({ timeoutMs: 60_000 })
   const request = { location: temporaryFolder(), lagMs: 100, keepMs: 0 }

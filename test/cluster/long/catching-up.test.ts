@@ -7,8 +7,8 @@ import { Writer } from '../support/writer.ts'
 const KiB = 1024
 const MiB = 1024 * KiB
 
-describe("a lagging follower", () => {
-  it("catches up from the leader’s disk if the log is longer than the in-memory tail", async () => {
+describe('a lagging follower', () => {
+  it('catches up from the leader’s disk if the log is longer than the in-memory tail', async () => {
     await using cluster = await TestCluster.start({ flags: { '--log-tail-bytes': '64KiB' } })
     const leader = await cluster.leader()
     const [behind, other] = cluster.othersThan(leader.id)
@@ -30,7 +30,7 @@ describe("a lagging follower", () => {
     await writer.verify(client)
   })
 
-  it("catches up across restarts and leader changes, as do all the others, with a tiny tail", async () => {
+  it('catches up across restarts and leader changes, as do all the others, with a tiny tail', async () => {
     await using cluster = await TestCluster.start({ flags: { '--log-tail-bytes': '1KiB' } })
     const writer = new Writer(cluster.client({ timeoutMs: 20_000 }), { prefix: 'w', inFlight: 16 })
     for (let round = 0; round < 3; round++) {
@@ -49,7 +49,7 @@ describe("a lagging follower", () => {
 })
 
 describe('large requests', () => {
-  it("near the limit are replicated, many at a time, and forwarded", async () => {
+  it('near the limit are replicated, many at a time, and forwarded', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client({ timeoutMs: 30_000 })
     const pairs = (name: string): [string, Uint8Array][] =>
@@ -63,7 +63,7 @@ describe('large requests', () => {
     }
   })
 
-  it("at the maximum configurable limit also fit between nodes", async () => {
+  it('at the maximum configurable limit also fit between nodes', async () => {
     const flags = { '--max-value-bytes': '11MiB', '--max-request-bytes': '12MiB' }
     // A frame of this size is slow on a small machine.
     await using cluster = await TestCluster.start({ flags, electionMs: 2000 })
@@ -82,7 +82,7 @@ describe('large requests', () => {
 })
 
 describe('many clients', () => {
-  it("each with its own stream are all served, through any node", async () => {
+  it('each with its own stream are all served, through any node', async () => {
     await using cluster = await TestCluster.start()
     const clients = Array.from({ length: 256 }, (_, i) =>
       cluster.client({ nodes: [cluster.nodes[i % 3]!], timeoutMs: 30_000 }),

@@ -58,7 +58,7 @@ async function follower(cluster: TestCluster): Promise<TestNode> {
 }
 
 describe('a node with damaged data', () => {
-  it("does not vote, acknowledge or serve if its log is damaged, and the cluster continues", async () => {
+  it('does not vote, acknowledge or serve if its log is damaged, and the cluster continues', async () => {
     await using cluster = await TestCluster.start()
     await fill(cluster, 50, 2000)
     const node = await follower(cluster)

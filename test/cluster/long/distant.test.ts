@@ -4,7 +4,7 @@ import { startDistantCluster } from '../../../bench/distant-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 
 /** Catches nodes that advertise their real listen address, which would let clients bypass the relays. */
-it("a distant cluster has the requested latency to its clients", async () => {
+it('a distant cluster has the requested latency to its clients', async () => {
   await using cluster = await startDistantCluster(2, { delayMs: 30, basePort: 25_001, flags: [] })
   await using client = new BalsaClient({ endpoints: [...cluster.endpoints] })
   const { nodes } = await client.status()

@@ -4,7 +4,7 @@ import { Etcd3 } from 'etcd3'
 import { TestCluster } from '../../support/cluster.ts'
 import { releaseTimers } from '../support/etcd3.ts'
 
-describe("the npm etcd client", () => {
+describe('the npm etcd client', () => {
   it('keeps its keys, its watch, its lease and its lock while the leader is killed', async () => {
     await using cluster = await TestCluster.start()
     const hosts = cluster.nodes.map(({ clientAddress }) => clientAddress)

@@ -136,7 +136,7 @@ describe('a standby', { timeout: 240_000 }, () => {
     )
   })
 
-  it("keeps an archive with no gap at its promotion", async () => {
+  it('keeps an archive with no gap at its promotion', async () => {
     await using source = await TestCluster.start({ nodes: 1 })
     await using standby = await startStandby(1)
     const there = source.client()

@@ -16,7 +16,7 @@ async function failureOf(call: Promise<unknown>): Promise<BalsaError> {
 }
 
 describe('history in a cluster of three processes', () => {
-  it("is readable through every node, is compacted manually and automatically, and survives kill -9", async () => {
+  it('is readable through every node, is compacted manually and automatically, and survives kill -9', async () => {
     const flags = { '--history-revisions': '20', '--history-ms': '1', '--checkpoint-interval-ms': '200' }
     await using cluster = await TestCluster.start({ flags })
     const client = cluster.client()

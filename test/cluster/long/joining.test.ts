@@ -10,14 +10,16 @@ async function memberSummary(client: BalsaClient): Promise<string> {
   return members.map(({ id, voter }) => (voter ? id : `(${id})`)).join(' ')
 }
 
-describe("membership changes", () => {
+describe('membership changes', () => {
   it('a node joins with one command, gets all data, and votes', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     for (let i = 0; i < 100; i++) await client.put(`k${i}`, `v${i}`)
     const [host] = cluster.nodes
     const joined = await cluster.join('n4', host!)
-    await cluster.until('n4 to vote', async () => ((await memberSummary(client)) === 'n1 n2 n3 n4' ? true : undefined))
+    await cluster.until('n4 to vote', async () =>
+      (await memberSummary(client)) === 'n1 n2 n3 n4' ? true : undefined,
+    )
     await cluster.converged()
     assert.equal((await cluster.client({ nodes: [joined] }).get('k99'))?.text(), 'v99')
 
@@ -32,7 +34,7 @@ describe("membership changes", () => {
     await cluster.converged()
   })
 
-  it("a node that lost its disk rejoins in its old place", async () => {
+  it('a node that lost its disk rejoins in its old place', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('a', '1')

@@ -25,8 +25,8 @@ async function stopped(child: ChildProcess): Promise<void> {
   assert.deepEqual(await ended, [0, null])
 }
 
-describe("a local cluster", () => {
-  it("replaces all its founders while running, and restarts with the new nodes", async () => {
+describe('a local cluster', () => {
+  it('replaces all its founders while running, and restarts with the new nodes', async () => {
     const dir = temporaryFolder()
     const change = (...args: string[]) =>
       promisify(execFile)(process.execPath, [CLI, 'cluster', ...args, '--dir', dir])

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { TestCluster } from '../../support/cluster.ts'
 
 describe('members', () => {
-  it("refuses a wiped node under its old identity with a clear message, and continues without it", async () => {
+  it('refuses a wiped node under its old identity with a clear message, and continues without it', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('a', '1')
@@ -29,7 +29,7 @@ describe('members', () => {
     assert.match(own.health, /a different data directory/)
   })
 
-  it("remembers an incarnation across restarts of the nodes that saw it", async () => {
+  it('remembers an incarnation across restarts of the nodes that saw it', async () => {
     await using cluster = await TestCluster.start()
     await cluster.client().put('a', '1')
     await cluster.converged()
@@ -46,7 +46,7 @@ describe('members', () => {
     assert.equal((await cluster.client({ nodes: others }).get('a'))?.text(), '1')
   })
 
-  it("refuses unsafe changes unless forced", async () => {
+  it('refuses unsafe changes unless forced', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     const leader = await cluster.leader()
@@ -73,7 +73,7 @@ describe('members', () => {
     assert.equal((await client.members()).length, 3)
   })
 
-  it("loses nothing when every node is replaced, including the leader", async () => {
+  it('loses nothing when every node is replaced, including the leader', async () => {
     await using cluster = await TestCluster.start()
     const founders = cluster.nodes
     // A long-running program knows only the founders.

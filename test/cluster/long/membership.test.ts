@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { TestCluster, type Flags } from '../../support/cluster.ts'
 
-describe("cluster membership", () => {
-  it("refuses nodes started with a different peer list, with a clear message", async () => {
+describe('cluster membership', () => {
+  it('refuses nodes started with a different peer list, with a clear message', async () => {
     await using cluster = await TestCluster.create()
     const [first, second, odd] = cluster.nodes
     const list = cluster.nodes.map(({ id, peerAddress }) => `${id}=${peerAddress}`).join(',')
@@ -51,7 +51,7 @@ describe("cluster membership", () => {
     assert.equal((await cluster.client().get('a'))?.text(), '1')
   })
 
-  it("does not start on a damaged directory: exit code 4, with the problem and the fix", async () => {
+  it('does not start on a damaged directory: exit code 4, with the problem and the fix', async () => {
     await using cluster = await TestCluster.start()
     const leader = await cluster.leader()
     const [victim] = cluster.othersThan(leader.id)

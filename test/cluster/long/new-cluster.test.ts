@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { balsa } from '../../cli/support/balsa.ts'
 import { TestCluster } from '../../support/cluster.ts'
 
-describe("a cluster that has permanently lost its majority", () => {
-  it("continues as a new cluster from the last directory, which new nodes can join but old members cannot", async () => {
+describe('a cluster that has permanently lost its majority', () => {
+  it('continues as a new cluster from the last directory, which new nodes can join but old members cannot', async () => {
     await using cluster = await TestCluster.start()
     const [returning, , survivor] = cluster.nodes
     await cluster.client().put('a', '1')
@@ -15,10 +15,7 @@ describe("a cluster that has permanently lost its majority", () => {
 
     const told = await balsa(...force)
     assert.equal(told.exitCode, 0, told.errors)
-    assert.match(
-      told.text,
-      /last entry has term \d+ and index \d+.*highest term.*--force-new-cluster --yes/s,
-    )
+    assert.match(told.text, /last entry has term \d+ and index \d+.*highest term.*--force-new-cluster --yes/s)
     const done = await balsa(...force, '--yes')
     assert.equal(done.exitCode, 0, done.errors)
 

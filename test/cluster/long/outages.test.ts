@@ -4,7 +4,7 @@ import { BalsaError } from '../../../src/index.ts'
 import { TestCluster } from '../../support/cluster.ts'
 
 describe('kill -9', () => {
-  it("of the leader is detected through its connections, without waiting for an election timeout", async () => {
+  it('of the leader is detected through its connections, without waiting for an election timeout', async () => {
     await using cluster = await TestCluster.start({ electionMs: 2500 })
     const client = cluster.client()
     const leader = await cluster.leader()
@@ -16,7 +16,7 @@ describe('kill -9', () => {
     assert.ok(took < 2000, `${took} ms without service, with election time-outs of 2.5 to 5 s`)
   })
 
-  it("of all nodes costs no election timeout either: restarting nodes campaign in turn", async () => {
+  it('of all nodes costs no election timeout either: restarting nodes campaign in turn', async () => {
     const begun = performance.now()
     await using cluster = await TestCluster.start({ electionMs: 20_000 })
     const client = cluster.client()
@@ -28,7 +28,7 @@ describe('kill -9', () => {
     assert.ok(took < 20_000, `${took} ms for two starts, with election time-outs of 20 to 40 s`)
   })
 
-  it("of two out of three: clear errors within the deadline, stale reads on request, and recovery", async () => {
+  it('of two out of three: clear errors within the deadline, stale reads on request, and recovery', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('kept', 'value')

@@ -28,7 +28,7 @@ describe('SIGSTOP', () => {
     await cluster.converged()
   })
 
-  it("of the leader: it is replaced, and on resuming it steps down without serving a stale read", async () => {
+  it('of the leader: it is replaced, and on resuming it steps down without serving a stale read', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('x', 'old')

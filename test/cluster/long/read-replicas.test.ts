@@ -8,7 +8,7 @@ async function getsAt({ clientAddress }: TestNode): Promise<number> {
   return Number(/^balsa_requests_total\{.*method="get".*\} (\d+)$/im.exec(text)?.[1] ?? 0)
 }
 
-it("reads its own writes on followers and a learner, and survives a paused and a killed member", async () => {
+it('reads its own writes on followers and a learner, and survives a paused and a killed member', async () => {
   await using cluster = await TestCluster.start({ electionMs: 2000, flags: { '--write-mode': 'nilext' } })
   const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress)
   const leader = await cluster.leader()

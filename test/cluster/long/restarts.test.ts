@@ -4,7 +4,7 @@ import { TestCluster } from '../../support/cluster.ts'
 import { Writer } from '../support/writer.ts'
 
 describe('kill -9', () => {
-  it("of a node repeatedly, at any point during startup: it resumes where it left off", async () => {
+  it('of a node repeatedly, at any point during startup: it resumes where it left off', async () => {
     await using cluster = await TestCluster.start()
     const writer = new Writer(cluster.client(), { prefix: 's', inFlight: 8 })
     const [victim] = cluster.nodes
@@ -20,7 +20,7 @@ describe('kill -9', () => {
     assert.ok(!victim!.log.includes('damaged'), victim!.log)
   })
 
-  it("of all three simultaneously: every acknowledged write survives, including empty values", async () => {
+  it('of all three simultaneously: every acknowledged write survives, including empty values', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('first', '')

@@ -35,7 +35,7 @@ class Follower {
 }
 
 describe('a cluster that is restored at the same addresses', () => {
-  it("notifies programs that have seen later revisions than the backup, before any write", async () => {
+  it('notifies programs that have seen later revisions than the backup, before any write', async () => {
     const dir = temporaryFolder()
     await using cluster = await TestCluster.start()
     const file = join(dir, 'backup')

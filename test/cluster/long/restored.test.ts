@@ -75,7 +75,7 @@ class Program {
 }
 
 describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () => {
-  it("survives a restore of its cluster, and a forced new cluster", async () => {
+  it('survives a restore of its cluster, and a forced new cluster', async () => {
     const directory = temporaryFolder()
     await using cluster = await TestCluster.start()
     const { nodes } = cluster
@@ -141,7 +141,7 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
     })
   })
 
-  it("gets an error immediately if an unrelated cluster takes over the addresses", async () => {
+  it('gets an error immediately if an unrelated cluster takes over the addresses', async () => {
     const directory = temporaryFolder()
     await using cluster = await TestCluster.start()
     const client = cluster.client({ timeoutMs: 60_000 })

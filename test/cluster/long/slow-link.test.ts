@@ -22,7 +22,7 @@ describe('a client behind a slow link', () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it("completes a write that the link can carry within the deadline, and proposes it once", async () => {
+  it('completes a write that the link can carry within the deadline, and proposes it once', async () => {
     const near = cluster.client()
     await near.put('large', VALUE)
     const before = await near.status()

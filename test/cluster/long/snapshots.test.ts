@@ -27,8 +27,8 @@ async function leaveBehind(cluster: TestCluster, away: TestNode, keys: number): 
   })
 }
 
-describe("a node that was down while the log was trimmed (§5)", () => {
-  it("catches up from a snapshot while writes continue, and follows from there", async () => {
+describe('a node that was down while the log was trimmed (§5)', () => {
+  it('catches up from a snapshot while writes continue, and follows from there', async () => {
     await using cluster = await TestCluster.start({ flags: FLAGS })
     const leader = await cluster.leader()
     const [away] = cluster.othersThan(leader.id)
@@ -52,7 +52,7 @@ describe("a node that was down while the log was trimmed (§5)", () => {
     await cluster.converged()
   })
 
-  it("catches up even if it is repeatedly killed during the transfer", async () => {
+  it('catches up even if it is repeatedly killed during the transfer', async () => {
     await using cluster = await TestCluster.start({ flags: FLAGS })
     const leader = await cluster.leader()
     const [away] = cluster.othersThan(leader.id)
@@ -72,7 +72,7 @@ describe("a node that was down while the log was trimmed (§5)", () => {
     assert.ok(!away!.log.includes('damaged'), away!.log)
   })
 
-  it("catches up even if the leader is killed during the transfer: the next leader resends the snapshot", async () => {
+  it('catches up even if the leader is killed during the transfer: the next leader resends the snapshot', async () => {
     await using cluster = await TestCluster.start({ flags: FLAGS })
     const leader = await cluster.leader()
     const [away] = cluster.othersThan(leader.id)

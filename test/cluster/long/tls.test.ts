@@ -24,7 +24,7 @@ async function serialOf(address: string): Promise<string> {
 }
 
 describe('TLS under load', () => {
-  it("reloads certificates without a single failed operation", async () => {
+  it('reloads certificates without a single failed operation', async () => {
     const certificates = await ClusterCertificates.create()
     const tls = await certificates.client('ann')
     await using cluster = await TestCluster.start({ tls, flags: certificates.flags })
@@ -50,7 +50,7 @@ describe('TLS under load', () => {
     assert.equal(await cluster.term(), term)
   })
 
-  it("keeps its leader through 2,000 handshakes, half of them concurrent", async () => {
+  it('keeps its leader through 2,000 handshakes, half of them concurrent', async () => {
     const certificates = await ClusterCertificates.create()
     const tls = await certificates.client('ann')
     const times = { heartbeatMs: 100, electionMs: 1000 }

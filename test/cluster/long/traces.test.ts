@@ -150,7 +150,7 @@ describe('traces', () => {
     assert.doesNotMatch(bodies.join(), /secret/)
   })
 
-  it("are sent as protobuf on shutdown, with a warning if the collector refuses", async (t) => {
+  it('are sent as protobuf on shutdown, with a warning if the collector refuses', async (t) => {
     const bodies = await collector(t, 400)
     process.env.OTEL_SERVICE_NAME = 'our-store'
     await sendOne()
@@ -158,7 +158,7 @@ describe('traces', () => {
     assert.match(bodies[0]!, /^\n.*our-store.*the last span/s)
   })
 
-  it("are sent over gRPC", async (t) => {
+  it('are sent over gRPC', async (t) => {
     const server = new grpc.Server()
     t.after(() => server.forceShutdown())
     let body = ''
@@ -177,19 +177,22 @@ describe('traces', () => {
     await until('the span', () => body.includes('the last span'))
   })
 
-  it("are rate-limited per second, separately for callers that trace", async (t) => {
+  it('are rate-limited per second, separately for callers that trace', async (t) => {
     await collector(t)
     const tracer = (await start())!
     let now = Date.now()
     t.mock.method(Date, 'now', () => now)
-    assert.equal(Array.from({ length: 300 }, () => tracer.startSpan('a', undefined)).filter(Boolean).length, 50)
+    assert.equal(
+      Array.from({ length: 300 }, () => tracer.startSpan('a', undefined)).filter(Boolean).length,
+      50,
+    )
     assert.ok(tracer.startSpan('a', { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` }))
     now += 1000
     assert.ok(tracer.startSpan('a', undefined))
     await tracer.close()
   })
 
-  it("stay off unless enabled by valid environment variables", async (t) => {
+  it('stay off unless enabled by valid environment variables', async (t) => {
     assert.equal(await start(), undefined)
     await collector(t)
     for (const [name, value, warns] of [

@@ -24,7 +24,7 @@ describe('a node with little memory', () => {
     assert.deepEqual(await other.events(1), [`+a@${revision}`])
   })
 
-  it("sends a large JSON list in slices, over HTTP/1.1 and HTTP/2", async (t) => {
+  it('sends a large JSON list in slices, over HTTP/1.1 and HTTP/2', async (t) => {
     await using one = await startLiveNode({ memory: '256MiB' })
     await using client = new BalsaClient({ endpoints: [one.clientAddress] })
     const values = ['a', 'b', 'c', 'd', 'e'].map((letter) => letter.repeat(400_001))

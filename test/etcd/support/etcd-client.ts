@@ -89,7 +89,9 @@ function pathOf(method: string): string {
 export function omitEmpty(value: object): object {
   const entries = Object.entries(value).flatMap(([name, field]: [string, unknown]) => {
     if (Array.isArray(field)) {
-      const items = field.map((item: unknown) => (typeof item === 'object' ? omitEmpty(item as object) : item))
+      const items = field.map((item: unknown) =>
+        typeof item === 'object' ? omitEmpty(item as object) : item,
+      )
       return items.length === 0 ? [] : [[name, items]]
     }
     if (typeof field === 'object' && field !== null) return [[name, omitEmpty(field)]]

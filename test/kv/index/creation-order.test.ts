@@ -90,7 +90,7 @@ describe('a long queue', () => {
     assert.ok(visits < 25 * WAITERS, `${visits} keys`)
   })
 
-  it("matches a scan while its keys change", async () => {
+  it('matches a scan while its keys change', async () => {
     const replica = await Replica.create()
     let seed = 1
     const below = (limit: number): number => (seed = (seed * 48271) % 0x7fffffff) % limit

@@ -43,7 +43,7 @@ function mixed(count: number, name: (i: number) => string): Buffer[] {
   return Array.from({ length: count }, (_, i) => Buffer.from(name((i * 7919) % count), 'latin1'))
 }
 
-describe("key cells", () => {
+describe('key cells', () => {
   it("preserve a key's data, whatever is allocated and freed around them", () => {
     const numbers = { revision: fc.maxSafeNat(), createRevision: fc.maxSafeNat(), version: fc.maxSafeNat() }
     const word = fc.integer({ min: 0, max: 2 ** 32 - 2 })
@@ -104,7 +104,7 @@ describe("key cells", () => {
     )
   })
 
-  it("reuse freed memory for keys of about the same length", () => {
+  it('reuse freed memory for keys of about the same length', () => {
     const cells = new KeyCells()
     for (let i = 0; i < 300_000; i++) {
       const cell = cells.allocate(Buffer.alloc(i % 100, i))
@@ -125,15 +125,15 @@ describe("key cells", () => {
     assert.equal(cells.allocate(Buffer.alloc(MIB, 3)), one)
   })
 
-  it("take about 60 bytes in addition to the key", () => {
+  it('take about 60 bytes in addition to the key', () => {
     const cells = new KeyCells()
     for (let i = 0; i < 100_000; i++) cells.allocate(Buffer.alloc(35, i))
     assert.ok(cells.bytes < 100_000 * 100, `${cells.bytes} bytes`)
   })
 })
 
-describe("the key table", () => {
-  it("finds keys that were added and not removed, as it grows and shrinks", () => {
+describe('the key table', () => {
+  it('finds keys that were added and not removed, as it grows and shrinks', () => {
     const cells = new KeyCells()
     const table = new KeyTable(cells)
     const known = new Map<string, number>()
@@ -162,8 +162,8 @@ describe("the key table", () => {
   })
 })
 
-describe("sorting keys", () => {
-  it("uses byte order", () => {
+describe('sorting keys', () => {
+  it('uses byte order', () => {
     const keys = fc.uniqueArray(key, { selector: (each) => each.toString('latin1'), maxLength: 200 })
     fc.assert(
       fc.property(keys, (list) => void checkSort(list)),
@@ -171,7 +171,7 @@ describe("sorting keys", () => {
     )
   })
 
-  it("handles no keys, the empty key, and megabyte keys that differ at the end", () => {
+  it('handles no keys, the empty key, and megabyte keys that differ at the end', () => {
     checkSort([])
     checkSort([Buffer.alloc(0)])
     const long = Array.from({ length: 20 }, (_, i) => Buffer.alloc(MIB - (i % 3), 7))
@@ -179,7 +179,7 @@ describe("sorting keys", () => {
     checkSort([...long, Buffer.alloc(0), Buffer.alloc(5, 7)])
   })
 
-  it("handles thousands of keys with a common prefix", () => {
+  it('handles thousands of keys with a common prefix', () => {
     const prefix = '/registry/pods/default/'.repeat(10)
     checkSort(mixed(5000, (i) => `${prefix}${i}`))
     checkSort(mixed(5000, (i) => `${prefix}${i % 2 === 0 ? '' : 'x'.repeat(20)}${i}`))
@@ -188,16 +188,16 @@ describe("sorting keys", () => {
     checkSort(mixed(2000, (i) => '\0'.repeat(i)))
   })
 
-  it("yields to other work", () => {
+  it('yields to other work', () => {
     assert.ok(checkSort(mixed(60_000, (i) => `${i % 10}/${i}`)) >= 1)
   })
 })
 
-describe("the key index", () => {
+describe('the key index', () => {
   type Step = { type: 'add' | 'remove' | 'from'; key: Buffer }
   const step: fc.Arbitrary<Step> = fc.record({ type: fc.constantFrom('add', 'add', 'remove', 'from'), key })
 
-  it("behaves like a sorted list", () => {
+  it('behaves like a sorted list', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), fc.array(step, { maxLength: 100 }), (before, after) => {
         const index = new KeyIndex()
@@ -228,7 +228,7 @@ describe("the key index", () => {
     )
   })
 
-  it("stays sorted while key blocks fill up, split and empty", () => {
+  it('stays sorted while key blocks fill up, split and empty', () => {
     for (const order of ['ascending', 'descending', 'mixed'] as const) {
       const index = new KeyIndex()
       const count = 20_000

@@ -80,10 +80,13 @@ const step = fc.oneof(
     arbitrary: fc.record({ type: fc.constant('push' as const), cell, place: location, isNext: fc.boolean() }),
   },
   { weight: 4, arbitrary: fc.constant({ type: 'shift' as const }) },
-  { weight: 1, arbitrary: fc.record({ type: fc.constant('move' as const), cell, back: fc.nat(4), place: location }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({ type: fc.constant('move' as const), cell, back: fc.nat(4), place: location }),
+  },
 )
 
-describe("the queue of replaced changes", () => {
+describe('the queue of replaced changes', () => {
   // Start at the beginning, across a chunk boundary, and across the 32-bit boundary.
   for (const start of [undefined, CHUNK - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
     it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
@@ -102,7 +105,7 @@ describe("the queue of replaced changes", () => {
     })
   }
 
-  it("frees chunks once it has passed them, and may become empty at a chunk boundary", () => {
+  it('frees chunks once it has passed them, and may become empty at a chunk boundary', () => {
     const twin = new Twin()
     for (let i = 1; i < 3 * CHUNK; i++) {
       twin.push(1 + (i % 500), i, i % 3 > 0)
@@ -116,7 +119,7 @@ describe("the queue of replaced changes", () => {
     twin.check()
   })
 
-  it("tracks revisions of any size", () => {
+  it('tracks revisions of any size', () => {
     const twin = new Twin()
     twin.revision = 2 ** 45
     for (let i = 0; i < 2 * CHUNK; i++) twin.push(1 + (i % 5000), i, true)

@@ -52,8 +52,8 @@ class Fixture {
   }
 }
 
-describe("the value cache", () => {
-  it("fills to about its capacity, and evicts the oldest first", () => {
+describe('the value cache', () => {
+  it('fills to about its capacity, and evicts the oldest first', () => {
     const fixture = new Fixture(64 * KIB)
     for (let i = 0; i < 2000; i++) {
       fixture.put(`${i}`, 300, i)
@@ -71,7 +71,7 @@ describe("the value cache", () => {
     for (const i of left) assert.equal(fixture.get(`${i}`), `300 of ${i % 256}`)
   })
 
-  it("gives a value that was read a second chance, and evicts it once it is no longer read", () => {
+  it('gives a value that was read a second chance, and evicts it once it is no longer read', () => {
     const fixture = new Fixture(64 * KIB)
     fixture.put('hot', 300, 1)
     fixture.put('cold', 300, 2)
@@ -84,7 +84,7 @@ describe("the value cache", () => {
     assert.equal(fixture.peek('hot'), undefined)
   })
 
-  it("makes room even if everything was read", () => {
+  it('makes room even if everything was read', () => {
     const fixture = new Fixture(64 * KIB)
     for (let i = 0; i < 2000; i++) {
       fixture.put(`${i}`, 300, i)
@@ -96,7 +96,7 @@ describe("the value cache", () => {
     assert.ok(left > 80 && left < 215, `${left} are left`)
   })
 
-  it("has no stale value for an overwritten key or a reused cell", () => {
+  it('has no stale value for an overwritten key or a reused cell', () => {
     const fixture = new Fixture(16 * KIB)
     fixture.put('a', 100, 1)
     fixture.put('b', 100, 2)
@@ -115,7 +115,7 @@ describe("the value cache", () => {
     }
   })
 
-  it("does not cache large values, or any values without memory", () => {
+  it('does not cache large values, or any values without memory', () => {
     const fixture = new Fixture(8 * 1024 * KIB)
     fixture.put('large', 64 * KIB, 1)
     fixture.put('small', 63 * KIB, 2)
@@ -134,7 +134,7 @@ describe("the value cache", () => {
     }
   })
 
-  it("holds only the newest values, matching a Map", () => {
+  it('holds only the newest values, matching a Map', () => {
     const name = fc.nat(60).map((i) => `${i}`)
     const step = fc.oneof(
       { weight: 5, arbitrary: fc.record({ type: fc.constant('put' as const), name, length: fc.nat(130) }) },

@@ -34,8 +34,8 @@ const change = fc.oneof(
   }),
 )
 
-describe("the changes in a row", () => {
-  it("round-trip, in exactly the predicted number of bytes", () => {
+describe('the changes in a row', () => {
+  it('round-trip, in exactly the predicted number of bytes', () => {
     fc.assert(
       fc.property(fc.array(change, { maxLength: 16 }), fc.nat(20), (changes, start) => {
         const sizes = changes.map((each) => changeSize(each.key, each.value, each))
@@ -70,7 +70,7 @@ describe("the changes in a row", () => {
     )
   })
 
-  it("have checksums that depend on the boundary between key and value", () => {
+  it('have checksums that depend on the boundary between key and value', () => {
     const checksum = (key: string, value: string): number => {
       const numbers = { revision: 2, createRevision: 2, version: 1, lease: 0n }
       const row = Buffer.alloc(100)
@@ -88,7 +88,7 @@ describe("the changes in a row", () => {
     assert.equal(new Set(pairs.map(([key, value]) => checksum(key, value))).size, 4)
   })
 
-  it("are rejected if malformed or of the wrong length", () => {
+  it('are rejected if malformed or of the wrong length', () => {
     for (const body of [
       // A value, a key or a change that is longer than its row; a change that ends before its value does.
       [0x0a, 6, 0x08, 2, 0x2a, 0, 0x32, 2],

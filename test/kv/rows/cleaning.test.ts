@@ -35,7 +35,7 @@ async function checkStart(replica: Replica, keys: readonly string[]): Promise<vo
 const tuning: Partial<KvTuning> = { rowChanges: 4, cacheBytes: 0 }
 
 describe('cleaning', () => {
-  it("deletes rows with no live data, and moves the remainder of nearly empty rows", async () => {
+  it('deletes rows with no live data, and moves the remainder of nearly empty rows', async () => {
     const replica = await Replica.create({}, tuning)
     for (const key of ['a', 'b', 'c', 'stays']) replica.put(key, 'old')
     for (const key of ['a', 'b', 'c', 'a']) replica.put(key, 'newer')
@@ -48,8 +48,8 @@ describe('cleaning', () => {
     assert.equal(rows(replica).length, 2, 'there is nothing more to do')
   })
 
-  describe("decides as of the written checkpoint", () => {
-    it("a value replaced after it is still needed", async () => {
+  describe('decides as of the written checkpoint', () => {
+    it('a value replaced after it is still needed', async () => {
       const replica = await Replica.create({}, { ...tuning, rowChanges: 1 })
       replica.put('a', 'old')
       replica.checkpoint()
@@ -88,7 +88,7 @@ describe('cleaning', () => {
       assert.deepEqual(rows(replica), ['4 a=4'])
     })
 
-    it("moves and deletions are one write, so a crash at any point loses nothing", async () => {
+    it('moves and deletions are one write, so a crash at any point loses nothing', async () => {
       const replica = await Replica.create({}, tuning)
       for (const key of ['a', 'b', 'c', 'stays']) replica.put(key, 'old')
       for (const key of ['a', 'b', 'c', 'd']) replica.put(key, 'new')
@@ -130,7 +130,7 @@ describe('cleaning', () => {
     })
   })
 
-  describe("keeps a deletion as a guard", () => {
+  describe('keeps a deletion as a guard', () => {
     /** A deleted key whose older value is in a surviving row. The deletion is in a separate row. */
     async function deleted(maxTombstones: number): Promise<Replica> {
       const replica = await Replica.create({}, { ...tuning, maxTombstones })
@@ -158,7 +158,7 @@ describe('cleaning', () => {
       assert.equal(restored.stateHash(), replica.machine.stateHash())
     })
 
-    it("even if its key is recreated after the compaction, since it was absent in between", async () => {
+    it('even if its key is recreated after the compaction, since it was absent in between', async () => {
       const replica = await deleted(100)
       for (const key of ['x', 'y', 'z', 'gone']) replica.put(key, 'new')
       compact(replica, 12)
@@ -173,7 +173,7 @@ describe('cleaning', () => {
       await checkStart(replica, ['gone', 'a', 'x'])
     })
 
-    it("until a round has cleaned all rows, so that the deletion is never dropped first", async () => {
+    it('until a round has cleaned all rows, so that the deletion is never dropped first', async () => {
       const replica = await deleted(0)
       for (const key of ['a', 'b', 'c', 'x', 'y', 'z']) replica.delete(key)
       for (let i = 0; i < 20; i++) replica.put('other', `${i}`)
@@ -189,7 +189,7 @@ describe('cleaning', () => {
       assert.match(rows(replica)[0]!, /other=19$/)
     })
 
-    it("until older values are also gone from rows that are not nearly empty", async () => {
+    it('until older values are also gone from rows that are not nearly empty', async () => {
       const replica = await Replica.create({}, { rowChanges: 8, maxTombstones: 0 })
       const gone = ['1', '2', '3', '4', '5', '6']
       for (const key of ['1', '2', '3', '4', 'a', 'b', 'c', 'd', '5', '6']) replica.put(key, 'old')
@@ -207,7 +207,7 @@ describe('cleaning', () => {
       assert.deepEqual(values.sort(), ['37 d=19', '6 a=old', '7 b=old', '8 c=old'])
     })
 
-    it("startup compares revisions, not positions, so a moved older value does not win", async () => {
+    it('startup compares revisions, not positions, so a moved older value does not win', async () => {
       const replica = await Replica.create({}, { ...tuning, rowChanges: 4 })
       for (const key of ['a', 'b', 'c', 'moved']) replica.put(key, 'old')
       for (const key of ['a', 'b', 'c', 'a']) replica.put(key, 'new')
@@ -236,7 +236,7 @@ describe('cleaning', () => {
     })
   })
 
-  it("skips rows that extend past the compaction, however little of them is needed", async () => {
+  it('skips rows that extend past the compaction, however little of them is needed', async () => {
     const replica = await Replica.create({}, { rowChanges: 16 })
     for (let i = 2; i <= 41; i++) replica.put(i === 33 ? 'b' : 'a', `${i}`)
     // 18 to 33 are one row. Only its last two are needed, but changes after the compaction stay in order.
@@ -255,7 +255,7 @@ describe('cleaning', () => {
     await checkStart(replica, ['a', 'b'])
   })
 
-  it("keeps the marks of current values correct while changes are moved", async () => {
+  it('keeps the marks of current values correct while changes are moved', async () => {
     const replica = await Replica.create({}, tuning)
     const { machine, store } = replica
     let moved = 0
@@ -291,7 +291,7 @@ describe('cleaning', () => {
     assert.ok(moved > 10, `changes were moved in ${moved} rounds`)
   })
 
-  it("frees space when idle, in a separate checkpoint, even if nothing was written", async () => {
+  it('frees space when idle, in a separate checkpoint, even if nothing was written', async () => {
     const replica = await Replica.create({}, tuning)
     for (let i = 0; i < 8; i++) replica.put('a', `${i}`)
     compact(replica, 9)
@@ -307,7 +307,7 @@ describe('cleaning', () => {
     await checkStart(replica, ['a'])
   })
 
-  it("uses at most about twice the space of the retained data", async () => {
+  it('uses at most about twice the space of the retained data', async () => {
     const replica = await Replica.create({}, { cacheBytes: 0, maxTombstones: 10 })
     const { machine, store } = replica
     let seed = 5

@@ -14,7 +14,7 @@ function revisions(replica: Replica): number[][] {
 }
 
 describe('new rows', () => {
-  it("hold every change in order, including deletions", async () => {
+  it('hold every change in order, including deletions', async () => {
     const replica = await Replica.create()
     replica.put('a', '1')
     replica.put('a', '2')
@@ -30,7 +30,7 @@ describe('new rows', () => {
     ])
   })
 
-  it("are closed at a number of changes, even within a revision", async () => {
+  it('are closed at a number of changes, even within a revision', async () => {
     const replica = await Replica.create({}, { rowChanges: 3 })
     for (let i = 0; i < 4; i++) replica.put(`k${i}`, '')
     const puts = ['x', 'y', 'z', 'w'].map((key) => ({ key: bytes(key), value: bytes('') }))
@@ -44,7 +44,7 @@ describe('new rows', () => {
     ])
   })
 
-  it("never exceed the maximum number of changes", async () => {
+  it('never exceed the maximum number of changes', async () => {
     const replica = await Replica.create({}, { rowChanges: 16 })
     for (let i = 0; i < 40; i++) replica.put(`k${i}`, '')
     replica.checkpoint()
@@ -54,7 +54,7 @@ describe('new rows', () => {
     )
   })
 
-  it("are closed at a size limit, and a large value gets its own row", async () => {
+  it('are closed at a size limit, and a large value gets its own row', async () => {
     const replica = await Replica.create({}, { rowBytes: 1000 })
     const sizes = [10, 600, 600, 10, 1000, 10, 10, 300_000, 10, 2_000_000, 100_000, 0]
     for (const size of sizes) replica.put('a', 'x'.repeat(size))
@@ -64,7 +64,7 @@ describe('new rows', () => {
     assert.deepEqual(numbers, [1, 2, 3, 4, 5, 6, 7, 8, 9])
   })
 
-  it("reuse their memory, but not before it is written", () => {
+  it('reuse their memory, but not before it is written', () => {
     const directory = new RowDirectory()
     const rows = new NewRows(directory, KV_TUNING, 0)
     const memory = new Set<ArrayBufferLike>()
@@ -98,7 +98,7 @@ describe('new rows', () => {
     assert.ok(memory.size <= 12, `${memory.size} blocks for 50 MB`)
   })
 
-  it("are found by number until they are written, whatever is added, moved and written", () => {
+  it('are found by number until they are written, whatever is added, moved and written', () => {
     const size = fc.oneof(fc.nat(30), fc.nat(30), fc.nat(1000), fc.nat(300_000))
     const step = fc.oneof(
       { weight: 8, arbitrary: fc.record({ type: fc.constantFrom('add', 'move', 'delete'), size }) },

@@ -15,7 +15,7 @@ interface Row {
   }[]
 }
 
-describe("the row directory", () => {
+describe('the row directory', () => {
   it("retains each change's metadata while rows are added and removed", () => {
     const step = fc.record({
       type: fc
@@ -121,7 +121,7 @@ describe("the row directory", () => {
     )
   })
 
-  it("returns marks that stay unchanged, whatever happens to the rows", () => {
+  it('returns marks that stay unchanged, whatever happens to the rows', () => {
     const directory = new RowDirectory()
     const places = Array.from({ length: 100 }, (_, i) =>
       directory.addChange(directory.add(i + 1), i + 2, 100),

@@ -5,7 +5,7 @@ const failover = require('./failover.cjs')
 let cluster
 afterAll(() => cluster.stop())
 
-test("a test cluster survives the loss of its leader", async () => {
+test('a test cluster survives the loss of its leader', async () => {
   jest.useFakeTimers()
   cluster = await startTestCluster({ nodes: 3 })
   expect(cluster.client()).toBeInstanceOf(BalsaClient)

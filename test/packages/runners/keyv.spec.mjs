@@ -11,7 +11,7 @@ const client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 30_000
 afterAll(() => client.close().then(() => cluster.stop()))
 
 // Some of these read a key within its one-second TTL, which a stalled machine can miss.
-describe("the Keyv test suite", { retry: 3 }, () => {
+describe('the Keyv test suite', { retry: 3 }, () => {
   keyvTestSuite(vitest, Keyv, () => new KeyvBalsa(client))
   keyvIteratorTests(vitest, Keyv, () => new KeyvBalsa(client))
 })
@@ -35,7 +35,7 @@ describe.each([
     for (const cache of others) expect(await cache.getMany(['ü', 'x'])).toEqual([{ n: 1 }, undefined])
   })
 
-  it("lets the cluster delete expired values, and nothing else", async () => {
+  it('lets the cluster delete expired values, and nothing else', async () => {
     const prefix = `expiring/${name}/`
     const cache = open('a', prefix)
     await cache.set('stays', 1, 20)
@@ -47,7 +47,7 @@ describe.each([
     expect(await cache.getMany(['stays', 'endless', 'century'])).toEqual([2, 3, 4])
   })
 
-  it("hides an expired value whose lease has not expired yet", async () => {
+  it('hides an expired value whose lease has not expired yet', async () => {
     const cache = open('late')
     await cache.set('key', 1, 60_000)
     vi.setSystemTime(Date.now() + 61_000)
@@ -73,7 +73,7 @@ it('refuses to clear an adapter that a second Keyv 5 has taken over', async () =
   expect(await second.get('key')).toBe(2)
 })
 
-it("rejects invalid arguments", () => {
+it('rejects invalid arguments', () => {
   expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/requires a client/)
   expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/non-empty/)
   expect(() => new KeyvBalsa(client, { ttl: 1 })).toThrow(/unknown option ttl/)

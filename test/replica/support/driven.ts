@@ -284,7 +284,10 @@ export class DriverFixture {
   }
 
   /** Like `create`, but waits until the node is leader and has applied its first commit. */
-  static async leading(voters?: readonly NodeId[], settings?: Partial<DriverSettings>): Promise<DriverFixture> {
+  static async leading(
+    voters?: readonly NodeId[],
+    settings?: Partial<DriverSettings>,
+  ): Promise<DriverFixture> {
     const driven = await DriverFixture.create(voters, settings)
     for (let i = 0; i < 40 && driven.#raft.view().lastApplied === 0; i++) {
       await driven.clock.advance(TICK_MS)

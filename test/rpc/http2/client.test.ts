@@ -39,8 +39,8 @@ class Dialed {
   }
 }
 
-describe("an HTTP/2 client connection", () => {
-  it("sends nothing more on a stream that both sides have ended", async () => {
+describe('an HTTP/2 client connection', () => {
+  it('sends nothing more on a stream that both sides have ended', async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     const listener = { ...NOOP_LISTENER, ended: () => stream.reset(ErrorCode.Cancel) }
@@ -51,7 +51,7 @@ describe("an HTTP/2 client connection", () => {
     assert.deepEqual(client.sent, ['Headers 1'])
   })
 
-  it("sends nothing for a stream that was aborted before it opened", async () => {
+  it('sends nothing for a stream that was aborted before it opened', async () => {
     const client = new Dialed()
     const first = client.request()
     client.request()
@@ -61,7 +61,7 @@ describe("an HTTP/2 client connection", () => {
     assert.deepEqual(client.sent, ['Headers 3'])
   })
 
-  it("opens streams in order, even if some had to wait for the socket", async () => {
+  it('opens streams in order, even if some had to wait for the socket', async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet([Setting.InitialWindowSize, 2 ** 30])
@@ -82,7 +82,7 @@ describe("an HTTP/2 client connection", () => {
     assert.deepEqual(begun, [1, 3, 5])
   })
 
-  it("can end a stream whose window is negative", async () => {
+  it('can end a stream whose window is negative', async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet()
@@ -103,7 +103,7 @@ describe("an HTTP/2 client connection", () => {
     )
   })
 
-  it("opens no more concurrent streams than the server allows", async () => {
+  it('opens no more concurrent streams than the server allows', async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet([Setting.MaxConcurrentStreams, 2])
@@ -119,7 +119,7 @@ describe("an HTTP/2 client connection", () => {
     assert.deepEqual(client.sent, ['Headers 1', 'Headers 3', 'Headers 5', 'Headers 9'])
   })
 
-  it("opens 100 streams before the server announces its limit, and any number if it sets none", async () => {
+  it('opens 100 streams before the server announces its limit, and any number if it sets none', async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     for (let i = 0; i < 300; i++) client.request()
@@ -144,7 +144,7 @@ describe("an HTTP/2 client connection", () => {
     assert.deepEqual(Buffer.concat(client.frames.map(({ payload }) => payload)), block)
   })
 
-  it("accepts no more requests once stream IDs run out, and closes after the last response", async () => {
+  it('accepts no more requests once stream IDs run out, and closes after the last response', async () => {
     const client = new Dialed({ limits: { ...CONNECTION_LIMITS, lastStream: 3 } })
     client.connection.attach(client.socket)
     client.greet()

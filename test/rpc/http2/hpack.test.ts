@@ -101,7 +101,7 @@ describe('HPACK', () => {
     })
   }
 
-  it("decodes what it encodes without changing any table", () => {
+  it('decodes what it encodes without changing any table', () => {
     const fields: Field[] = [
       [':method', 'POST'],
       [':path', '/a'],
@@ -115,7 +115,7 @@ describe('HPACK', () => {
     assert.equal(decoder.changes, 0)
   })
 
-  it("rejects invalid header blocks", () => {
+  it('rejects invalid header blocks', () => {
     const cases: [block: string, words: RegExp][] = [
       ['80', /invalid field index 0/],
       ['be', /invalid field index 62/],
@@ -145,7 +145,7 @@ describe('HPACK', () => {
     }
   })
 
-  it("limits the size of fields, including those encoded as a single byte", () => {
+  it('limits the size of fields, including those encoded as a single byte', () => {
     const decoder = new HeaderDecoder()
     decoded(decoder, `4001610a${'62'.repeat(10)}`)
     assert.equal(decoded(decoder, 'bebe', 2 * (11 + 32)).length, 2)

@@ -36,15 +36,19 @@ function request(stream: number, block = REQUEST, flags: number = Flag.EndHeader
   return frame(Headers, flags, stream, block)
 }
 
-describe("an HTTP/2 server", () => {
-  it("truncates oversized headers without affecting other streams", () => {
+describe('an HTTP/2 server', () => {
+  it('truncates oversized headers without affecting other streams', () => {
     const accepted = server({ headerBytes: 1000 })
     const kept = Buffer.from('\x40\x01x\x011', 'latin1')
     accepted.receive(request(1, blockOf(1000)), request(3, Buffer.concat([blockOf(1001), kept])))
     // Entries that the truncated headers added to the dynamic table are still there.
     accepted.receive(request(5, Buffer.concat([REQUEST, Buffer.of(0x80 | 62)])))
     assert.deepEqual(
-      accepted.streams.map(({ request }) => [request.isTruncated, request.get(':path'), request.get('x')?.length]),
+      accepted.streams.map(({ request }) => [
+        request.isTruncated,
+        request.get(':path'),
+        request.get('x')?.length,
+      ]),
       [
         [false, '/', 1000 - 157],
         [true, '/', 1],
@@ -56,7 +60,7 @@ describe("an HTTP/2 server", () => {
     assert.equal(accepted.goodbye, undefined)
   })
 
-  it("requires headers to end, whether sent whole or in fragments, even empty ones", () => {
+  it('requires headers to end, whether sent whole or in fragments, even empty ones', () => {
     for (const [part, most] of [
       [Buffer.alloc(0), 40],
       [Buffer.alloc(1000, 'x'), 8],
@@ -69,14 +73,11 @@ describe("an HTTP/2 server", () => {
         sent++
       }
       assert.ok(sent > 5 && sent <= most, `${sent} parts`)
-      assert.equal(
-        parts.goodbye,
-        'EnhanceYourCalm: header block exceeds 10000 bytes',
-      )
+      assert.equal(parts.goodbye, 'EnhanceYourCalm: header block exceeds 10000 bytes')
     }
   })
 
-  it("refuses streams beyond the concurrency limit without affecting others", async () => {
+  it('refuses streams beyond the concurrency limit without affecting others', async () => {
     const accepted = server({ streams: 2 })
     accepted.receive(request(1), request(3), request(5))
     await turn()
@@ -93,7 +94,7 @@ describe("an HTTP/2 server", () => {
     )
   })
 
-  describe("disconnects a client for too many frames that make no progress", () => {
+  describe('disconnects a client for too many frames that make no progress', () => {
     const step = 2
     const kinds: Record<string, (round: number) => Buffer> = {
       'empty data': () => frame(Data, 0, 1),
@@ -122,7 +123,7 @@ describe("an HTTP/2 server", () => {
       })
     }
 
-    it("resetting the count every ten seconds", () => {
+    it('resetting the count every ten seconds', () => {
       const clock = new ManualClock()
       const accepted = server({ overheadFrames: 20 }, { clock })
       for (let round = 0; round < 10; round++) {
@@ -132,7 +133,7 @@ describe("an HTTP/2 server", () => {
       assert.equal(accepted.goodbye, undefined)
     })
 
-    it("but allows as many as its calls need", async () => {
+    it('but allows as many as its calls need', async () => {
       const accepted = new Accepted(
         { limits: { ...CONNECTION_LIMITS, overheadFrames: 20 }, clock: new ManualClock() },
         ({ stream }) => {
@@ -154,7 +155,7 @@ describe("an HTTP/2 server", () => {
     })
   })
 
-  it("requires a client to read its ping responses", async () => {
+  it('requires a client to read its ping responses', async () => {
     const accepted = server({ unreadBytes: 1000 })
     accepted.socket.stuck = true
     let sent = 0
@@ -169,7 +170,7 @@ describe("an HTTP/2 server", () => {
     assert.equal(accepted.goodbye, 'EnhanceYourCalm: too many unread responses')
   })
 
-  it("requires HTTP/2 from the first byte", () => {
+  it('requires HTTP/2 from the first byte', () => {
     const accepted = new Accepted()
     accepted.receive(Buffer.from('PRI * HTTP/1.1\r\n'))
     assert.equal(accepted.goodbye, 'ProtocolError: this port speaks HTTP/2')
@@ -179,7 +180,7 @@ describe("an HTTP/2 server", () => {
   })
 })
 
-it("sends the reason for a disconnect, even while the client keeps sending", async () => {
+it('sends the reason for a disconnect, even while the client keeps sending', async () => {
   for (const pause of [0, 1, 2, 5]) {
     const server = createServer((socket) => {
       Connection.accept(
@@ -223,7 +224,7 @@ describe('data that is never read', () => {
     return new Set(updates.map(({ stream }) => stream))
   }
 
-  it("does not block other streams", async () => {
+  it('does not block other streams', async () => {
     const accepted = server({}, { windowBytes: 65_535 })
     for (let id = 1; id < 21; id += 2) unread(accepted, id, 4)
     accepted.receive(request(21), frame(Data, 0, 21, piece))
@@ -233,7 +234,7 @@ describe('data that is never read', () => {
     assert.deepEqual(opened(accepted), new Set([0]), 'the windows of the streams stay as they are')
   })
 
-  it("uses bounded memory: the stream that buffers the most is reset", async () => {
+  it('uses bounded memory: the stream that buffers the most is reset', async () => {
     const accepted = server({ heldBytes: 100_000 }, { windowBytes: 65_535 })
     unread(accepted, 1, 2)
     unread(accepted, 3, 3)
@@ -251,13 +252,13 @@ describe('data that is never read', () => {
   })
 })
 
-describe("a repeated header block", () => {
+describe('a repeated header block', () => {
   /** `x: 1` or `x: 2`, which the dynamic table keeps. */
   const keep = (value: string): Buffer => Buffer.concat([Buffer.of(0x40, 1), Buffer.from(`x\x01${value}`)])
   /** A request with the newest field of the dynamic table. */
   const block = Buffer.concat([REQUEST, Buffer.of(0x80 | 62)])
 
-  it("is recognized by its bytes as long as the dynamic table is unchanged", () => {
+  it('is recognized by its bytes as long as the dynamic table is unchanged', () => {
     const accepted = server({})
     accepted.receive(request(1, Buffer.concat([REQUEST, keep('1')])), request(3, block), request(5, block))
     const [, first, second] = accepted.streams
@@ -270,7 +271,7 @@ describe("a repeated header block", () => {
     assert.match(accepted.goodbye!, /^CompressionError: .*invalid field index 62/)
   })
 
-  it("is recognized only on its own connection", () => {
+  it('is recognized only on its own connection', () => {
     const [one, other] = [server({}), server({})]
     one.receive(request(1, Buffer.concat([REQUEST, keep('1')])), request(3, block), request(5))
     other.receive(request(1, Buffer.concat([REQUEST, keep('2')])), request(3, block), request(5))

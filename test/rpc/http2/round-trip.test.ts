@@ -56,7 +56,11 @@ async function listen(server: Server): Promise<number> {
 }
 
 /** Sends a request with Node's client, and checks the response. */
-async function requestWithNodeClient(session: ClientHttp2Session, round: number, bytes: number): Promise<void> {
+async function requestWithNodeClient(
+  session: ClientHttp2Session,
+  round: number,
+  bytes: number,
+): Promise<void> {
   const odd = oddHeaders(round)
   const stream = session.request({ ':method': 'POST', ':path': '/', ...odd })
   const body = Buffer.alloc(bytes, `${round} `)
@@ -168,7 +172,7 @@ describe("interoperability with Node's HTTP/2", () => {
     await Promise.all(Array.from({ length: 20 }, (_, i) => one(i, i * 20_000)))
   })
 
-  it("works over TLS, as client and as server", async () => {
+  it('works over TLS, as client and as server', async () => {
     const port = await listen(createTlsServer({ key: key!, cert: cert!, ALPNProtocols: ['h2'] }, accept))
     const session = connectHttp2(`https://localhost:${port}`, { ca: cert! })
     closing.push(() => session.destroy())
@@ -180,7 +184,9 @@ describe("interoperability with Node's HTTP/2", () => {
     await once(socket, 'secureConnect')
     connection.attach(socket)
     const sent = Buffer.alloc(200_000, 'secret ')
-    const answers = await Promise.all([1, 2, 3].map(() => requestWithOurClient(connection, [['x-a', 'b']], sent)))
+    const answers = await Promise.all(
+      [1, 2, 3].map(() => requestWithOurClient(connection, [['x-a', 'b']], sent)),
+    )
     for (const { headers, body } of answers) {
       assert.equal(headers[0]!.get('x-a'), 'b')
       assert.ok(body.equals(sent))

@@ -30,7 +30,7 @@ async function assertAllSent({ socket }: Accepted): Promise<void> {
 }
 
 describe('many small messages in one turn', () => {
-  it("are not queued while the socket accepts them", async () => {
+  it('are not queued while the socket accepts them', async () => {
     const { accepted, unsentBytes } = burst({ stuck: false })
     assert.equal(unsentBytes, 0)
     await assertAllSent(accepted)
@@ -39,7 +39,7 @@ describe('many small messages in one turn', () => {
     assert.ok(frames.every(({ payload }) => payload.length <= MAX_FRAME_BYTES))
   })
 
-  it("share a frame only with immediately preceding data of the same stream", async () => {
+  it('share a frame only with immediately preceding data of the same stream', async () => {
     const accepted = new Accepted()
     const requests = [1, 3].map((id) =>
       frame(FrameType.Headers, Flag.EndHeaders | Flag.EndStream, id, REQUEST),
@@ -67,7 +67,7 @@ describe('many small messages in one turn', () => {
     )
   })
 
-  it("produce no frame for an empty part, which receivers would count as a flood", async () => {
+  it('produce no frame for an empty part, which receivers would count as a flood', async () => {
     const accepted = new Accepted()
     const opened = frame(FrameType.Headers, Flag.EndHeaders, 1, REQUEST)
     const larger = frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, WINDOW]))
@@ -83,7 +83,7 @@ describe('many small messages in one turn', () => {
     )
   })
 
-  it("wait while the socket is full, then follow in order", async () => {
+  it('wait while the socket is full, then follow in order', async () => {
     const { accepted, unsentBytes } = burst({ stuck: true })
     assert.ok(unsentBytes > 150_000, String(unsentBytes))
     await turn()

@@ -1,6 +1,12 @@
 import { Duplex } from 'node:stream'
 import { Connection, type ConnectionOptions } from '../../../src/rpc/http2/connection.ts'
-import { encodeSettings, ErrorCode, FrameType, FRAME_HEADER_BYTES, PREFACE } from '../../../src/rpc/http2/frames.ts'
+import {
+  encodeSettings,
+  ErrorCode,
+  FrameType,
+  FRAME_HEADER_BYTES,
+  PREFACE,
+} from '../../../src/rpc/http2/frames.ts'
 import type { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders } from '../../../src/rpc/http2/hpack.ts'
 import type { Http2Stream, StreamListener } from '../../../src/rpc/http2/stream.ts'

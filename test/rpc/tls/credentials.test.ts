@@ -41,7 +41,7 @@ describe("a port's certificates", () => {
     return new X509Certificate(options.cert as string).subject
   }
 
-  it("are reloaded once all files have changed", async () => {
+  it('are reloaded once all files have changed', async () => {
     const { credentials, files } = await load('old')
     let renewals = 0
     credentials.onReload = () => renewals++
@@ -60,7 +60,7 @@ describe("a port's certificates", () => {
     assert.deepEqual(logged, ['loaded the new certificate in --tls-cert'])
   })
 
-  it("stay in use while the new files are invalid", async () => {
+  it('stay in use while the new files are invalid', async () => {
     const { credentials, files } = await load('good')
     const { cert, key } = await authority.issue('better')
     await writeFile(files.cert, 'nonsense')
@@ -75,7 +75,7 @@ describe("a port's certificates", () => {
     assert.equal(nameIn(credentials), 'CN=better')
   })
 
-  it("trigger a daily warning from two weeks before they expire", async () => {
+  it('trigger a daily warning from two weeks before they expire', async () => {
     const { credentials } = await load('soon', 13.5)
     assert.match(credentials.warning!, /^the certificate in --tls-cert expires on .*, in 13 days: renew it$/)
     assert.match((await load('late', -2)).credentials.warning!, /expired on/)
@@ -100,7 +100,7 @@ describe("a port's certificates", () => {
     }
   })
 
-  it("are parsed correctly however their files were concatenated and saved", async () => {
+  it('are parsed correctly however their files were concatenated and saved', async () => {
     const other = (await Authority.create()).ca
     const [first, second] = [authority.ca, other].map((ca) => new X509Certificate(ca).fingerprint256)
     const joined: (string | Buffer)[] = [
@@ -125,7 +125,7 @@ describe("a port's certificates", () => {
     assert.equal(logged.at(-1), 'the new files for --tls-cert are invalid; keeping the old ones')
   })
 
-  it("are rejected at startup if invalid", async () => {
+  it('are rejected at startup if invalid', async () => {
     const [one, other] = [await authority.issue('one'), await authority.issue('other')]
     const wrong: [string, Partial<Record<'cert' | 'key' | 'ca', string>>, RegExp][] = [
       ['a', { key: other.key }, /^--tls-key .*a-key\.pem does not match the certificate in --tls-cert/],

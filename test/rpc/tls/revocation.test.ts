@@ -22,7 +22,7 @@ function greet(stream: IncomingStream): void {
   stream.send(Buffer.from(`${stream.peerName}`))
 }
 
-describe("a certificate revocation list", () => {
+describe('a certificate revocation list', () => {
   const logged: string[] = []
   const log = (...given: unknown[]): void => void logged.push(String(given.at(-1)))
   const clock = new ManualClock()
@@ -82,7 +82,7 @@ describe("a certificate revocation list", () => {
     }
   }
 
-  it("rejects listed clients, and closes their connections when a new list is loaded", async () => {
+  it('rejects listed clients, and closes their connections when a new list is loaded', async () => {
     const { credentials, crl } = await load('server', await authority.list([bob]))
     const address = await serve(credentials)
     assert.match(await answerTo(address, bob), /rejected: it was revoked \(CERT_REVOKED\)$/)
@@ -98,7 +98,7 @@ describe("a certificate revocation list", () => {
     assert.ok(logged.includes('closed a connection: its certificate was revoked'))
   })
 
-  it("keeps a node from dialing a listed server, and closes existing connections to it", async () => {
+  it('keeps a node from dialing a listed server, and closes existing connections to it', async () => {
     const plain = await load('dialled', await authority.list([]), bob)
     const address = await serve(plain.credentials)
     const { credentials, crl } = await load('dialling', await authority.list([]), ann)
@@ -114,20 +114,23 @@ describe("a certificate revocation list", () => {
     )
   })
 
-  it("rejects everyone with a reason once it has expired, and warns beforehand", async () => {
+  it('rejects everyone with a reason once it has expired, and warns beforehand', async () => {
     const { credentials } = await load('late', await authority.list([], -0.01))
+    assert.match(await answerTo(await serve(credentials), ann), /the revocation list has expired/)
     assert.match(
-      await answerTo(await serve(credentials), ann),
-      /the revocation list has expired/,
+      credentials.warning!,
+      /^the revocation list in --tls-crl, without which all .* rejected, expired on/,
     )
-    assert.match(credentials.warning!, /^the revocation list in --tls-crl, without which all .* rejected, expired on/)
     // A list that is reissued daily always has only hours left, which is no reason to warn.
     assert.equal((await load('daily', await authority.list([], 0.9))).credentials.warning, undefined)
     const soon = await load('soon', await authority.list([], 0.005))
-    assert.match(soon.credentials.warning!, /^the revocation list in --tls-crl, .* expires on .*, in 0 days: renew it$/)
+    assert.match(
+      soon.credentials.warning!,
+      /^the revocation list in --tls-crl, .* expires on .*, in 0 days: renew it$/,
+    )
   })
 
-  it("is required for each trusted CA", async () => {
+  it('is required for each trusted CA', async () => {
     const other = await Authority.create()
     const both = authority.ca + other.ca
     const [own, foreign] = [await authority.list([bob]), await other.list([])]
@@ -146,7 +149,7 @@ describe("a certificate revocation list", () => {
     )
   })
 
-  it("is interpreted as OpenSSL interprets it", async () => {
+  it('is interpreted as OpenSSL interprets it', async () => {
     const pairs = await Promise.all(Array.from({ length: 8 }, (_, i) => authority.issue(`c${i}`)))
     const [revoked, good] = [pairs.slice(0, 6), pairs.slice(6)]
     const [list] = RevocationList.parseAll(await authority.list(revoked, 10))

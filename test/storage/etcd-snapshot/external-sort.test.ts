@@ -33,7 +33,7 @@ describe('the external sort', () => {
 })
 
 describe('temporary files', () => {
-  it("have no name that a crash could leave behind, and cannot be opened after closing", async () => {
+  it('have no name that a crash could leave behind, and cannot be opened after closing', async () => {
     const directory = temporaryFolder()
     const scratch = scratchWith({ directory })
     await scratch.file().append(Buffer.of(1))
@@ -42,12 +42,12 @@ describe('temporary files', () => {
     await assert.rejects(scratch.file().append(Buffer.of(1)), DiskError)
   })
 
-  it("do not use the reserved space", async () => {
+  it('do not use the reserved space', async () => {
     await using scratch = scratchWith({ reserveBytes: Infinity })
     await assert.rejects(scratch.file().append(Buffer.of(1)), DiskFullError)
   })
 
-  it("stop the work when it is canceled", async () => {
+  it('stop the work when it is canceled', async () => {
     await using scratch = scratchWith({ signal: AbortSignal.abort(new Error('gone')) })
     await assert.rejects(scratch.file().append(Buffer.of(1)), /gone/)
   })

@@ -51,12 +51,12 @@ async function written(changes: readonly string[], state: Partial<Meta>): Promis
   }
 }
 
-describe("the etcd snapshot writer", () => {
+describe('the etcd snapshot writer', () => {
   it('writes an empty store', async () => {
     assert.deepEqual(await written([], {}), { revision: 1, compacted: 0, changes: [] })
   })
 
-  it("sorts moved changes, drops obsolete ones, and keeps the order within a revision", async () => {
+  it('sorts moved changes, drops obsolete ones, and keeps the order within a revision', async () => {
     const rows = ['2 a old', '3 gone x', '7 z 1', '7 b 1', '6 a new', '5 gone', '4 ab 1', '6 a new', '8 a']
     assert.deepEqual(await written(rows, { revision: 8, compactedRevision: 6 }), {
       revision: 8,
@@ -65,7 +65,7 @@ describe("the etcd snapshot writer", () => {
     })
   })
 
-  it("preserves a revision that has no change", async () => {
+  it('preserves a revision that has no change', async () => {
     const changes = ['2 a 1']
     assert.deepEqual(await written(changes, { revision: 9, compactedRevision: 9 }), {
       revision: 9,

@@ -113,7 +113,10 @@ export class ArchiveChecks {
       const state = await rebuild(archive, restorePoint)
       const mismatch = cluster.history.mismatch(state, restorePoint.revision, mustBeLast)
       if (mismatch !== undefined)
-        cluster.broken('archives', `at revision ${restorePoint.revision} from ${restorePoint.base.name}, ${mismatch}`)
+        cluster.broken(
+          'archives',
+          `at revision ${restorePoint.revision} from ${restorePoint.base.name}, ${mismatch}`,
+        )
       this.#world.count('archive: moments rebuilt')
       if (state.rights.startsWith('on')) this.#world.count('archive: moments with access control')
       // No run writes this many revisions.

@@ -112,7 +112,11 @@ export class StandbyChecks {
    * A standby may stop only if its source was replaced, has diverged, or has compacted the history needed to prove
    * otherwise.
    */
-  #stopped(standby: Cluster, { sources, kept, sinceMs }: StandbyRecord, continuing: readonly Cluster[]): void {
+  #stopped(
+    standby: Cluster,
+    { sources, kept, sinceMs }: StandbyRecord,
+    continuing: readonly Cluster[],
+  ): void {
     const inOrder = [...sources]
     const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
     const differs = isReplaced || continuing.length < sources.size || (kept === undefined && sources.size > 1)
@@ -123,7 +127,10 @@ export class StandbyChecks {
     )
     this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
     if (!differs && !isUnprovable)
-      standby.broken('standbys', `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`)
+      standby.broken(
+        'standbys',
+        `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`,
+      )
   }
 
   /**

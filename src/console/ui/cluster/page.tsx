@@ -85,7 +85,8 @@ function NodeCard({
   const problems = overview.problems.filter((problem) => problem.node === id)
   const isLeader = id === overview.leader && node.reachable
   const role = isLeader ? 'leader' : node.isLearner ? 'learner' : details?.role.replace('preC', 'pre-c')
-  const figure = (name: ActivityMetric) => formatMetric(name, metricOf(overview.samples.get(id)?.at(-1), name))
+  const figure = (name: ActivityMetric) =>
+    formatMetric(name, metricOf(overview.samples.get(id)?.at(-1), name))
   const disk = details?.disk
   const stats = {
     ...((details || lag !== undefined) && {

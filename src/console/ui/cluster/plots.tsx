@@ -39,7 +39,7 @@ export function Plots({ overview }: { readonly overview: ClusterState }) {
           <span class="muted">at {new Date(overview.at - hoverAgeMs).toLocaleTimeString()}</span>
         )}
         <select
-          aria-label='Time range'
+          aria-label="Time range"
           value={spanMs}
           onChange={(event) => setSpanMs(Number(event.currentTarget.value))}
         >
@@ -80,7 +80,9 @@ interface PlotProps {
 function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
   const series = [...overview.samples].map(([id, all]) => ({
     id,
-    samples: all.filter((sample) => sample.at >= overview.at - spanMs && metricOf(sample, figure) !== undefined),
+    samples: all.filter(
+      (sample) => sample.at >= overview.at - spanMs && metricOf(sample, figure) !== undefined,
+    ),
   }))
   const values = series.flatMap(({ samples }) => samples.map((sample) => sample[figure]))
   const peak = values.length === 0 ? undefined : Math.max(...values)

@@ -30,7 +30,11 @@ export function useCluster(): { readonly overview?: ClusterState; readonly error
         if (overview && overview.at > Date.now()) overview = undefined
         try {
           const response = await (overview
-            ? call('cluster', { sinceMs: Date.now() - overview.at + OVERLAP_MS }, AbortSignal.timeout(TIMEOUT_MS))
+            ? call(
+                'cluster',
+                { sinceMs: Date.now() - overview.at + OVERLAP_MS },
+                AbortSignal.timeout(TIMEOUT_MS),
+              )
             : call('cluster', {}))
           overview = mergeResponse(overview, response, Date.now())
           setState({ overview })
@@ -46,9 +50,16 @@ export function useCluster(): { readonly overview?: ClusterState; readonly error
   return state
 }
 
-function mergeResponse(overview: ClusterState | undefined, response: ClusterOverview, at: number): ClusterState {
+function mergeResponse(
+  overview: ClusterState | undefined,
+  response: ClusterOverview,
+  at: number,
+): ClusterState {
   const samples = new Map(
-    response.nodes.map(({ id, activity }) => [id, withActivity(overview?.samples.get(id) ?? [], activity, at)]),
+    response.nodes.map(({ id, activity }) => [
+      id,
+      withActivity(overview?.samples.get(id) ?? [], activity, at),
+    ]),
   )
   return { ...response, at, samples }
 }

@@ -32,7 +32,9 @@ export function deleteCommand(seen: KeyState): EquivalentCommand {
 
 /** Deletes all keys with a prefix. */
 export function deleteTreeCommand(prefix: Bytes): EquivalentCommand {
-  const option = isTypable(prefix) ? `--prefix=${shellQuote(utf8Of(prefix)!)}` : `--hex --prefix=${hexOf(prefix)}`
+  const option = isTypable(prefix)
+    ? `--prefix=${shellQuote(utf8Of(prefix)!)}`
+    : `--hex --prefix=${hexOf(prefix)}`
   return { line: `balsa delete ${option}` }
 }
 

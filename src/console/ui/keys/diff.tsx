@@ -32,7 +32,10 @@ export function Diff({ before, after, label }: { before: Bytes; after: Bytes; la
 
 function linesOf(before: Bytes, after: Bytes): string[] | undefined {
   const [oldText = '', newText = ''] = comparable([before, after]).map((text) => text && `${text}\n`)
-  const patch = structuredPatch('', '', oldText, newText, '', '', { context: 3, maxEditLength: MAX_CHANGED_LINES })
+  const patch = structuredPatch('', '', oldText, newText, '', '', {
+    context: 3,
+    maxEditLength: MAX_CHANGED_LINES,
+  })
   const lines = patch?.hunks.flatMap((hunk) => [
     ...(hunk.newStart > 1 ? [`⋯line ${hunk.newStart}`] : []),
     ...hunk.lines,

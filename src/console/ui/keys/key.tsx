@@ -79,11 +79,11 @@ export function KeyView({
         ) : entry ? (
           <Value value={value} fileName={name} />
         ) : (
-          <p class="keys-empty">
-            Key not found. If it was deleted, its value may still be in the history.
-          </p>
+          <p class="keys-empty">Key not found. If it was deleted, its value may still be in the history.</p>
         ))}
-      {editing && <Editor {...editing} name={place.key} onDone={onDone} onClose={() => setEditing(undefined)} />}
+      {editing && (
+        <Editor {...editing} name={place.key} onDone={onDone} onClose={() => setEditing(undefined)} />
+      )}
       {deleting && <DeleteKey seen={deleting} onDone={onDone} onClose={() => setDeleting(undefined)} />}
     </section>
   )

@@ -98,7 +98,8 @@ export function CopyTree({ prefix, onDone, onClose }: DialogCallbacks & { prefix
       )}
       {progress > 0 && (
         <p class="notice">
-          Copied {progress.toLocaleString('en')} of {keys}. If interrupted, run the command below to copy the rest.
+          Copied {progress.toLocaleString('en')} of {keys}. If interrupted, run the command below to copy the
+          rest.
         </p>
       )}
       <ErrorNotice error={error} />

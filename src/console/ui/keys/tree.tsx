@@ -59,7 +59,9 @@ export function Tree({
               ? 'No keys here.'
               : 'No matching keys.'}{' '}
           {page?.total === 0 && !page.isRestricted && folderOf(prefix) !== prefix && (
-            <a href={linkTo({ prefix, key: prefix, view: 'history' })}>Look for a deleted key with this name</a>
+            <a href={linkTo({ prefix, key: prefix, view: 'history' })}>
+              Look for a deleted key with this name
+            </a>
           )}
         </p>
       )}
@@ -78,7 +80,9 @@ export function Tree({
           </>
         )}
       </div>
-      {action && <action.Dialog prefix={action.prefix} onDone={onDone} onClose={() => setAction(undefined)} />}
+      {action && (
+        <action.Dialog prefix={action.prefix} onDone={onDone} onClose={() => setAction(undefined)} />
+      )}
     </>
   )
 }

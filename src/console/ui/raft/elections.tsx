@@ -60,7 +60,8 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
   return (
     <>
       <p>
-        <strong>{outcomeOf(election)}</strong> <span class="raft-note">{formatDuration(now - startedAt, 0)} ago</span>
+        <strong>{outcomeOf(election)}</strong>{' '}
+        <span class="raft-note">{formatDuration(now - startedAt, 0)} ago</span>
       </p>
       <div class="raft-split">
         <div>
@@ -81,7 +82,8 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
           </div>
           <p class="raft-note">
             A server has one vote per term, and grants it only to a candidate whose log is at least as
-            up-to-date as its own. A pre-vote comes first, so a server that cannot win does not disrupt the cluster.
+            up-to-date as its own. A pre-vote comes first, so a server that cannot win does not disrupt the
+            cluster.
           </p>
         </div>
         <div class="raft-scroll" tabIndex={0} role="group" aria-label="Election steps">

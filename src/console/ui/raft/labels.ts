@@ -20,7 +20,8 @@ export function summaryOf({ nodes, self }: RaftOverview): string {
   const reachable = voters.filter(({ contact }) => contact !== 'down').length
   const majority = Math.floor(voters.length / 2) + 1
   const count = `${self} can reach ${reachable} of ${voters.length} voters; a majority is ${majority}.`
-  if (reachable < majority) return `No majority: the cluster cannot elect a leader or commit entries. ${count}`
+  if (reachable < majority)
+    return `No majority: the cluster cannot elect a leader or commit entries. ${count}`
   const own = nodes.find(({ id }) => id === self)?.state
   return own?.leader === undefined
     ? `No known leader. ${count}`
@@ -77,7 +78,9 @@ export function describeEvent(event: ElectionEvent, election: Election): string 
 export function outcomeOf({ term, winner, events }: Election): string {
   if (winner === undefined) {
     const hasStarted = events.some(({ type }) => type === 'candidate' || type === 'vote')
-    return hasStarted ? `Term ${term} has no winner.` : `Term ${term} has not started: no node has won a pre-vote.`
+    return hasStarted
+      ? `Term ${term} has no winner.`
+      : `Term ${term} has not started: no node has won a pre-vote.`
   }
   const votes = events.filter(
     ({ type, granted, other }) => type === 'voteReply' && granted && other === winner,

@@ -60,7 +60,10 @@ export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
           </tbody>
         </table>
       </div>
-      <EntryTimeline index={selected?.index ?? last} nodes={selected && selected.index < first ? selected.nodes : nodes} />
+      <EntryTimeline
+        index={selected?.index ?? last}
+        nodes={selected && selected.index < first ? selected.nodes : nodes}
+      />
       {selected && (
         <button type="button" onClick={() => setSelected(undefined)}>
           Follow the newest entry
@@ -149,12 +152,20 @@ function EntryTimeline({ index, nodes }: { index: number; nodes: readonly ShownN
                 {STAGES.map((stage) => {
                   const at = times[row]?.[stage]
                   const done = times[row] !== undefined && index <= state!.reached[stage]
-                  return <td key={stage}>{at !== undefined ? formatDuration(at - startedAt) : done ? 'yes' : '–'}</td>
+                  return (
+                    <td key={stage}>
+                      {at !== undefined ? formatDuration(at - startedAt) : done ? 'yes' : '–'}
+                    </td>
+                  )
                 })}
                 <td>
                   <div class="raft-track">
                     {Object.entries(times[row] ?? {}).map(([stage, at]) => (
-                      <i key={stage} data-stage={stage} style={{ left: `${(100 * (at - startedAt)) / span}%` }} />
+                      <i
+                        key={stage}
+                        data-stage={stage}
+                        style={{ left: `${(100 * (at - startedAt)) / span}%` }}
+                      />
                     ))}
                   </div>
                 </td>

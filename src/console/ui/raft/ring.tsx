@@ -86,7 +86,12 @@ export function Ring({ scene: { figures, arrows }, label }: { scene: Scene; labe
         )
       })}
       {figures.map(({ id, role, term }) => (
-        <g key={id} class="raft-figure" data-role={role} transform={`translate(${positions.get(id)!.join()})`}>
+        <g
+          key={id}
+          class="raft-figure"
+          data-role={role}
+          transform={`translate(${positions.get(id)!.join()})`}
+        >
           <title>{id}</title>
           <circle r={RADIUS} />
           <text class="raft-name" y={-9}>

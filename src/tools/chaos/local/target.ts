@@ -77,7 +77,8 @@ export class LocalTarget implements ChaosTarget {
     if ((await this.#queryPid(id)) !== undefined) return true
     if (pid === null || !isProcessAlive(pid)) return false
     throw new FaultsError(
-      `process ${pid} does not respond as ${id}, so it will not be signaled: ` + `if the cluster in ${this.#dir} has exited, start it again; if the node is paused or hung, kill it first`,
+      `process ${pid} does not respond as ${id}, so it will not be signaled: ` +
+        `if the cluster in ${this.#dir} has exited, start it again; if the node is paused or hung, kill it first`,
     )
   }
 

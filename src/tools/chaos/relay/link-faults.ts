@@ -51,7 +51,9 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
     throw new FaultsError('"cuts" must be an array of node pairs, such as [["n1", "n2"]]')
   }
   if (typeof slow !== 'object' || slow === null || !Object.keys(slow).every(isNode)) {
-    throw new FaultsError('"slow" must be an object keyed by node, such as {"n1": {"delayMs": 50, "lossRate": 0}}')
+    throw new FaultsError(
+      '"slow" must be an object keyed by node, such as {"n1": {"delayMs": 50, "lossRate": 0}}',
+    )
   }
   for (const [id, slowness] of Object.entries(slow)) checkSlowness(slowness, `slow.${id}`)
   return { cuts: cuts as LinkFaults['cuts'], slow: slow as LinkFaults['slow'] }
@@ -62,7 +64,11 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
  * @throws FaultsError naming the invalid field
  */
 export function checkSlowness(slowness: unknown, path: string): asserts slowness is Slowness {
-  const { delayMs, lossRate, mbitPerSecond = 1 } = (slowness ?? {}) as Partial<Record<keyof Slowness, unknown>>
+  const {
+    delayMs,
+    lossRate,
+    mbitPerSecond = 1,
+  } = (slowness ?? {}) as Partial<Record<keyof Slowness, unknown>>
   if (typeof delayMs !== 'number' || !(delayMs >= 0 && delayMs <= 60_000)) {
     throw new FaultsError(`${path}: "delayMs" must be a number from 0 to 60000`)
   }

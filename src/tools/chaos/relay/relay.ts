@@ -127,8 +127,20 @@ export class Relay {
     upstream.on('error', () => downstream.resetAndDestroy())
     const common = { clock: this.#clock, random: this.#random }
     connection.flows = [
-      new Flow({ from: downstream, to: upstream, state: forward, line: this.#links.get(`${from} ${to}`)!, ...common }),
-      new Flow({ from: upstream, to: downstream, state: reverse, line: this.#links.get(`${to} ${from}`)!, ...common }),
+      new Flow({
+        from: downstream,
+        to: upstream,
+        state: forward,
+        line: this.#links.get(`${from} ${to}`)!,
+        ...common,
+      }),
+      new Flow({
+        from: upstream,
+        to: downstream,
+        state: reverse,
+        line: this.#links.get(`${to} ${from}`)!,
+        ...common,
+      }),
     ]
   }
 }

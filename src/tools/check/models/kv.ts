@@ -158,7 +158,10 @@ function observe(state: KvState, seen: KvEntry | null): KvState | undefined {
   const reconciled = version === 1 && created.exact ? created : modified
   const newFloor = reconciled.exact ? Math.max(floor, reconciled.value) : floor
   const creation = version === 1 ? reconciled : created
-  return { floor: newFloor, record: { value: record.value, version, created: creation, modified: reconciled } }
+  return {
+    floor: newFloor,
+    record: { value: record.value, version, created: creation, modified: reconciled },
+  }
 }
 
 /** The record as first observed in a response. */
@@ -274,7 +277,8 @@ function findRegression(known: readonly KvOperation[]): WholeProblem<KvInput, Kv
     return {
       operations: [newest, later],
       explanation:
-        `${describeWithClient(newest)} returned revision ${revisionOf(newest)} before ${describeWithClient(later)} was called, ` + `but the latter returned revision ${revisionOf(later)}: expected at least ${atLeast}.`,
+        `${describeWithClient(newest)} returned revision ${revisionOf(newest)} before ${describeWithClient(later)} was called, ` +
+        `but the latter returned revision ${revisionOf(later)}: expected at least ${atLeast}.`,
     }
   }
   return undefined
@@ -290,7 +294,8 @@ function findDuplicateRevision(known: readonly KvOperation[]): WholeProblem<KvIn
     return {
       operations: [other, operation],
       explanation:
-        `${describeWithClient(other)} and ${describeWithClient(operation)} both claim to have created revision ${revisionOf(operation)}: ` + 'each change must have its own revision.',
+        `${describeWithClient(other)} and ${describeWithClient(operation)} both claim to have created revision ${revisionOf(operation)}: ` +
+        'each change must have its own revision.',
     }
   }
   return undefined

@@ -50,11 +50,11 @@ const ANOMALIES: Readonly<Record<string, readonly Transaction[]>> = {
   'stale order (real time)': sequential([append(1, 1)], [r(1)], [r(1, 1)]),
 }
 
-describe("the list transaction checker", () => {
+describe('the list transaction checker', () => {
   for (const [name, history] of Object.entries(ANOMALIES))
     it(`finds: ${name}`, () => assert.ok(namesOf(history).includes(name), namesOf(history).join()))
 
-  it("describes a cycle", () => {
+  it('describes a cycle', () => {
     const history = ANOMALIES['read skew (G-single)']!
     assert.deepEqual(explain(history, anomaliesOf(history)).split('\n'), [
       'read skew (G-single): T0 appended 1 to key 1, which T1 read; T1 read key 2 before T0 appended 1.',
@@ -63,17 +63,17 @@ describe("the list transaction checker", () => {
     ])
   })
 
-  it("explains where two reads diverge", () => {
+  it('explains where two reads diverge', () => {
     const history = ANOMALIES['incompatible orders']!
     const [first] = explain(history, anomaliesOf(history)).split('\n')
     assert.equal(first, 'incompatible orders: as value 1 of key 1, T3 read 2 and T2 read 1.')
   })
 
-  it("allows concurrent transactions in any order", () => {
+  it('allows concurrent transactions in any order', () => {
     assert.deepEqual(namesOf(concurrent([r(1, 1)], [append(1, 1)], [r(1)])), [])
   })
 
-  it("allows a transaction with an unknown outcome to apply fully or not at all, but not partially", () => {
+  it('allows a transaction with an unknown outcome to apply fully or not at all, but not partially', () => {
     const unknown = withOutcome('unknown', concurrent([append(1, 1), append(2, 1)])[0]!)
     assert.deepEqual(namesOf([unknown, ...sequential([r(1), r(2)], [r(1), r(2)])]), [])
     assert.deepEqual(namesOf([unknown, ...sequential([r(1), r(2)], [r(1, 1), r(2, 1)])]), [])
@@ -155,8 +155,8 @@ function isSerializable(
   })
 }
 
-describe("the list transaction checker, with random histories", () => {
-  it("finds nothing in a serial execution", () => {
+describe('the list transaction checker, with random histories', () => {
+  it('finds nothing in a serial execution', () => {
     fc.assert(
       fc.property(plans(60), (all) => {
         const history = serial(all)
@@ -165,7 +165,7 @@ describe("the list transaction checker, with random histories", () => {
     )
   })
 
-  it("agrees with brute force when some reads are wrong", () => {
+  it('agrees with brute force when some reads are wrong', () => {
     const verdicts = new Set<boolean>()
     const mistakes = fc.array(fc.record({ place: fc.nat(5), make: fc.constantFrom(...MISTAKES) }))
     fc.assert(
