@@ -34,7 +34,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/durability.ts',
-        find: `    for (const write of this.#waiting) write.upTo = Math.min(write.upTo, from - 1)\n`,
+        find: `    for (const write of this.#pending) write.upTo = Math.min(write.upTo, from - 1)
+`,
         replace: ``,
       },
     ],
@@ -46,7 +47,7 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/durability.ts',
-        find: `    this.#persistedIndex = Math.min(this.#persistedIndex, from - 1)\n`,
+        find: `this.persistedIndex = Math.min(this.persistedIndex, from - 1)`,
         replace: ``,
       },
     ],
@@ -141,7 +142,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/state-machine.ts',
-        find: `early: rows, final: final()`,
+        find: `early: rows,
+      final: final()`,
         replace: `early: [...rows, ...sessions], final: final()`,
       },
     ],
@@ -192,7 +194,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/mark.ts',
-        find: `    this.#next = 1 - this.#next\n`,
+        find: `    this.#nextSlot = 1 - this.#nextSlot
+`,
         replace: ``,
       },
     ],
@@ -228,7 +231,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `        for (const [later] of records) batch.del(later)\n`,
+        find: `        for (const [laterKey] of records) batch.del(laterKey)
+`,
         replace: `        batch.del(records[0]![0])\n`,
       },
     ],
@@ -240,7 +244,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/leveldb/record-log.ts',
-        find: `      if (this.#flaw !== undefined) this.#damage ??= this.#flaw\n`,
+        find: `      if (this.#defect !== undefined) this.#damage ??= this.#defect
+`,
         replace: ``,
       },
     ],
@@ -277,8 +282,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/recovery/rebuild.ts',
-        find: `  const keepSuffix = await holds(store, recovered, position)`,
-        replace: `  const keepSuffix = (await holds(store, recovered, position)) && position.index === recovered.last.index`,
+        find: `  const keepSuffix = await containsEntry(store, recovered, position)`,
+        replace: `  const keepSuffix = (await containsEntry(store, recovered, position)) && position.index === recovered.last.index`,
       },
     ],
     caughtBy: tests('storage/recovery'),

@@ -94,7 +94,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `      if (!this.#hasActiveQuorum()) return this.#giveUp('quorum')`,
+        find: `      if (!this.#hasActiveQuorum()) return this.#stepDown('quorum')`,
         replace: `      this.#hasActiveQuorum()`,
       },
     ],
@@ -118,8 +118,11 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/state.ts',
-        find: `    this.#leader = undefined\n    this.#hardStateChanged = true\n`,
-        replace: `    this.#leader = undefined\n    this.#hardStateChanged ||= votedFor !== undefined\n`,
+        find: `this.leader = undefined
+    this.#hardStateChanged = true`,
+        replace: `    this.leader = undefined
+    this.#hardStateChanged ||= votedFor !== undefined
+`,
       },
     ],
     caughtBy: model(3),
@@ -168,7 +171,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `      this.#answerOldTerm(message)\n`,
+        find: `      this.#rejectStaleTerm(message)
+`,
         replace:
           `      const leads = message.type === 'append' || message.type === 'heartbeat'\n` +
           `      if (leads && this.#role instanceof Follower) this.#role.resetElectionTimer()\n` +
@@ -184,8 +188,11 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `    if (!free || !upToDate) {\n`,
-        replace: `    if (!free || !upToDate) {\n      this.#role.receive(request)\n`,
+        find: `    if (!canVote || !upToDate) {
+`,
+        replace: `    if (!canVote || !upToDate) {
+      this.#role.receive(request)
+`,
       },
     ],
     caughtBy: tests('raft/request-vote'),
@@ -208,7 +215,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/candidate.ts',
-        find: `        return 'follower' // another node leads this term`,
+        find: `        return 'follower'`,
         replace: `        return`,
       },
     ],
@@ -220,7 +227,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `    if (message.term > currentTerm && !speaksOfTheFuture(message)) {`,
+        find: `    if (message.term > currentTerm && !hasProspectiveTerm(message)) {`,
         replace:
           `    const reply = message.type === 'appendReply' || message.type === 'heartbeatReply'\n` +
           `    if (message.term > currentTerm && !reply && !speaksOfTheFuture(message)) {`,
@@ -247,7 +254,9 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    this.reads.refuseAll()\n    this.#state.forgetLeader()\n`,
+        find: `    this.reads.refuseAll()
+    this.#state.clearLeader()
+`,
         replace: `    this.reads.refuseAll()\n    this.#ticksSinceLeader = 0\n`,
       },
     ],
@@ -259,8 +268,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/candidate.ts',
-        find: `        const ofThisRound = !message.granted || message.term === this.#state.currentTerm + 1`,
-        replace: `        const ofThisRound = !message.granted || message.term <= this.#state.currentTerm + 1`,
+        find: `        const isCurrentRound = !message.granted || message.term === this.#state.currentTerm + 1`,
+        replace: `        const isCurrentRound = !message.granted || message.term <= this.#state.currentTerm + 1`,
       },
     ],
     caughtBy: tests('raft/liveness'),
@@ -272,7 +281,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/candidate.ts',
-        find: `    if (this.#ticks % this.#state.options.heartbeatTicks === 0) this.#ask()\n`,
+        find: `    if (this.#ticks % this.#state.options.heartbeatTicks === 0) this.#requestVotes()
+`,
         replace: '',
       },
     ],
@@ -284,7 +294,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `Math.max(first, ticksLeft) + this.#state.campaignTurn()`,
+        find: `Math.max(first, ticksLeft) + this.#state.campaignDelay()`,
         replace: `Math.max(first, ticksLeft)`,
       },
     ],
@@ -308,7 +318,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `const wait = 1 + this.#state.abstention.ticksLeft + this.#state.campaignTurn()`,
+        find: `const wait = 1 + this.#state.abstention.ticksLeft + this.#state.campaignDelay()`,
         replace: `const wait = 1 + this.#state.abstention.ticksLeft`,
       },
     ],
@@ -321,7 +331,8 @@ export const ELECTIONS: readonly Mutant[] = [
       {
         file: 'src/raft/follower.ts',
         find: `    this.#ticksSinceLeader = electionTicks
-    this.#electionTimeout = electionTicks + Math.min(left, wait)\n`,
+    this.#electionTimeout = electionTicks + Math.min(remaining, wait)
+`,
         replace:
           `    this.#electionTimeout = this.#ticksSinceLeader + Math.min(left, wait)\n` +
           `    void electionTicks\n`,
@@ -348,8 +359,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/disk-comparison.ts',
-        find: `this.#ticks - 3 * this.#othersTook`,
-        replace: `this.#ticks - this.#othersTook`,
+        find: `this.#ticks - 3 * this.#quorumTicks`,
+        replace: `this.#ticks - this.#quorumTicks`,
       },
     ],
     caughtBy: tests('raft/hanging-disk'),

@@ -76,8 +76,8 @@ export const FAST_WRITES: readonly Mutant[] = [
     edits: [
       {
         file: 'src/nilext/appended-writes.ts',
-        find: `if (index <= applied || after > applied || !isSafe(caller)) continue`,
-        replace: `if (index <= applied || (after < 0 && !isSafe(caller))) continue`,
+        find: `if (index <= applied || lastAccessChange > applied || !isSafe(caller)) continue`,
+        replace: `if (index <= applied || (lastAccessChange < 0 && !isSafe(caller))) continue`,
       },
     ],
     caughtBy: tests('replica/fast-writes'),

@@ -132,7 +132,10 @@ export const COMPACTION: readonly Mutant[] = [
       {
         file: 'src/kv/rows/cleaner.ts',
         find: `  step(): boolean {\n`,
-        replace: `  step(compactedRevision: number): boolean {\n    this.#compactedRevision = compactedRevision\n    this.#written = this.#deps.undoLog.end\n`,
+        replace: `  step(compactedRevision: number): boolean {
+    this.#compactedRevision = compactedRevision
+    this.#written = this.#deps.undoRef.end
+`,
       },
     ],
     caughtBy: CLEANING,
@@ -144,7 +147,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/state-machine.ts',
-        find: `early: rows, final: final()`,
+        find: `early: rows,
+      final: final()`,
         replace: `early: [...obsolete, ...rows], final: final()`,
       },
     ],
@@ -156,7 +160,7 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/cleaner.ts',
-        find: `this.#tombstonesUpTo > 0 || `,
+        find: `this.#tombstonesUpTo > 0 ||`,
         replace: ``,
       },
     ],

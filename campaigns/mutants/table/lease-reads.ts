@@ -9,8 +9,10 @@ export const LEASE_READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/transfer.ts',
-        find: `      this.#lease.giveUp()\n`,
-        replace: `      if (this.#told) this.#lease.giveUp()\n`,
+        find: `      this.#lease.relinquish()
+`,
+        replace: `      if (this.#sentTimeoutNow) this.#lease.relinquish()
+`,
       },
     ],
     caughtBy: leasingModel(),
@@ -53,8 +55,10 @@ export const LEASE_READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/lease/read-lease.ts',
-        find: `    if (this.#givenUp || log.termAt(commitIndex) !== currentTerm) return false\n`,
-        replace: `    if (this.#givenUp || log.termAt(commitIndex) === currentTerm + 1) return false\n`,
+        find: `    if (this.#isRelinquished || log.termAt(commitIndex) !== currentTerm) return false
+`,
+        replace: `    if (this.#isRelinquished || log.termAt(commitIndex) === currentTerm + 1) return false
+`,
       },
     ],
     caughtBy: simulation(1),
@@ -77,8 +81,8 @@ export const LEASE_READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/state.ts',
-        find: `return this.durability.covers(notedBy) && this.abstention.begin()`,
-        replace: `return this.abstention.begin()`,
+        find: `return this.durability.covers(markerWriteId) && this.abstention.start()`,
+        replace: `return this.abstention.start()`,
       },
     ],
     caughtBy: tests('raft/lease'),
@@ -101,13 +105,15 @@ export const LEASE_READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `    if (transition !== 'preCandidate' || abstention.ticksLeft === 0) this.#take(transition)\n`,
-        replace: `    this.#take(transition)\n`,
+        find: `    if (transition !== 'preCandidate' || abstention.ticksLeft === 0) this.#applyTransition(transition)
+`,
+        replace: `    this.#applyTransition(transition)
+`,
       },
       {
         file: 'src/raft/follower.ts',
-        find: `1 + this.#state.abstention.ticksLeft + this.#state.campaignTurn()`,
-        replace: `1 + this.#state.campaignTurn()`,
+        find: `1 + this.#state.abstention.ticksLeft + this.#state.campaignDelay()`,
+        replace: `1 + this.#state.campaignDelay()`,
       },
     ],
     caughtBy: tests('raft/lease'),

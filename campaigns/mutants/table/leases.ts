@@ -11,8 +11,8 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
-        find: `if (long.length > 0) this.#renew(`,
-        replace: `if (long.length < 0) this.#renew(`,
+        find: `if (longLeases.length > 0) this.#renew(`,
+        replace: `if (longLeases.length < 0) this.#renew(`,
       },
     ],
     caughtBy: leaseSimulation(),
@@ -23,8 +23,8 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
-        find: `passed * (1 - CLOCK_DRIFT)`,
-        replace: `passed * (1 - CLOCK_DRIFT) * 0`,
+        find: `elapsedMs * (1 - MAX_CLOCK_DRIFT)`,
+        replace: `elapsedMs * (1 - MAX_CLOCK_DRIFT) * 0`,
       },
     ],
     caughtBy: leaseSimulation(),

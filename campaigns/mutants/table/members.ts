@@ -6,7 +6,15 @@ export const MEMBERS: readonly Mutant[] = [
     name: 'members-changed-before-a-commit',
     mistake:
       'A new leader changes membership before committing an entry in its term, so majorities may not overlap (§4.1)',
-    edits: [{ file: 'src/raft/leader.ts', find: `  #changing = true\n`, replace: `  #changing = false\n` }],
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `  #isReconfiguring = true
+`,
+        replace: `  #isReconfiguring = false
+`,
+      },
+    ],
     caughtBy: changingModel(3),
   },
   {
@@ -29,8 +37,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
-        find: `    const reached = reachedByMajority(voters, by)`,
-        replace: `    const reached = reachedByMajority([...voters, ...this.configuration.learners], by)`,
+        find: `    const reached = reachedByMajority(voters, valueOf)`,
+        replace: `    const reached = reachedByMajority([...voters, ...this.configuration.learners], valueOf)`,
       },
     ],
     caughtBy: changingModel(3),
@@ -41,8 +49,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
-        find: `Math.min(reached, reachedByMajority(outgoing, by))`,
-        replace: `Math.min(reached, reachedByMajority([], by))`,
+        find: `Math.min(reached, reachedByMajority(outgoing, valueOf))`,
+        replace: `Math.min(reached, reachedByMajority([], valueOf))`,
       },
     ],
     caughtBy: changingModel(3),
@@ -115,7 +123,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/log.ts',
-        find: `    this.#forgetConfigurationsBefore(index)\n`,
+        find: `    this.#trimConfigurations(index)
+`,
         replace: `    this.#configurations = [this.configurationsFrom(index)[0]!]\n`,
       },
     ],
@@ -127,8 +136,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/progress.ts',
-        find: `before?.incarnation === incarnation ? before : begin(incarnation)`,
-        replace: `before ?? begin(incarnation)`,
+        find: `previous?.incarnation === incarnation ? previous : create(incarnation)`,
+        replace: `previous ?? create(incarnation)`,
       },
     ],
     caughtBy: tests('raft/members'),

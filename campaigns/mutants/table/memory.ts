@@ -21,7 +21,7 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
-        find: `if (this.#cells.cached(cell) === this.#address(at + HEAD)) {`,
+        find: `if (this.#cells.cached(cell) === this.#address(at + HEADER_BYTES)) {`,
         replace: `if (this.#cells.cached(cell) !== 0) {`,
       },
     ],

@@ -105,8 +105,8 @@ export const READING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/services/router.ts',
-        find: `!isForLackOfLeader(error, method.kind === 'read')`,
-        replace: `!isForLackOfLeader(error, method.kind !== 'other')`,
+        find: `!isNoLeaderError(error, method.kind === 'read')`,
+        replace: `!isNoLeaderError(error, method.kind !== 'other')`,
       },
     ],
     caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),

@@ -33,8 +33,10 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    this.#confirmReads() // a cluster of one needs no replies\n`,
-        replace: `    if (this.#reads.confirm(this.#reads.context)) this.#beginReads()\n`,
+        find: `    this.#confirmReads()
+`,
+        replace: `    if (this.#reads.confirm(this.#reads.context)) this.#startReadRound()
+`,
       },
     ],
     caughtBy: model(3),
@@ -72,8 +74,10 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    this.#reads.begin(this.#state.commitIndex)\n`,
-        replace: `    this.#reads.begin(this.#state.lastApplied)\n`,
+        find: `    this.#reads.start(this.#state.commitIndex)
+`,
+        replace: `    this.#reads.start(this.#state.lastApplied)
+`,
       },
     ],
     caughtBy: model(3),

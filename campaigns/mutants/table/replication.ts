@@ -48,8 +48,9 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/progress.ts',
-        find: `    if (news) this.#matchIndex = index\n`,
-        replace: `    this.#matchIndex = index\n`,
+        find: `if (advanced) this.matchIndex = index`,
+        replace: `    this.matchIndex = index
+`,
       },
     ],
     caughtBy: tests('raft/progress'),
@@ -74,8 +75,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    progress.toldCommit = Math.min(this.#state.commitIndex, progress.matchIndex)`,
-        replace: `    progress.toldCommit = Math.max(this.#state.commitIndex, progress.matchIndex)`,
+        find: `    progress.sentCommit = Math.min(this.#state.commitIndex, progress.matchIndex)`,
+        replace: `    progress.sentCommit = Math.max(this.#state.commitIndex, progress.matchIndex)`,
       },
       {
         file: 'src/raft/follower.ts',
@@ -148,8 +149,8 @@ export const REPLICATION: readonly Mutant[] = [
       },
       {
         file: 'src/raft/follower.ts',
-        find: `      own === undefined || own.checksum === prevChecksum,`,
-        replace: `      own === undefined || own.checksum === prevChecksum || own.term !== this.#state.currentTerm,`,
+        find: `      local === undefined || local.checksum === prevChecksum,`,
+        replace: `      local === undefined || local.checksum === prevChecksum || local.term !== this.#state.currentTerm,`,
       },
     ],
     caughtBy: model(3),
@@ -161,7 +162,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    const fresh = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)\n`,
+        find: `    const firstNew = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
+`,
         replace:
           `    const [first] = entries\n` +
           `    const fresh = first === undefined || log.termAt(first.index) === first.term ? -1 : 0\n`,
@@ -176,8 +178,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `      own === undefined || own.checksum === prevChecksum,`,
-        replace: `      own === undefined || prevChecksum >= 0,`,
+        find: `      local === undefined || local.checksum === prevChecksum,`,
+        replace: `      local === undefined || prevChecksum >= 0,`,
       },
     ],
     caughtBy: tests('raft/append-entries'),
@@ -188,7 +190,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `      for (const progress of this.#progress.values()) progress.verify = true\n`,
+        find: `      for (const progress of this.#progress.values()) progress.needsLossCheck = true
+`,
         replace: ``,
       },
     ],

@@ -9,8 +9,11 @@ export const SERVING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/writes/proposals.ts',
-        find: `    for (const { request } of inLog) request?.fail(unknown)\n`,
-        replace: `    for (const { request } of inLog) if (unknown.notExecuted) request?.fail(unknown)\n    this.#queued = inLog\n`,
+        find: `    for (const { request } of inLog) request?.fail(outcomeUnknown)
+`,
+        replace: `    for (const { request } of inLog) if (outcomeUnknown.notExecuted) request?.fail(outcomeUnknown)
+    this.#queued = inLog
+`,
       },
     ],
     caughtBy: tests('replica/proposals'),
@@ -21,8 +24,12 @@ export const SERVING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/dispatch/calls.ts',
-        find: `    if (this.outcomeUnknown) {\n      return new OutcomeUnknownError(\n        \`no response`,
-        replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {\n      return new OutcomeUnknownError(\n        \`no response`,
+        find: `    if (this.outcomeUnknown) {
+      return new OutcomeUnknownError(
+        \`no response within \${this.timeoutMs} ms; the write may or may not have been applied\${suffix}\``,
+        replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {
+      return new OutcomeUnknownError(
+        \`no answer`,
       },
     ],
     caughtBy: tests('client/outcomes'),

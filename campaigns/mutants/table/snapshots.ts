@@ -67,8 +67,8 @@ export const SNAPSHOTS: readonly Mutant[] = [
       },
       {
         file: 'src/raft/state.ts',
-        find: `reset, handedOut: false }`,
-        replace: `reset, handedOut: true }`,
+        find: `reset, dispatched: false }`,
+        replace: `reset, dispatched: true }`,
       },
     ],
     caughtBy: tests('raft/snapshots'),
@@ -80,8 +80,10 @@ export const SNAPSHOTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    const boundary = piece?.boundary ?? state.boundary\n`,
-        replace: `    const boundary = piece === undefined ? state.boundary : { ...piece.boundary, checksum: 0 }\n`,
+        find: `    const boundary = trimBatch?.boundary ?? state.boundary
+`,
+        replace: `    const boundary = trimBatch === undefined ? state.boundary : { ...trimBatch.boundary, checksum: 0 }
+`,
       },
     ],
     caughtBy: tests('storage/log-cut'),
@@ -92,8 +94,8 @@ export const SNAPSHOTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/log-trimming.ts',
-        find: `  if (keys.length < MOST_RECORDS) return`,
-        replace: `  if (keys.length <= MOST_RECORDS) return`,
+        find: `  if (keys.length < MAX_BATCH_RECORDS) return`,
+        replace: `  if (keys.length <= MAX_BATCH_RECORDS) return`,
       },
     ],
     caughtBy: tests('storage/log-cut'),
@@ -104,8 +106,10 @@ export const SNAPSHOTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    if (this.#goneBytes < RECLAIM_BYTES || this.#reclaiming) return\n`,
-        replace: `    if (this.#goneBytes < 1000 * RECLAIM_BYTES || this.#reclaiming) return\n`,
+        find: `    if (this.#trimmedBytes < RECLAIM_BYTES || this.#reclaiming) return
+`,
+        replace: `    if (this.#trimmedBytes < 1000 * RECLAIM_BYTES || this.#reclaiming) return
+`,
       },
     ],
     caughtBy: tests('storage/log-cut'),

@@ -59,8 +59,10 @@ export const TRANSFERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/candidate.ts',
-        find: `    this.#byTransfer = role === 'successor'\n`,
-        replace: `    this.#byTransfer = false\n`,
+        find: `    this.#isTransfer = role === 'successor'
+`,
+        replace: `    this.#isTransfer = false
+`,
       },
     ],
     caughtBy: tests('raft/transfer'),
