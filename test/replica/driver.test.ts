@@ -515,8 +515,8 @@ describe('a flood of writes alongside an occasional write', () => {
     const before = logged()
     await driven.clock.advance(20)
     const first = logged() - before
-    assert.ok(first > 50 && first < 150, `${first} entries`)
+    assert.ok(first > 25 && first < 75, `${first} entries`)
     await driven.clock.advance(10)
-    assert.ok(logged() - before > first + 50, 'the next batch does not wait for the commit any longer')
+    assert.ok(logged() - before > first + 25, 'the next batch does not wait for the commit any longer')
   })
 })

@@ -215,7 +215,7 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/candidate.ts',
-        find: `        return 'follower'`,
+        find: `        return 'follower' // another node is the leader of this term`,
         replace: `        return`,
       },
     ],
