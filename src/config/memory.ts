@@ -40,7 +40,8 @@ const MAX_BASE_BYTES = 1.5 * GIB
  * Infinity.
  */
 export function indexBudgetsFor(memoryBytes: number) {
-  const totalBytes = Math.max(16 * MIB, (memoryBytes - BASE_BYTES) / 2, (memoryBytes - MAX_BASE_BYTES) * 0.9)
+  // The index retains about a fifth more than is counted for it.
+  const totalBytes = Math.max(16 * MIB, (memoryBytes - BASE_BYTES) / 2, (memoryBytes - MAX_BASE_BYTES) * 0.75)
   const historyBytes = Math.min(64 * MIB, Math.floor(totalBytes / 8))
   return {
     /** For keys, leases and history together. */
