@@ -96,7 +96,7 @@ export async function measureSnapshot(
       sending = load(endpoints, 3000)
     })
     const whileSending = await sending!
-    const bytes = Number(/"bytes":(\d+)[^\n]*has the snapshot/.exec(leader.log)?.[1] ?? 0)
+    const bytes = Number(/"bytes":(\d+)[^\n]*sent the snapshot/.exec(leader.log)?.[1] ?? 0)
     return {
       keys: options.keys,
       megabytes: Math.round(bytes / 1e6),
