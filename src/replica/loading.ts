@@ -76,7 +76,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     const recovered = await directory.logStore.open({
       tailBytes: config.logTailBytes,
       anchorIndex: machine.applied.index,
-      cutStepBytes: Math.max(1, Math.min(TRIM_STEP_BYTES, config.logKeepBytes / 16)),
+      trimStepBytes: Math.max(1, Math.min(TRIM_STEP_BYTES, config.logKeepBytes / 16)),
       progress: (read, total) => progress('reading the log', read, total),
     })
     checkAnchor(machine.applied, recovered, directory.path)

@@ -252,7 +252,7 @@ describe('archiving on a single node', () => {
     const records = await archived(client, from, from + 1)
     assert.equal(rightsTable.decode(records.at(-2)!.rights!).users.length, 2)
     assert.equal(records.at(-1)!.user, 'root')
-    assert.match(await as('web', 'archive', 'stop'), /^[1-9].*role root/)
+    assert.match(await as('web', 'archive', 'stop'), /^[1-9].*needs the root role/)
     assert.match(await as('root', 'archive', 'stop'), new RegExp(`^0 Stopped.*ends at revision ${from + 1}`))
     assert.match(await run('archive', 'status'), /^3 Archiving is off/)
   })

@@ -140,7 +140,10 @@ describe('balsa check', () => {
       [/missing required argument/, []],
       [/no such file or directory/, [join(dir, 'nowhere')]],
       [/line 1: invalid JSON/, [await write('bad', 'x')]],
-      [/line 1 has \\ud83d, half of a/, [await write('half', '{"process":1,"type":"ok","value":"\\ud83d"}')]],
+      [
+        /line 1 contains \\ud83d, an unpaired surrogate/,
+        [await write('half', '{"process":1,"type":"ok","value":"\\ud83d"}')],
+      ],
       [/nothing to check: the history has no operations/, [await write('empty', '')]],
       [
         /nothing to check: the history has no operations/,

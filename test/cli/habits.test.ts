@@ -100,7 +100,7 @@ describe('command lines from other tools and earlier releases', () => {
     'delete --prefix a b': /exactly one prefix/,
     'delete --prefix=a b': /--prefix/,
     'delete "" --prefix': /--all/,
-    'delete --prefix': /needs a value/,
+    'delete --prefix': /requires a value/,
     'delete a --prefix --all': /--all/,
     'export file --prefix jobs/': /first argument/,
   }

@@ -60,7 +60,7 @@ describe('balsa log-level', () => {
     await assert.rejects(ask('info', ''), { code: 'UNAUTHENTICATED' })
     assert.match(
       await balsa(node, 'log-level info', { BALSA_USER: 'web:long-password' }),
-      /^[1-9].*role root/,
+      /^[1-9].*needs the root role/,
     )
     assert.equal(
       await balsa(node, 'log-level fatal', { BALSA_USER: 'root:long-password' }),

@@ -101,7 +101,7 @@ describe('balsa status', () => {
     const data = ['1–121', '5.00 MiB', '999 B']
     const rest = ['100', '1.2 s', '7', '300 GiB', '1.00 TiB']
     assert.deepEqual(cells, [
-      ['n1', ...data, '500 B', '300 B', '199 B', ...rest, 'enough'],
+      ['n1', ...data, '500 B', '300 B', '199 B', ...rest, 'ok'],
       ['n2', ...data, '-', '-', '-', ...rest, 'low: no writes'],
       ['n3', ...Array.from({ length: 11 }, () => '-'), 'unreachable'],
     ])

@@ -90,7 +90,7 @@ describe('balsa import', () => {
       [latin1('{"key":"a","value":"1"}\n{"key":"caf\u00e8","value":"2"}'), /line 2 is not UTF-8/],
       [
         '{"key":"a","value":"1"}\n{"key":"b\\ud83d","value":"2"}\n',
-        /standard input: line 2 has \\ud83d, half of a/,
+        /standard input: line 2 contains \\ud83d, an unpaired surrogate/,
       ],
       [lines.slice(0, -5), /standard input: line 3: expected a record/],
       [`[${lines}`, /standard input: line 4: expected a record/],

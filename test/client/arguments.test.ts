@@ -104,7 +104,7 @@ describe('arguments', () => {
       () => client.putMany(Promise.resolve([]) as never),
       /^putMany: expected an array/,
     ],
-    ['something else than pairs', () => client.putMany([['k']] as never), /must be a \[key, value\] pair/],
+    ['something else than pairs', () => client.putMany([['k']] as never), /expected \[key, value\] pairs/],
     [
       'the same key twice, however it is written',
       () =>

@@ -193,7 +193,7 @@ describe('a client whose addresses lead to an unrelated cluster', () => {
     await serveWatches(cluster, 1300)
     for (const { error } of [put, watch, mirror, told]) {
       assert.ok(error instanceof WrongClusterError)
-      assert.match(error.message, /^(\w+( "k")?: )?the cluster at a:1, b:1 is not the one/)
+      assert.match(error.message, /^(\w+( "k")?: )?the cluster at a:1, b:1(, c:1)? is not the one/)
     }
     assert.ok(next.members.every(({ requests }) => requests.length === 0))
     const later = new Outcome(client.get('k'))

@@ -63,7 +63,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
           assert.deepEqual([previous, entries.length], [point, 30 - point.index])
           await store.append([write(commands(endOf(all), 2, 2))])
         },
-        { ...EVERYTHING, cutStepBytes: 1 },
+        { ...EVERYTHING, trimStepBytes: 1 },
       )
       assert.deepEqual([found.boundary, found.last.index], [point, 32])
       assert.deepEqual(found.termStarts, [
@@ -84,7 +84,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
           assert.ok(half !== undefined && half.index >= 12 && half.index <= 15, `${half?.index}`)
           assert.ok((store.trimPoint(7, 0)?.index ?? 0) <= 7)
         },
-        { ...EVERYTHING, cutStepBytes: 1 },
+        { ...EVERYTHING, trimStepBytes: 1 },
       )
     })
 
@@ -99,7 +99,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
           await store.append([write(replacement, { currentTerm: 2, votedFor: 'n3' })])
           await trimFully(store, point)
         },
-        { ...EVERYTHING, cutStepBytes: 1 },
+        { ...EVERYTHING, trimStepBytes: 1 },
       )
       assert.deepEqual(found.hardState, { currentTerm: 2, votedFor: 'n3' })
       assert.deepEqual([found.boundary.index, found.last.index], [12, 16])
@@ -167,7 +167,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
           }
           assert.equal((await store.read(22, 30, 1 << 20)).entries.length, 9)
         },
-        { ...EVERYTHING, cutStepBytes: 1 },
+        { ...EVERYTHING, trimStepBytes: 1 },
       )
     })
   })

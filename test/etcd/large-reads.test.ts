@@ -58,7 +58,7 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
     store,
     isCurrent: true,
     budget: new ResponseBudget(clock, new NodeBacklog(budgetBytes)),
-    parts: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
+    deps: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
     replica: { machine: { revision: REVISION, rights: { enabled: false } } },
     writeHeader() {},
   }

@@ -81,8 +81,8 @@ describe('a leadership transfer', () => {
 
   it('fails if the leader stays in place, another node wins, or no node wins', async () => {
     const ends: [RoleStatus, string][] = [
-      [LEADING, 'n2 has not taken over in time: n1 leads'],
-      [{ ...DEPOSED, leader: 'n3' }, 'n2 has not taken over in time: n3 leads'],
+      [LEADING, 'n2 has not taken over in time: n1 is the leader'],
+      [{ ...DEPOSED, leader: 'n3' }, 'n2 has not taken over in time: n3 is the leader'],
     ]
     for (const [status, message] of ends) {
       const fixture = new Fixture('n2', 'n3')

@@ -176,7 +176,7 @@ describe('membership changes', () => {
     leading.old = ['n2']
     const answer = await leading.request('remove', 'n3', { force: true })
     assert.deepEqual([answer?.code, answer?.notExecuted, leading.requested], ['UNAVAILABLE', true, []])
-    assert.match(answer!.message, /older release .* n2/)
+    assert.match(answer!.message, /n2 runs an older release/)
     leading.old = []
     leading.missing = ['n3']
     assert.match((await leading.request('remove', 'n2'))!.message, /n3 is not connected, and may run/)

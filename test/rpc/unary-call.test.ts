@@ -180,7 +180,7 @@ describe('unary calls', () => {
     const wrong: [what: string, body: Buffer, code: status, words: RegExp][] = [
       ['nothing', Buffer.alloc(0), status.UNIMPLEMENTED, /no%20request%20message/],
       ['half a prefix', whole.subarray(0, 4), status.UNIMPLEMENTED, /no%20request%20message/],
-      ['half a message', whole.subarray(0, 9), status.INTERNAL, /cut%20off/],
+      ['half a message', whole.subarray(0, 9), status.INTERNAL, /truncated%20request/],
       ['two messages', Buffer.concat([whole, whole]), status.UNIMPLEMENTED, /second/],
       ['a message and a byte', Buffer.concat([whole, Buffer.of(0)]), status.UNIMPLEMENTED, /second/],
       ['compressed', frame(Buffer.from('x'), 1), status.INTERNAL, /compressed/],

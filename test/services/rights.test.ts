@@ -104,7 +104,7 @@ describe('user permissions', () => {
           else
             assert.match(
               answer,
-              new RegExp(`^PERMISSION_DENIED: ${user} has no (?:right to |role root)`),
+              new RegExp(`^PERMISSION_DENIED: permission denied: ${user} (?:cannot |needs the root role)`),
               what,
             )
         }

@@ -94,7 +94,7 @@ describe('a trimmed log (§5)', () => {
   it('shrinks as fast as it grows, however large the appends are', async () => {
     const store = await storeOn(new MemoryDisk())
     await store.create('state-1')
-    await store.open({ ...ALL, cutStepBytes: 1000 })
+    await store.open({ ...ALL, trimStepBytes: 1000 })
     let end = LOG_START
     let most = 0
     for (let append = 0; append < 200; append++) {
@@ -113,7 +113,7 @@ describe('a trimmed log (§5)', () => {
     const disk = new MemoryDisk()
     const store = await storeOn(disk)
     await store.create('state-1')
-    await store.open({ ...ALL, cutStepBytes: 20_000 })
+    await store.open({ ...ALL, trimStepBytes: 20_000 })
     for (const entry of commands(LOG_START, 1, 5000, 40)) await store.append([write([entry])])
     const most = store.bytes
     store.trim(store.trimPoint(4900, 0)!)

@@ -199,7 +199,10 @@ describe('bad input regressions', () => {
   })
 
   it('a five-byte compressed block that claims to hold 250 MB', () => {
-    assert.throws(() => decompressSnappy(hex('80 e5 9a 77 00')), /claims to have 250000000 bytes/)
+    assert.throws(
+      () => decompressSnappy(hex('80 e5 9a 77 00')),
+      /implausible declared length of 250000000 bytes/,
+    )
   })
 
   it('a file with a correct checksum but invalid JSON', () => {

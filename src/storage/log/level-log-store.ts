@@ -126,7 +126,7 @@ export class LevelLogStore implements LogStore {
     }
     const mismatch = describeMismatch(state, this.#mark.newest)
     if (mismatch !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${mismatch}`)
-    this.#trimPoints = new TrimPoints(options.cutStepBytes)
+    this.#trimPoints = new TrimPoints(options.trimStepBytes)
     const found = await scanLog(this.#database, this.#path, state, {
       ...options,
       onRecord: (last, bytes) => this.#trimPoints.added(last, bytes),

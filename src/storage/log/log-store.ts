@@ -31,7 +31,7 @@ export interface OpenLogOptions {
   /** The index of `RecoveredLog.anchor`, which is the last entry included in the state store. */
   readonly anchorIndex: LogIndex
   /** The approximate distance between trim points, in bytes. Default: 256 KiB. */
-  readonly cutStepBytes?: number
+  readonly trimStepBytes?: number
   /** Called periodically while a long log is being read. */
   readonly progress?: (entriesRead: number, totalEntries: number) => void
 }

@@ -22,7 +22,7 @@ describe('a rolling upgrade', () => {
       }
       calm.waitFor(client.put('x', '1'))
       calm.advance(5000)
-      assert.match(calm.waitFor(demote())!, /older release .* runs on n/)
+      assert.match(calm.waitFor(demote())!, /n\d.* runs? an older release/)
       world.node('n2').upgrade()
       calm.advance(5000)
       assert.deepEqual(levels(), [0, 0, 0])
