@@ -83,7 +83,7 @@ export default {
     { name: 'no-circular', severity: 'error', from: {}, to: { circular: true } },
     {
       name: 'no-unreachable',
-      comment: 'No entry point needs this file: it is dead code, or belongs in test.',
+      comment: 'No entry point imports this file. Delete it, or move it to test.',
       severity: 'error',
       from: { path: ENTRY_POINTS },
       to: { path: '^src/', pathNot: ENTRY_POINTS, reachable: false },

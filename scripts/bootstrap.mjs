@@ -9,26 +9,26 @@ import url from 'url'
 const root = path.dirname(path.dirname(url.fileURLToPath(import.meta.url)))
 
 /**
- * What is wrong with this Node and what to do about it, or `undefined` if it will do.
+ * Returns an error message if this version of Node is too old, or else `undefined`.
  * @param {string} version such as 20.19.0
- * @param {string} engines what package.json asks for, such as >=20.19
+ * @param {string} engines the range in package.json, such as >=20.19
  */
 export function nodeProblem(version, engines) {
-  const wanted = (engines.match(/\d+/g) || []).map(Number)
+  const required = (engines.match(/\d+/g) || []).map(Number)
   const found = version.split('.').map(Number)
-  for (let part = 0; part < wanted.length; part++) {
-    const difference = (found[part] || 0) - (wanted[part] || 0)
+  for (let part = 0; part < required.length; part++) {
+    const difference = (found[part] || 0) - (required[part] || 0)
     if (difference > 0) return undefined
     if (difference < 0) {
       return [
         'Balsa needs Node ' +
-          wanted.join('.') +
+          required.join('.') +
           ' or newer; this is Node ' +
           version +
           ' (' +
           process.execPath +
           ').',
-        'Install a newer one and run the same command again:',
+        'Install a newer version and run the same command again:',
         '  from https://nodejs.org/en/download',
         '  or with a version manager: `nvm install 24`, `fnm install 24`, `volta install node@24`',
       ].join('\n')
@@ -61,7 +61,7 @@ async function main(argv) {
       : await setup.setUp(root, { rebuild: isBuild && flags.includes('--force'), types: isBuild })
   if (!isReady) process.exit(1)
   if (command === 'start') {
-    // In this process, so that signals and the exit code need nobody to pass them on.
+    // Run in this process, so that signals and the exit code need no forwarding.
     const cli = path.join(root, 'dist', 'cli', 'main.js')
     process.argv = [process.execPath, cli, 'cluster', 'start'].concat(flags)
     await import(url.pathToFileURL(cli).href)
@@ -73,10 +73,10 @@ async function main(argv) {
   } else if (program !== undefined) {
     const typescript = await import('./lib/typescript.mjs')
     const run = typescript.RUN_TYPESCRIPT.concat(path.join(root, program.file), program.args)
-    // What measures runs on the Node that the nodes run on: their clients are a part of the figure.
+    // Benchmarks use the same Node binary as the nodes, because their clients affect the results.
     const node = command === 'bench' ? process.env.BALSA_NODE : undefined
-    const ended = childProcess.spawnSync(node || process.execPath, run, { cwd: root, stdio: 'inherit' })
-    process.exitCode = ended.status === null ? 1 : ended.status
+    const result = childProcess.spawnSync(node || process.execPath, run, { cwd: root, stdio: 'inherit' })
+    process.exitCode = result.status === null ? 1 : result.status
   }
 }
 

@@ -17,13 +17,13 @@ const SUITES = [
 
 const SLOW_SUFFIX = '.slow.test.ts'
 
-/** Start processes that keep a processor busy: half as many of these at a time as there are processors. */
+/** Tests that start CPU-heavy processes. At most one runs per two CPUs. */
 const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campaigns/maelstrom/workbench']
 
 const TIMEOUT_S = 120
 
-/** So many test files are worth a bundle. */
-const MANY = 16
+/** Bundling pays off from this many test files. */
+const MIN_FILES_TO_BUNDLE = 16
 
 const USAGE = `Usage: npm test -- [options] [PATH...]
 
@@ -39,41 +39,41 @@ These directories run only when named:
   ${SUITES.join(' ')}`
 
 /**
- * Runs the test files and says how it went; sets the exit code. The last line is
- * `N passed, N failed, N skipped`. No test at all is a failure too.
+ * Runs the test files, prints the results and sets the exit code. The last line is `N passed, N failed, N skipped`.
+ * Running no tests counts as a failure.
  *
- * @param {string} root the folder that holds `test/`
+ * @param {string} root the directory that contains `test/`
  * @param {string[]} argv
  */
 export async function main(root, argv) {
   const options = parse(argv)
   if (options === undefined) return
-  const files = testFiles(root).filter((file) => isWanted(file, options))
+  const files = testFiles(root).filter((file) => isSelected(file, options))
   if (options.list) return console.log(files.join('\n'))
 
   const abort = new AbortController()
   /** @type {NodeJS.Signals | undefined} */
-  let told
+  let receivedSignal
   for (const signal of /** @type {NodeJS.Signals[]} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
     process.on(signal, () => {
-      told = signal
+      receivedSignal = signal
       abort.abort()
     })
   }
-  const began = performance.now()
-  const bundle = files.length >= MANY && !options.slow ? await bundleTests(root, files) : undefined
+  const startedAt = performance.now()
+  const bundle = files.length >= MIN_FILES_TO_BUNDLE && !options.slow ? await bundleTests(root, files) : undefined
   const results = await runAll(root, files, {
     ...options,
     signal: abort.signal,
     programOf: bundle?.programOf,
   })
   bundle?.remove()
-  if (told !== undefined) {
-    console.log(`interrupted by ${told}`)
-    process.exitCode = 128 + constants.signals[told]
+  if (receivedSignal !== undefined) {
+    console.log(`interrupted by ${receivedSignal}`)
+    process.exitCode = 128 + constants.signals[receivedSignal]
     return
   }
-  summarize(results, performance.now() - began)
+  summarize(results, performance.now() - startedAt)
 }
 
 /**
@@ -87,7 +87,7 @@ export async function main(root, argv) {
 
 /**
  * @param {string[]} argv
- * @returns {Options | undefined} `undefined`: it has said why there is nothing to do
+ * @returns {Options | undefined} `undefined` after printing the help or a usage error
  */
 function parse(argv) {
   try {
@@ -121,12 +121,12 @@ function parse(argv) {
 
 /**
  * @param {string} root
- * @returns {string[]} relative to it, with slashes, sorted
+ * @returns {string[]} sorted paths relative to `root`, with forward slashes
  */
 function testFiles(root) {
-  const folders = ['test', 'examples'].map((name) => join(root, name)).filter((folder) => existsSync(folder))
-  const paths = folders.flatMap((folder) =>
-    readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
+  const dirs = ['test', 'examples'].map((name) => join(root, name)).filter((dir) => existsSync(dir))
+  const paths = dirs.flatMap((dir) =>
+    readdirSync(dir, { recursive: true, encoding: 'utf8' }).map((name) => join(dir, name)),
   )
   const tests = paths.filter((path) => /\.test\.(ts|mjs)$/.test(path))
   return tests.map((path) => relative(root, path).replaceAll('\\', '/')).sort()
@@ -136,7 +136,7 @@ function testFiles(root) {
  * @param {string} file
  * @param {Options} options
  */
-function isWanted(file, { paths, slow }) {
+function isSelected(file, { paths, slow }) {
   const named = paths.map((path) => path.replace(/^\.\//, ''))
   const suite = SUITES.find((directory) => file.startsWith(directory))
   if (suite !== undefined) return named.some((path) => `${path}/`.startsWith(suite) && file.startsWith(path))
@@ -148,11 +148,11 @@ function isWanted(file, { paths, slow }) {
 
 /** @param {string} file */
 function isHeavy(file) {
-  return HEAVY.some((folder) => file.startsWith(folder))
+  return HEAVY.some((dir) => file.startsWith(dir))
 }
 
 /**
- * Runs the files, at most one per processor at a time, heavy ones first: they take longest.
+ * Runs the files, at most one per CPU at a time. Heavy ones go first, because they take longest.
  *
  * @param {string} root
  * @param {string[]} files
@@ -163,13 +163,13 @@ async function runAll(root, files, options) {
   const results = new Map()
   const heavy = files.filter(isHeavy)
   const light = files.filter((file) => !isHeavy(file))
-  const lanes = Math.min(Math.max(2, availableParallelism()), 8)
-  const heavyLanes = Math.floor(lanes / 2)
+  const workers = Math.min(Math.max(2, availableParallelism()), 8)
+  const heavyWorkers = Math.floor(workers / 2)
   const work = async (/** @type {boolean} */ takesHeavy) => {
     while (!options.signal.aborted) {
       const file = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
       if (file === undefined) return
-      const began = performance.now()
+      const startedAt = performance.now()
       const result = await runTestFile(root, file, {
         ...options,
         program: options.programOf?.(file),
@@ -177,32 +177,32 @@ async function runAll(root, files, options) {
       })
       if (options.signal.aborted) return
       results.set(file, result)
-      report(file, result, performance.now() - began)
+      report(file, result, performance.now() - startedAt)
     }
   }
-  await Promise.all(Array.from({ length: lanes }, (_, lane) => work(lane < heavyLanes)))
+  await Promise.all(Array.from({ length: workers }, (_, worker) => work(worker < heavyWorkers)))
   return results
 }
 
 /**
- * One line for a file, and everything about its failures.
+ * Prints a summary line for a file, and the details of its failures.
  *
  * @param {string} file
  * @param {import('./lib/test-file.mjs').FileResult} result
- * @param {number} tookMs
+ * @param {number} elapsedMs
  */
-function report(file, result, tookMs) {
+function report(file, result, elapsedMs) {
   const failed = result.failures.length
   const counts = [`${result.passed} passed`]
   if (failed > 0) counts.push(`${failed} failed`)
   if (result.skipped > 0) counts.push(`${result.skipped} skipped`)
-  console.log(`${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(tookMs / 1000).toFixed(1)} s)`)
+  console.log(`${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(elapsedMs / 1000).toFixed(1)} s)`)
   for (const skip of result.skips) console.log(`    skipped: ${skip}`)
   for (const failure of result.failures) {
     console.log(`\n  ✖ ${failure.name}\n${indent(failure.error)}\n`)
   }
   if (failed > 0 && result.output.trim() !== '')
-    console.log(`  it printed:\n${indent(result.output.trimEnd())}\n`)
+    console.log(`  output:\n${indent(result.output.trimEnd())}\n`)
 }
 
 /** @param {string} text */
@@ -212,21 +212,21 @@ function indent(text) {
 
 /**
  * @param {Map<string, import('./lib/test-file.mjs').FileResult>} results
- * @param {number} tookMs
+ * @param {number} elapsedMs
  */
-function summarize(results, tookMs) {
+function summarize(results, elapsedMs) {
   const all = [...results.values()]
   const passed = all.reduce((sum, result) => sum + result.passed, 0)
   const failed = all.reduce((sum, result) => sum + result.failures.length, 0)
   const skipped = all.reduce((sum, result) => sum + result.skipped, 0)
-  console.log(`\n${results.size} test files in ${(tookMs / 1000).toFixed(1)} s`)
+  console.log(`\n${results.size} test files in ${(elapsedMs / 1000).toFixed(1)} s`)
   for (const [file, result] of results) {
     for (const { name, error } of result.failures) {
       console.log(`failed: ${file}: ${name}: ${error.trim().split('\n', 1).join('').slice(0, 300)}`)
     }
   }
   if (passed + failed === 0)
-    console.log('no test ran: is the path or the pattern right? (npm test -- --list)')
+    console.log('no test ran: check the path and pattern (npm test -- --list)')
   console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`)
   process.exitCode = failed > 0 || passed === 0 ? 1 : 0
 }

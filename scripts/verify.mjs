@@ -1,4 +1,4 @@
-// `npm run verify` looks and never writes, not even a cache; `npm run fix` (--fix) puts right what a tool can.
+// `npm run verify` only checks, and writes nothing, not even a cache. `npm run fix` (--fix) applies automatic fixes.
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -8,7 +8,7 @@ import { RUN_TYPESCRIPT } from './lib/typescript.mjs'
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 const modules = join(root, 'node_modules')
 
-/** @type {[string, string[]][]} what is looked at, and the arguments for Node */
+/** @type {[string, string[]][]} the name of each check, and the arguments for Node */
 const VERIFY = [
   ['types', [join(modules, 'typescript', 'bin', 'tsc'), '-p', '.', '--noEmit', '--incremental', 'false']],
   ['types of the console', [join(modules, 'typescript', 'bin', 'tsc'), '-p', 'src/console/ui']],
@@ -28,29 +28,29 @@ const FIX = [
 ]
 
 if (!existsSync(modules)) {
-  console.error('The packages are not installed. `npm ci` installs them; so does `npm test`.')
+  console.error('Dependencies are not installed. Run `npm ci` or `npm test` first.')
   process.exit(1)
 }
-const fixes = process.argv.includes('--fix')
-const steps = fixes ? [...FIX] : [...VERIFY]
+const shouldFix = process.argv.includes('--fix')
+const steps = shouldFix ? [...FIX] : [...VERIFY]
 let failed = 0
-// Two at a time, but what writes needs the files for itself.
-await Promise.all(Array.from({ length: fixes ? 1 : 2 }, work))
+// Checks run two at a time. Fixes write files, so they run one at a time.
+await Promise.all(Array.from({ length: shouldFix ? 1 : 2 }, work))
 process.exitCode = failed > 0 ? 1 : 0
 
 async function work() {
   for (let step = steps.shift(); step !== undefined; step = steps.shift()) {
     const [name, args] = step
-    const began = performance.now()
+    const startedAt = performance.now()
     const { code, output } = await run(args)
     if (code !== 0) failed++
-    const took = ((performance.now() - began) / 1000).toFixed(1)
-    console.log(`${output}${code === 0 ? '✔' : '✖'} ${name}  (${took} s)`)
+    const seconds = ((performance.now() - startedAt) / 1000).toFixed(1)
+    console.log(`${output}${code === 0 ? '✔' : '✖'} ${name}  (${seconds} s)`)
   }
 }
 
 /**
- * Runs Node, and keeps what it prints: two at a time would print into each other's lines.
+ * Runs Node and buffers its output, so that concurrent steps do not interleave.
  *
  * @param {string[]} args
  * @returns {Promise<{ code: number | null, output: string }>}

@@ -1,6 +1,6 @@
-// Loaded into every process of a cluster by `npm run bench -- profile` (node's --import). On SIGUSR2 the process samples what
-// its JavaScript does, and on the next SIGUSR2 it writes the profile to the folder that PROFILES_OF_BENCH names. So
-// a profile holds the load and nothing of the start, and no port is opened.
+// Loaded with --import into every cluster process by `npm run bench -- profile`. SIGUSR2 starts the CPU profiler, and the
+// next SIGUSR2 writes the profile to the directory in PROFILES_OF_BENCH. This keeps startup out of the profile, and
+// needs no inspector port.
 import { renameSync, writeFileSync } from 'node:fs'
 import { Session } from 'node:inspector'
 import { join } from 'node:path'

@@ -32,7 +32,7 @@ const NODE_FLAGS = {
   '--log-level': 'warn',
 }
 
-/** The state may take so many times the live size, plus some more for tables that are being written. */
+/** The state may take this multiple of the live size, plus a margin for tables that are being written. */
 const UNDER_LOAD = { times: 3, moreBytes: 64 * MIB }
 const AT_REST = { times: 2, moreBytes: 8 * MIB }
 

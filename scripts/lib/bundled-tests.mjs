@@ -2,31 +2,31 @@ import { readFileSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 
-/** Programs know by it where their source lies, which the bundle does not. */
-const PLACE = /\bimport\.meta\.(url|dirname)\b/g
+/** Modules use these to locate their source files, so they must not point to the bundle. */
+const IMPORT_META = /\bimport\.meta\.(url|dirname)\b/g
 
 /**
- * Puts each test file together with what it imports. A test file needs up to 300 modules, and to load them one by one takes a
- * second of a processor, time and again.
+ * Bundles each test file with its imports. A test file needs up to 300 modules, and loading them individually costs a
+ * second of CPU time per file.
  *
  * @param {string} root
- * @param {readonly string[]} files relative to it
- * @returns {Promise<{ programOf: (file: string) => string, remove: () => void } | undefined>} `undefined`: one of them is no
- *   TypeScript, or imports what is not there
+ * @param {readonly string[]} files relative to `root`
+ * @returns {Promise<{ programOf: (file: string) => string, remove: () => void } | undefined>} `undefined` if a file has
+ *   a syntax error or an unresolved import
  */
 export async function bundleTests(root, files) {
   const { build } = await import('esbuild')
   // Inside the repository, so that the packages are found.
-  const folder = join(root, '.cache', `tests-${process.pid}`)
-  const remove = () => rmSync(folder, { recursive: true, force: true })
+  const dir = join(root, '.cache', `tests-${process.pid}`)
+  const remove = () => rmSync(dir, { recursive: true, force: true })
   try {
     await build({
       entryPoints: files.map((file) => join(root, file)),
-      outdir: folder,
+      outdir: dir,
       outbase: root,
       outExtension: { '.js': '.mjs' },
       bundle: true,
-      // A module of several tests is written once.
+      // Modules shared by several tests are emitted only once.
       splitting: true,
       packages: 'external',
       format: 'esm',
@@ -36,24 +36,24 @@ export async function bundleTests(root, files) {
       sourcesContent: false,
       logLevel: 'silent',
       plugins: [
-        { name: 'places', setup: (bundler) => bundler.onLoad({ filter: /\.(ts|mjs)$/ }, withPlaces) },
+        { name: 'inline-import-meta', setup: (bundler) => bundler.onLoad({ filter: /\.(ts|mjs)$/ }, inlineImportMeta) },
       ],
     })
   } catch {
     remove()
     return undefined
   }
-  return { programOf: (file) => join(folder, file.replace(/\.\w+$/, '.mjs')), remove }
+  return { programOf: (file) => join(dir, file.replace(/\.\w+$/, '.mjs')), remove }
 }
 
 /**
  * @param {{ path: string }} file
  * @returns {import('esbuild').OnLoadResult}
  */
-function withPlaces({ path }) {
-  const places = { url: pathToFileURL(path).href, dirname: dirname(path) }
-  const contents = readFileSync(path, 'utf8').replace(PLACE, (_, /** @type {'url' | 'dirname'} */ name) =>
-    JSON.stringify(places[name]),
+function inlineImportMeta({ path }) {
+  const meta = { url: pathToFileURL(path).href, dirname: dirname(path) }
+  const contents = readFileSync(path, 'utf8').replace(IMPORT_META, (_, /** @type {'url' | 'dirname'} */ name) =>
+    JSON.stringify(meta[name]),
   )
   return { contents, loader: path.endsWith('.ts') ? 'ts' : 'js' }
 }

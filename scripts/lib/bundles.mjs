@@ -63,10 +63,10 @@ const require = createRequire(import.meta.url)`,
 }
 
 /**
- * Makes one file of the client library: as CommonJS for what still wants that, such as Jest below Node 24.9, and as a module
- * for `balsa-client`.
+ * Bundles the client library: as CommonJS for tools that still need it, such as Jest before Node 24.9, or as an ES
+ * module for `balsa-client`.
  *
- * @param {string} dist the folder of the build
+ * @param {string} dist the build directory
  * @param {string} file
  * @param {'cjs' | 'esm'} format
  */
@@ -75,8 +75,8 @@ export async function bundleClient(dist, file, format) {
 }
 
 /**
- * Bundles both halves of `balsa/testing`. The thread of the nodes starts a quarter of a second sooner from one file. The test's
- * half becomes CommonJS for Jest, and shares the client library with `require('balsa')`.
+ * Bundles both halves of `balsa/testing`. The nodes' worker thread starts 250 ms faster from a single file. The
+ * test-side half becomes CommonJS for Jest, and shares the client library with `require('balsa')`.
  *
  * @param {string} dist
  */
@@ -105,29 +105,29 @@ export async function bundleTesting(dist) {
  * @param {import('esbuild').BuildOptions} options
  */
 async function bundle(dist, options) {
-  // Not there before the packages are installed.
+  // Imported lazily, because packages may not be installed yet.
   const esbuild = await import('esbuild')
   const result = await esbuild.build({
-    // Names the sources in comments relative to it, so that each build makes the same file.
+    // Keeps source paths in comments relative, so that builds are reproducible.
     absWorkingDir: dist,
     ...options,
     bundle: true,
     platform: 'node',
     target: 'node20',
-    // So that errors have the same names as elsewhere.
+    // Preserves the names of error classes.
     keepNames: true,
     logLevel: 'error',
   })
-  // Otherwise its process would run for as long as the cluster that this one may start.
+  // Otherwise the esbuild process would stay alive as long as any cluster that this process starts.
   await esbuild.stop()
   return result
 }
 
 /**
- * Makes one file of what `balsa put`, `get` and the other commands of store.ts need. It is CommonJS, because `import` of
- * one of Node's own modules also loads the parts that `require` leaves until they are used.
+ * Bundles what `balsa put`, `get` and the other commands in store.ts need. It is CommonJS, because importing a built-in
+ * module also loads the parts that `require` loads lazily.
  *
- * @param {string} dist the folder of the build
+ * @param {string} dist the build directory
  */
 async function bundleStoreCommands(dist) {
   const esbuild = await import('esbuild')
@@ -160,7 +160,7 @@ async function bundleStoreCommands(dist) {
 }
 
 /**
- * Saves V8's code cache of a file, for src/cli/main.ts. Compiling takes a fifth of the processor time of a put.
+ * Saves V8's code cache of a file, for src/cli/main.ts. Compiling takes a fifth of the CPU time of a put.
  *
  * @param {string} file
  */
@@ -172,14 +172,14 @@ function saveBytecode(file) {
     v8.setFlagsFromString('--lazy')
     fs.writeFileSync(cache, script.createCachedData())`
   const cache = `${file}.${process.version}-${process.arch}.cache`
-  // With a fixed seed, each build makes the same file.
+  // A fixed seed makes builds reproducible.
   execFileSync(process.execPath, ['--random-seed=1', '-e', program, file, cache])
 }
 
 /**
- * Bundles the browser's side of the console: one script, one stylesheet, the page and its icon.
+ * Bundles the console's front end: one script, one stylesheet, the page and its icon.
  *
- * @param {string} dist the folder of the build, beside `src`
+ * @param {string} dist the build directory, next to `src`
  */
 async function bundleConsole(dist) {
   const esbuild = await import('esbuild')
@@ -205,8 +205,8 @@ export function hasTypes(root) {
 }
 
 /**
- * Makes one file of the declarations of the client library. Twice, because TypeScript has to be told by the name of the file
- * whether they are those of modules or of CommonJS.
+ * Bundles the client library's type declarations. Writes two copies, because TypeScript uses the file extension to tell
+ * ES modules from CommonJS.
  *
  * @param {string} root
  */
@@ -215,7 +215,7 @@ export async function bundleTypes(root) {
   const dist = join(root, 'dist')
   const entry = { filePath: join(dist, 'index.d.ts'), output: { noBanner: true } }
   const [joined = ''] = generateDtsBundle([entry], { preferredConfigPath: join(root, 'tsconfig.build.json') })
-  // Private fields would make the types of each copy strangers to those of the others: of `balsa` and `balsa-client`, for one.
+  // Private fields would make copies of the types incompatible, such as those in `balsa` and `balsa-client`.
   const types = `/// <reference types="node" />\n${joined.replaceAll(/^\s*#private;\n/gm, '')}`
   const testing = readFileSync(join(dist, 'testing', 'index.d.ts'), 'utf8')
   writeFileSync(join(dist, 'testing', 'index.d.cts'), testing.replace('../index.ts', '../index.cjs'))

@@ -1,5 +1,5 @@
-// `node --import ./scripts/lib/erase-types.mjs file.ts`: TypeScript whose types are erased and that is else left as
-// it is, with the lines of stacks as they are in the source. Node itself does it from 22.18 on, but for `using`.
+// `node --import ./scripts/lib/erase-types.mjs file.ts` runs TypeScript by stripping its types. Stack traces keep the
+// source line numbers. Node 22.18 and later can do this natively, but not for `using`.
 import { register } from 'node:module'
 
 process.setSourceMapsEnabled(true)

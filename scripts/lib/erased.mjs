@@ -3,62 +3,62 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFile
 import { basename, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 
-/** What was made of a file stands here under the hash of what it was made from. */
+/** Compiled files, named by a hash of their source. */
 const CACHE = new URL('../../.cache/erased/', import.meta.url)
 
-/** Part of the hash: to be changed with what is done to a file, or with the compiler. */
+/** Part of the hash. It must change whenever the transform or the compiler does. */
 const ESBUILD = new URL('../../node_modules/esbuild/package.json', import.meta.url)
-const RECIPE = `2 ${JSON.parse(readFileSync(ESBUILD, 'utf8')).version}`
+const CACHE_VERSION = `2 ${JSON.parse(readFileSync(ESBUILD, 'utf8')).version}`
 
 /**
- * A file in TypeScript without its types, and else as it is. It is kept for the next who wants it.
+ * Returns a TypeScript file with its types stripped, and caches the result.
  *
  * @param {string} fileName
  * @returns {Promise<string | Buffer>}
- * @throws SyntaxError where it is no TypeScript
+ * @throws SyntaxError if the file is not valid TypeScript
  */
 export async function erased(fileName) {
   const text = readFileSync(fileName, 'utf8')
-  // Its folder is not a part: a copy of the repository elsewhere has the same.
+  // The directory is not hashed, so a copy of the repository gets the same hashes.
   const hash = createHash('sha256')
-    .update([RECIPE, basename(fileName), text].join('\0'))
+    .update([CACHE_VERSION, basename(fileName), text].join('\0'))
     .digest('hex')
   const cached = new URL(`${hash}.js`, CACHE)
   if (existsSync(cached)) return readFileSync(cached)
   const source = await erase(fileName, text)
-  if (process.env['BALSA_KEEP_ERASED'] !== 'no') keep(cached, source)
+  if (process.env['BALSA_KEEP_ERASED'] !== 'no') writeCache(cached, source)
   return source
 }
 
 /**
- * Does it for all files below a folder, so that many programs that begin at the same time need not start the compiler
- * each. Of a file that is no TypeScript, whoever imports it is told.
+ * Fills the cache for a directory tree, so that programs that start concurrently do not each start the compiler. Syntax
+ * errors are ignored here, and reported when the file is imported.
  *
- * @param {string} folder
- * @param {AbortSignal} signal ends it early
+ * @param {string} dir
+ * @param {AbortSignal} signal stops early when aborted
  */
-export async function eraseAll(folder, signal) {
-  const names = /** @type {string[]} */ (existsSync(folder) ? readdirSync(folder, { recursive: true }) : [])
+export async function eraseAll(dir, signal) {
+  const names = /** @type {string[]} */ (existsSync(dir) ? readdirSync(dir, { recursive: true }) : [])
   for (const name of names) {
     if (!name.endsWith('.ts')) continue
-    // A signal is heard of only between turns of the event loop.
+    // Signals are delivered only between turns of the event loop.
     await setImmediate()
     if (signal.aborted) return
-    await erased(join(folder, name)).catch(() => {})
+    await erased(join(dir, name)).catch(() => {})
   }
 }
 
 /**
- * Puts it in place as a whole: others may look for the same.
+ * Writes a cache entry atomically, because other processes may be reading it.
  *
- * @param {URL} place
+ * @param {URL} target
  * @param {string} source
  */
-function keep(place, source) {
+function writeCache(target, source) {
   mkdirSync(CACHE, { recursive: true })
-  const unfinished = new URL(`${place.href}.${process.pid}`)
-  writeFileSync(unfinished, source)
-  renameSync(unfinished, place)
+  const temporary = new URL(`${target.href}.${process.pid}`)
+  writeFileSync(temporary, source)
+  renameSync(temporary, target)
 }
 
 /**
@@ -73,7 +73,7 @@ async function erase(fileName, text) {
       target: 'es2023',
       sourcemap: 'inline',
       sourcefile: basename(fileName),
-      // Types are imported as such, so all other imports stay.
+      // Types use `import type`, so all other imports stay.
       tsconfigRaw: { compilerOptions: { verbatimModuleSyntax: true } },
     })
     return code

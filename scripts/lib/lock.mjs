@@ -15,18 +15,17 @@ const POLL_MS = 100
  */
 
 /**
- * Takes the lock, a file, waiting for whoever holds it. A holder that died, or that has shown no sign of life
- * for a minute, has lost it.
+ * Acquires a lock file, waiting for the current holder. A holder loses the lock if it dies or sends no heartbeat for a
+ * minute.
  *
  * @param {string} file
- * @param {{ onWait?: (pid: number) => void, staleMs?: number }} [options] `onWait` is called once, when there
- *   is somebody to wait for
- * @returns {Promise<() => void>} gives the lock back
+ * @param {{ onWait?: (pid: number) => void, staleMs?: number }} [options] `onWait` is called once if the lock is held
+ * @returns {Promise<() => void>} releases the lock
  */
 export async function takeLock(file, options = {}) {
-  const mine = JSON.stringify({ pid: process.pid, host: hostname(), id: randomUUID() })
+  const token = JSON.stringify({ pid: process.pid, host: hostname(), id: randomUUID() })
   let waited = false
-  while (!create(file, mine)) {
+  while (!create(file, token)) {
     const holder = read(file)
     if (holder === undefined) continue
     if (isStale(file, holder.value, options.staleMs ?? STALE_MS)) {
@@ -37,36 +36,36 @@ export async function takeLock(file, options = {}) {
     waited = true
     await sleep(POLL_MS)
   }
-  const heartbeat = setInterval(() => touch(file, mine), HEARTBEAT_MS)
+  const heartbeat = setInterval(() => touch(file, token), HEARTBEAT_MS)
   heartbeat.unref()
   return () => {
     clearInterval(heartbeat)
-    if (read(file)?.text === mine) rmSync(file, { force: true })
+    if (read(file)?.text === token) rmSync(file, { force: true })
   }
 }
 
 /**
- * Creates the file whole: nobody ever reads half of it.
+ * Creates the file atomically, so that readers never see partial contents.
  * @param {string} file
  * @param {string} text
  */
 function create(file, text) {
-  const draft = `${file}.${randomUUID()}`
-  writeFileSync(draft, text)
+  const temporary = `${file}.${randomUUID()}`
+  writeFileSync(temporary, text)
   try {
-    linkSync(draft, file)
+    linkSync(temporary, file)
     return true
   } catch (error) {
     if (codeOf(error) !== 'EEXIST') throw error
     return false
   } finally {
-    rmSync(draft)
+    rmSync(temporary)
   }
 }
 
 /**
  * @param {string} file
- * @returns {{ text: string, value: Holder } | undefined} `undefined` if nobody holds it
+ * @returns {{ text: string, value: Holder } | undefined} `undefined` if the lock is free
  */
 function read(file) {
   try {
@@ -96,8 +95,8 @@ function isStale(file, holder, staleMs) {
 }
 
 /**
- * Takes a stale lock away. Two may find it stale at once, and the slower must not take the faster one's new
- * lock: what is moved aside is looked at, and put back if it is not what was found stale.
+ * Removes a stale lock. Two processes may find it stale at the same time, and the slower one must not remove the faster
+ * one's new lock. So the file is moved aside, checked, and restored if it is not the stale one.
  * @param {string} file
  * @param {string} stale
  */
@@ -116,10 +115,10 @@ function breakLock(file, stale) {
 
 /**
  * @param {string} file
- * @param {string} mine
+ * @param {string} token
  */
-function touch(file, mine) {
-  if (read(file)?.text === mine) utimesSync(file, new Date(), new Date())
+function touch(file, token) {
+  if (read(file)?.text === token) utimesSync(file, new Date(), new Date())
 }
 
 /** @param {unknown} error */

@@ -22,27 +22,27 @@ const CLIENT_PAGES = {
 }
 
 /**
- * Makes everything that the package `balsa` holds. npm asks for it before it packs this folder, whether for `npm pack` or for
- * somebody who installs from git, after each `npm ci`, and for `npx balsa` in a clone, which needs no declarations.
+ * Builds the contents of the `balsa` package. npm runs this before packing (for `npm pack` or an install from git),
+ * after each `npm ci`, and for `npx balsa` in a clone, which needs no type declarations.
  *
  * @param {string} root the clone
- * @returns {Promise<boolean>} whether all is in place; if not, it has said why
+ * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
  */
 export async function prepare(root) {
   const types = process.env.npm_command !== 'exec'
-  // Whatever is installed: a server may have deleted the packages that only build.
+  // Do not check the installed packages: a server may have pruned the dev dependencies.
   if (!buildProblem(root) && (!types || hasTypes(root))) return true
   const modules = join(root, 'node_modules')
-  const onlyRuns = existsSync(modules) && !existsSync(join(modules, 'typescript'))
+  const isProductionInstall = existsSync(modules) && !existsSync(join(modules, 'typescript'))
   if (!(await setUp(root, { types }))) return false
-  return !onlyRuns || (await runNpm(['prune', '--omit=dev', '--no-audit', '--no-fund'], root)) === 0
+  return !isProductionInstall || (await runNpm(['prune', '--omit=dev', '--no-audit', '--no-fund'], root)) === 0
 }
 
 /**
  * Writes the tarballs of `balsa` and `balsa-client` to `packages/`.
  *
  * @param {string} root
- * @returns {Promise<boolean>} whether both are there; if not, it has said why
+ * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
  */
 export async function writePackages(root) {
   if (!(await prepare(root))) return false
@@ -52,7 +52,7 @@ export async function writePackages(root) {
   try {
     await writeClient(root, client)
     const pack = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', tarballs]
-    for (const folder of [root, client]) if ((await runNpm(pack, folder)) !== 0) return false
+    for (const dir of [root, client]) if ((await runNpm(pack, dir)) !== 0) return false
     return true
   } finally {
     rmSync(client, { recursive: true })
@@ -60,12 +60,12 @@ export async function writePackages(root) {
 }
 
 /**
- * Writes the files of `balsa-client`: the client library of `balsa` without the rest, which needs no other package.
+ * Writes the files of `balsa-client`: only the client library, which has no dependencies.
  *
  * @param {string} root
- * @param {string} place
+ * @param {string} dir
  */
-async function writeClient(root, place) {
+async function writeClient(root, dir) {
   const dist = join(root, 'dist')
   const { version, license, engines, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
   const manifest = {
@@ -79,23 +79,23 @@ async function writeClient(root, place) {
     types: './dist/index.d.ts',
     exports: { '.': exports['.'], './package.json': './package.json' },
   }
-  writeFileSync(join(place, 'package.json'), JSON.stringify(manifest, undefined, 2))
-  copyFileSync(join(root, 'LICENSE'), join(place, 'LICENSE'))
+  writeFileSync(join(dir, 'package.json'), JSON.stringify(manifest, undefined, 2))
+  copyFileSync(join(root, 'LICENSE'), join(dir, 'LICENSE'))
   const readme = readFileSync(join(root, 'README.md'), 'utf8')
   const [example = ''] = /^```ts\n[^]*?^```\n/m.exec(readme) ?? []
   const index = Object.entries(CLIENT_PAGES).map(([page, title]) => `- [${title}](${page})`)
   const intro = `${manifest.description} It runs on Node.js, Bun and Deno.`
-  writeFileSync(join(place, 'README.md'), `# balsa-client\n\n${intro}\n\n${example}\n${index.join('\n')}\n`)
+  writeFileSync(join(dir, 'README.md'), `# balsa-client\n\n${intro}\n\n${example}\n${index.join('\n')}\n`)
 
-  mkdirSync(join(place, 'dist'))
-  await bundleClient(dist, join(place, 'dist', 'index.js'), 'esm')
-  for (const name of ['index.cjs', 'index.d.cts']) copyFileSync(join(dist, name), join(place, 'dist', name))
+  mkdirSync(join(dir, 'dist'))
+  await bundleClient(dist, join(dir, 'dist', 'index.js'), 'esm')
+  for (const name of ['index.cjs', 'index.d.cts']) copyFileSync(join(dist, name), join(dir, 'dist', name))
   // Both formats have the same declarations, and a second copy would take 7% of the package.
-  writeFileSync(join(place, 'dist', 'index.d.ts'), "export * from './index.cjs'\n")
+  writeFileSync(join(dir, 'dist', 'index.d.ts'), "export * from './index.cjs'\n")
 
-  mkdirSync(join(place, 'docs'))
+  mkdirSync(join(dir, 'docs'))
   for (const page of Object.keys(CLIENT_PAGES))
-    writeFileSync(join(place, page), clientPage(page, readFileSync(join(root, page), 'utf8')))
+    writeFileSync(join(dir, page), clientPage(page, readFileSync(join(root, page), 'utf8')))
 }
 
 /**

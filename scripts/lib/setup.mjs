@@ -24,14 +24,14 @@ const ON_WINDOWS = process.platform === 'win32'
 const SOURCES = ['src', 'protos', 'tsconfig.json', 'tsconfig.build.json', 'package-lock.json']
 
 /**
- * Installs the packages and builds `dist`, each only if it is out of date. What is new is made in a folder of
- * its own and put in place by renaming, so that a node that runs from this clone never sees half of it, and a
- * failure leaves what was there. Several at once wait for each other.
+ * Installs the packages and builds `dist`, if they are out of date. Each is prepared in a temporary directory and
+ * renamed into place, so a node running from this clone never sees a partial result, and a failure changes nothing.
+ * Concurrent calls wait for each other.
  *
  * @param {string} root the clone
- * @param {{ rebuild?: boolean, types?: boolean }} [options] `rebuild`: build even if nothing changed. `types`: also make
- *   the declarations that only packages need
- * @returns {Promise<boolean>} whether all is in place; if not, it has said why
+ * @param {{ rebuild?: boolean, types?: boolean }} [options] `rebuild`: build even if nothing changed. `types`: also
+ *   bundle the type declarations, which only packages need
+ * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
  */
 export async function setUp(root, options = {}) {
   const isTyped = () => !options.types || hasTypes(root)
@@ -40,14 +40,14 @@ export async function setUp(root, options = {}) {
   const cache = join(root, '.cache')
   mkdirSync(cache, { recursive: true })
   const release = await takeLock(join(cache, 'setup.lock'), {
-    onWait: (pid) => say(`another start, test or build of this clone is setting up (pid ${pid}): waiting`),
+    onWait: (pid) => log(`waiting for another process (pid ${pid}) to finish setting up this clone`),
   })
   try {
     removeLeftovers(root)
     const missing = installProblem(root)
     if (missing && !(await timed(`npm ci (${missing})`, () => install(root)))) return false
     linkCommand(root)
-    const stale = options.rebuild ? 'asked for' : buildProblem(root)
+    const stale = options.rebuild ? 'forced' : buildProblem(root)
     if (stale && !(await timed(`building (${stale})`, () => build(root)))) return false
     return isTyped() || (await timed('bundling the types', () => bundleTypes(root)))
   } finally {
@@ -57,8 +57,8 @@ export async function setUp(root, options = {}) {
 }
 
 /** @param {string} text */
-function say(text) {
-  // Standard output belongs to the command that needs this, such as `npm pack --json`.
+function log(text) {
+  // Standard output belongs to the calling command, such as `npm pack --json`.
   console.error(`balsa: ${text}`)
 }
 
@@ -67,10 +67,10 @@ function say(text) {
  * @param {() => Promise<boolean>} work
  */
 async function timed(what, work) {
-  const began = performance.now()
-  say(`${what} …`)
+  const startedAt = performance.now()
+  log(`${what} …`)
   const done = await work()
-  if (done) say(`done in ${((performance.now() - began) / 1000).toFixed(1)} s`)
+  if (done) log(`done in ${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
   return done
 }
 
@@ -86,9 +86,8 @@ async function timed(what, work) {
  */
 
 /**
- * Why the packages must be installed, or `undefined` if they are as the lock file says. What npm wrote down
- * about its last installation (`node_modules/.package-lock.json`, its last act) is what this goes by, so that
- * an `npm ci` by hand counts as well as one from here.
+ * Returns why the packages must be installed, or `undefined` if they match the lock file. Relies on
+ * `node_modules/.package-lock.json`, which npm writes last, so a manual `npm ci` counts too.
  *
  * @param {string} root
  * @returns {string | undefined}
@@ -99,10 +98,10 @@ export function installProblem(root) {
   const installed = readPackages(join(modules, '.package-lock.json'))
   if (!installed) return 'the last installation was not finished'
   const locked = readPackages(join(root, 'package-lock.json')) ?? {}
-  for (const [path, wanted] of Object.entries(locked)) {
+  for (const [path, expected] of Object.entries(locked)) {
     const found = installed[path]
-    if (path === '' || (!found && wanted.optional && !isForThisPlatform(wanted))) continue
-    if (found?.version !== wanted.version || found?.integrity !== wanted.integrity)
+    if (path === '' || (!found && expected.optional && !isForThisPlatform(expected))) continue
+    if (found?.version !== expected.version || found?.integrity !== expected.integrity)
       return 'the lock file changed'
   }
   for (const path of Object.keys(installed)) {
@@ -121,11 +120,11 @@ function readPackages(file) {
   return text === undefined ? undefined : JSON.parse(text).packages
 }
 
-/** @param {LockedPackage} wanted */
-function isForThisPlatform(wanted) {
+/** @param {LockedPackage} expected */
+function isForThisPlatform(expected) {
   return (
-    (wanted.os ?? [process.platform]).includes(process.platform) &&
-    (wanted.cpu ?? [process.arch]).includes(process.arch)
+    (expected.os ?? [process.platform]).includes(process.platform) &&
+    (expected.cpu ?? [process.arch]).includes(process.arch)
   )
 }
 
@@ -146,25 +145,25 @@ function hasCommand(root) {
  */
 function linkCommand(root) {
   rmSync(commandFile(root), { force: true })
-  // Windows lets only some users make links, and runs no JavaScript by itself.
+  // Windows restricts symlinks, and cannot execute JavaScript files directly.
   if (ON_WINDOWS) writeFileSync(commandFile(root), '@node "%~dp0..\\..\\dist\\cli\\main.js" %*\r\n')
   else symlinkSync(join('..', '..', 'dist', 'cli', 'main.js'), commandFile(root))
 }
 
 /** @param {string} root */
 async function install(root) {
-  const place = join(root, '.cache', `install-${process.pid}`)
-  mkdirSync(place, { recursive: true })
+  const tempDir = join(root, '.cache', `install-${process.pid}`)
+  mkdirSync(tempDir, { recursive: true })
   for (const file of ['package.json', 'package-lock.json', '.npmrc'])
-    copyFileSync(join(root, file), join(place, file))
-  // The packages that build and test are wanted even where NODE_ENV says production.
+    copyFileSync(join(root, file), join(tempDir, file))
+  // Dev dependencies are needed even if NODE_ENV is production.
   const flags = ['ci', '--include=dev', '--prefer-offline', '--no-audit', '--no-fund', '--loglevel=error']
-  const code = await runNpm(flags, place)
+  const code = await runNpm(flags, tempDir)
   if (code !== 0) {
-    say(`npm ci failed with exit code ${code}; nothing was changed. Fix the error above and try again.`)
+    log(`npm ci failed with exit code ${code}; nothing was changed. Fix the error above and try again.`)
     return false
   }
-  replaceFolder(root, join(place, 'node_modules'), 'node_modules')
+  replaceDirectory(root, join(tempDir, 'node_modules'), 'node_modules')
   // Nothing else limits the growth of the caches.
   removeEntries(join(root, '.cache'), /^(erased$|tests-)/)
   return true
@@ -173,7 +172,7 @@ async function install(root) {
 // ---- dist ----
 
 /**
- * Why `dist` must be built, or `undefined` if it is what the sources make.
+ * Returns why `dist` must be built, or `undefined` if it is up to date.
  *
  * @param {string} root
  * @returns {string | undefined}
@@ -184,30 +183,30 @@ export function buildProblem(root) {
   return stamp === hashOfSources(root) ? undefined : 'the sources changed'
 }
 
-/** @param {string} folder */
-function stampFile(folder) {
-  return join(folder, '.sources')
+/** @param {string} dir */
+function stampFile(dir) {
+  return join(dir, '.sources')
 }
 
 /** @param {string} root */
 async function build(root) {
-  // Beside dist, not deeper: the source maps hold relative paths.
-  const place = `.build-${process.pid}`
+  // At the same depth as dist, because source maps contain relative paths.
+  const tempDir = `.build-${process.pid}`
   const before = hashOfSources(root)
   const commit = commitOf(root)
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-  const code = await run(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--outDir', place], root)
+  const code = await run(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--outDir', tempDir], root)
   if (code !== 0) {
-    say('the build failed; what the compiler says stands above. The last good build, if any, stays in dist.')
+    log('the build failed; see the compiler errors above. dist was not changed.')
     return false
   }
-  await bundleProgram(join(root, place))
-  await bundleClient(join(root, place), join(root, place, 'index.cjs'), 'cjs')
-  await bundleTesting(join(root, place))
-  writeFileSync(join(root, place, 'commit'), commit)
-  // Of the sources as they were before: what changed during the build is found the next time.
-  writeFileSync(stampFile(join(root, place)), before)
-  replaceFolder(root, join(root, place), 'dist')
+  await bundleProgram(join(root, tempDir))
+  await bundleClient(join(root, tempDir), join(root, tempDir, 'index.cjs'), 'cjs')
+  await bundleTesting(join(root, tempDir))
+  writeFileSync(join(root, tempDir, 'commit'), commit)
+  // Use the hash from before the build, so that edits made during the build trigger another one.
+  writeFileSync(stampFile(join(root, tempDir)), before)
+  replaceDirectory(root, join(root, tempDir), 'dist')
   return true
 }
 
@@ -227,13 +226,13 @@ export function commitOf(root) {
 }
 
 /**
- * A hash of everything that the build is made from.
+ * A hash of all build inputs.
  * @param {string} root
  */
 export function hashOfSources(root) {
   const hash = createHash('sha256')
   for (const source of SOURCES) {
-    for (const file of filesBelow(join(root, source))) {
+    for (const file of listFiles(join(root, source))) {
       const bytes = readFileSync(join(root, source, file))
       hash.update(`${source}/${file} ${bytes.length}\n`).update(bytes)
     }
@@ -242,11 +241,11 @@ export function hashOfSources(root) {
 }
 
 /**
- * The files of a folder and its folders, sorted, relative to it; of a file, only itself, as ''.
+ * Lists a directory's files recursively, as sorted relative paths. Returns `['']` if `path` is a file.
  * @param {string} path
  * @returns {string[]}
  */
-function filesBelow(path) {
+function listFiles(path) {
   try {
     const entries = readdirSync(path, { recursive: true, withFileTypes: true })
     const files = entries.filter((entry) => entry.isFile())
@@ -257,15 +256,15 @@ function filesBelow(path) {
   }
 }
 
-// ---- both ----
+// ---- helpers ----
 
 /**
- * Puts a finished folder in the place of `name`. Between the two renames there is nothing, for some microseconds.
+ * Replaces the directory `name` with `finished`. It is missing for a few microseconds between the two renames.
  * @param {string} root
  * @param {string} finished
  * @param {string} name
  */
-function replaceFolder(root, finished, name) {
+function replaceDirectory(root, finished, name) {
   const old = join(root, '.cache', `old-${name}-${process.pid}`)
   if (existsSync(join(root, name))) renameSync(join(root, name), old)
   renameSync(finished, join(root, name))
@@ -273,7 +272,7 @@ function replaceFolder(root, finished, name) {
 }
 
 /**
- * Removes what an interrupted set-up left. Only the holder of the lock may.
+ * Cleans up after an interrupted setup. The caller must hold the lock.
  * @param {string} root
  */
 function removeLeftovers(root) {
@@ -291,7 +290,7 @@ function removeEntries(directory, pattern) {
 }
 
 /**
- * Runs npm: the one that runs this, if one does.
+ * Runs npm, preferring the one that started this script.
  *
  * @param {string[]} args
  * @param {string} cwd
@@ -303,7 +302,7 @@ export function runNpm(args, cwd) {
 }
 
 /**
- * Runs a program on this terminal. If this process is told to end meanwhile, the program is too.
+ * Runs a program on this terminal. If this process receives a termination signal, the program is stopped too.
  *
  * @param {string} program
  * @param {string[]} args

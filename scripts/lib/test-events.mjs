@@ -2,19 +2,18 @@ import { appendFileSync } from 'node:fs'
 import { inspect } from 'node:util'
 
 /**
- * A reporter for node:test that writes what happens to the file named by `BALSA_TEST_EVENTS`, a line of JSON
- * each, synchronously: what was written is there even if the process dies right after. scripts/test.mjs reads it.
- * With `BALSA_TEST_STOP=at failure` it ends the process at the first one.
+ * A node:test reporter that writes events as JSON lines to the file named by `BALSA_TEST_EVENTS`, for scripts/test.mjs.
+ * Writes are synchronous, so they survive a crash. With `BALSA_TEST_STOP=at failure`, it exits at the first failure.
  *
  * @typedef {object} TestEvent
- * @property {'begin' | 'start' | 'pass' | 'fail' | 'warning' | 'end'} type `begin` comes at once; `start` only
- *   when it is the test's turn to be reported
+ * @property {'begin' | 'start' | 'pass' | 'fail' | 'warning' | 'end'} type `begin` is emitted immediately, `start` only
+ *   when the test is reported
  * @property {string} [name]
- * @property {number} [nesting] 0: at the top of its file
+ * @property {number} [nesting] 0 for a top-level test
  * @property {boolean} [suite]
- * @property {string} [skip] why, if it was
- * @property {string} [failureType] node:test's word for how it failed
- * @property {string} [error] of a failure or warning
+ * @property {string} [skip] the reason, if the test was skipped
+ * @property {string} [failureType] node:test's failure category
+ * @property {string} [error] the text of a failure or warning
  */
 
 /** @param {AsyncIterable<{ type: string, data: any }>} source */
@@ -33,7 +32,7 @@ export default async function* testEvents(source) {
       })
       if (process.env['BALSA_TEST_STOP'] === 'at failure') process.exit(1)
     }
-    // Such as an error thrown after its test had ended, which is part of no test's result.
+    // For example, an error thrown after its test ended, which belongs to no test result.
     if (type === 'test:diagnostic' && /^(Error|Warning):/.test(data.message)) {
       write({ type: 'warning', error: data.message })
     }
@@ -57,7 +56,7 @@ function describe(data) {
 }
 
 /**
- * A stack without the lines that are only about the test runner.
+ * Removes the test runner's frames from a stack trace.
  * @param {string} text
  */
 function withoutInternals(text) {

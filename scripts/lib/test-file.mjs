@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
 
 const REPORTER = new URL('./test-events.mjs', import.meta.url).href
-const KEEP_OUTPUT = 64 * 1024
+const MAX_OUTPUT_LENGTH = 64 * 1024
 
 /**
  * @typedef {object} Failure
- * @property {string} name the test's name with those of its suites
+ * @property {string} name the test's name including its suites
  * @property {string} error
  */
 
@@ -19,42 +19,42 @@ const KEEP_OUTPUT = 64 * 1024
  * @property {number} skipped
  * @property {Failure[]} failures
  * @property {string[]} skips the skipped tests and why
- * @property {string} output what the tests themselves printed (its end, if there is much)
+ * @property {string} output the tests' own output (only the tail, if it is long)
  */
 
 /**
- * Runs one test file in a process of its own, and ends every process that it leaves behind.
+ * Runs one test file in its own process, and kills any processes that it leaves behind.
  *
  * @param {string} root
- * @param {string} file relative to it
+ * @param {string} file relative to `root`
  * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, program?: string, offline?: boolean }} options
- *   stopAtFailure: the first failing test is enough, the others need not run
- *   program: the file in JavaScript, if there is a bundle of it
- *   offline: it talks to no other machine
+ *   stopAtFailure: stop after the first failing test
+ *   program: the bundled JavaScript for the file, if any
+ *   offline: the test connects to no other machine
  * @returns {Promise<FileResult>}
  */
 export async function runTestFile(root, file, options) {
-  const place = mkdtempSync(join(tmpdir(), 'balsa-test-'))
-  const events = join(place, 'events')
+  const tempDir = mkdtempSync(join(tmpdir(), 'balsa-test-'))
+  const events = join(tempDir, 'events')
   try {
     const start = options.program === undefined ? RUN_TYPESCRIPT : ['--enable-source-maps']
     const args = [...start, `--test-reporter=${REPORTER}`, '--test-reporter-destination=stdout']
     if (options.grep !== undefined) args.push(`--test-name-pattern=${options.grep}`)
     const stop = options.stopAtFailure ? 'at failure' : 'never'
-    // Hundreds of nodes start in the tests, and none of them has to be fast at once.
+    // Hundreds of nodes start in the tests, and none of them needs to warm up.
     const { BALSA_WARM_UP = 'off' } = process.env
-    // Node reads all extra CAs at each start, which takes a tenth of a second where they are the whole list of a system.
+    // Node reads all extra CAs at startup, which takes 100 ms for a full system bundle.
     const NODE_EXTRA_CA_CERTS = options.offline ? undefined : process.env.NODE_EXTRA_CA_CERTS
     const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, BALSA_WARM_UP, NODE_EXTRA_CA_CERTS }
-    const ended = await runProcess(root, [...args, options.program ?? file], { ...options, env })
-    return judge(readEvents(events), ended, options)
+    const exit = await runProcess(root, [...args, options.program ?? file], { ...options, env })
+    return toFileResult(readEvents(events), exit, options)
   } finally {
-    rmSync(place, { recursive: true, force: true })
+    rmSync(tempDir, { recursive: true, force: true })
   }
 }
 
 /**
- * @typedef {object} Ended
+ * @typedef {object} ProcessExit
  * @property {number | null} code
  * @property {NodeJS.Signals | null} signal
  * @property {boolean} timedOut
@@ -69,7 +69,7 @@ export async function runTestFile(root, file, options) {
  */
 function runProcess(root, args, options) {
   return new Promise((resolve, reject) => {
-    // At the head of a process group: its end is the end of everything that it started.
+    // Start a new process group, so that everything the test spawns can be killed with it.
     const child = spawn(process.execPath, args, {
       cwd: root,
       detached: true,
@@ -78,9 +78,9 @@ function runProcess(root, args, options) {
     })
     let output = ''
     let timedOut = false
-    const keep = (/** @type {string} */ text) => (output = (output + text).slice(-KEEP_OUTPUT))
-    child.stdout.setEncoding('utf8').on('data', keep)
-    child.stderr.setEncoding('utf8').on('data', keep)
+    const append = (/** @type {string} */ text) => (output = (output + text).slice(-MAX_OUTPUT_LENGTH))
+    child.stdout.setEncoding('utf8').on('data', append)
+    child.stderr.setEncoding('utf8').on('data', append)
     const kill = () => killGroup(child.pid)
     const timer = setTimeout(() => {
       timedOut = true
@@ -88,7 +88,7 @@ function runProcess(root, args, options) {
     }, options.timeoutMs)
     options.signal.addEventListener('abort', kill)
     child.on('error', reject)
-    // Before 'close', which would wait for processes left behind that hold the pipes.
+    // Do not wait for 'close': leftover processes would keep the pipes open.
     child.on('exit', kill)
     child.on('close', (code, signal) => {
       clearTimeout(timer)
@@ -104,7 +104,7 @@ function killGroup(leader) {
   try {
     process.kill(-leader, 'SIGKILL')
   } catch {
-    // Nobody is left.
+    // The group has already exited.
   }
 }
 
@@ -119,17 +119,17 @@ function readEvents(file) {
 }
 
 /**
- * What a file's events and end amount to. A file that ends before its tests did, or badly although all its
- * tests passed, has failed.
+ * Computes a file's result from its events and exit status. The file fails if it exits before its tests finish, or
+ * exits with an error although they all passed.
  *
  * @param {import('./test-events.mjs').TestEvent[]} events
- * @param {Ended} ended
+ * @param {ProcessExit} exit
  * @param {{ timeoutMs: number }} options
  * @returns {FileResult}
  */
-function judge(events, ended, options) {
+function toFileResult(events, exit, options) {
   /** @type {FileResult} */
-  const result = { passed: 0, skipped: 0, failures: [], skips: [], output: ended.output }
+  const result = { passed: 0, skipped: 0, failures: [], skips: [], output: exit.output }
   /** @type {string[]} the names of the suites and tests that are open */
   const path = []
   /** @type {string | undefined} */
@@ -144,7 +144,7 @@ function judge(events, ended, options) {
     const name = [...path.slice(0, nesting), event.name].join(' › ')
     path.splice(nesting)
     if (event.skip !== undefined) {
-      // So does Node 20 report what --test-name-pattern leaves out.
+      // Node 20 reports tests excluded by --test-name-pattern as skipped.
       if (event.skip.startsWith('test name does not match')) continue
       result.skipped++
       result.skips.push(event.skip === 'true' || event.skip === '' ? name : `${name}: ${event.skip}`)
@@ -155,13 +155,13 @@ function judge(events, ended, options) {
     }
   }
   const finished = events.at(-1)?.type === 'end'
-  const running = last === undefined ? '' : `; the last test to begin: ${last}`
+  const running = last === undefined ? '' : `; last test started: ${last}`
   const fail = (/** @type {string} */ error) =>
     result.failures.push({ name: '(the file)', error: error + warnings })
-  if (ended.timedOut) fail(`did not end within ${options.timeoutMs / 1000} s, was killed${running}`)
-  else if (ended.signal !== null) fail(`died by ${ended.signal}${running}`)
-  else if (!finished) fail(`ended with exit code ${ended.code} before its tests did${running}`)
-  else if (ended.code !== 0 && result.failures.length === 0)
-    fail(`its tests passed but its exit code is ${ended.code}`)
+  if (exit.timedOut) fail(`timed out after ${options.timeoutMs / 1000} s${running}`)
+  else if (exit.signal !== null) fail(`killed by ${exit.signal}${running}`)
+  else if (!finished) fail(`exited with code ${exit.code} before its tests finished${running}`)
+  else if (exit.code !== 0 && result.failures.length === 0)
+    fail(`all tests passed, but the process exited with code ${exit.code}`)
   return result
 }

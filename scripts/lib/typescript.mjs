@@ -1,2 +1,2 @@
-/** What Node needs to be told to run a program in TypeScript. */
+/** The Node arguments for running a TypeScript program. */
 export const RUN_TYPESCRIPT = ['--import', new URL('./erase-types.mjs', import.meta.url).href]

@@ -42,7 +42,7 @@ export function commandNameIn(args: readonly string[], program: Command): string
  * must come before the first operand or after the last. `--help` is refused next to operands, because the command would
  * write nothing and still succeed. After `--` everything is an operand.
  *
- * @param given the words without the names of Node and script
+ * @param given the arguments, without the Node and script paths
  * @throws UsageError if a word could be an option or an operand
  */
 export function normalizeArgs(given: readonly string[], program: Command): string[] {

@@ -53,7 +53,7 @@ export function fastQuorum(voters: number): number {
 
 /**
  * A write may have completed only if at least this many nodes in the majority that elected a leader hold it. That is
- * more than half of them. No node holds two writes to the same key at once, so at most one of them can reach the
+ * more than half of them. No node holds two writes to the same key at a time, so at most one of them can reach the
  * threshold.
  */
 export function recoveryThreshold(voters: number): number {

@@ -104,7 +104,7 @@ export class StreamTransport implements Transport {
       maxUnsentBytes: maxUnsentBytes ?? MAX_UNSENT_BYTES,
       knocked: (id, hasRestarted, address) => {
         if (address !== '') this.#addresses.recordClaim(id, address)
-        // If the peer's machine lost power, nobody has closed the old stream.
+        // If the peer's machine lost power, the old stream was never closed.
         if (hasRestarted) this.#dialers.get(id)?.dial()
         else this.#dialers.get(id)?.wake()
       },

@@ -10,7 +10,7 @@ import { comparePositions, type Deliver, type PassMember, Pass, type WatchPositi
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 
-/** A step for live watchers reads about this many bytes. Only a large deletion produces more at once. */
+/** A step for live watchers reads about this many bytes. Only a large deletion produces more in one step. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
 /** The same, for watchers that are catching up. */
 const CATCH_UP_STEP_BYTES = 256 * 1024

@@ -55,10 +55,10 @@ describe('the test runner', { concurrency: 2 }, () => {
   })
 
   const broken: [string, string, RegExp][] = [
-    ['exits at once', 'process.exit(0)', /before its tests did/],
-    ['exits in a test', "it('a', () => process.exit(0))", /before its tests did/],
-    ['is no TypeScript', 'not typescript {', /before its tests did/],
-    ['has an exit code of its own', "it('a', () => {}); process.exitCode = 3", /its exit code is 3/],
+    ['exits immediately', 'process.exit(0)', /before its tests finished/],
+    ['exits in a test', "it('a', () => process.exit(0))", /before its tests finished/],
+    ['is not valid TypeScript', 'not typescript {', /before its tests finished/],
+    ['sets a nonzero exit code', "it('a', () => {}); process.exitCode = 3", /exited with code 3/],
     [
       'throws after its tests',
       "it('a', () => void setTimeout(() => { throw new Error('late') }, 20))",
@@ -67,7 +67,7 @@ describe('the test runner', { concurrency: 2 }, () => {
     [
       'is killed',
       `it('a', async () => { ${TURNS} process.kill(process.pid, 'SIGKILL') })`,
-      /died by SIGKILL; .* a$/m,
+      /killed by SIGKILL; .* a$/m,
     ],
     [
       'fails in a hook',
@@ -92,7 +92,7 @@ describe('the test runner', { concurrency: 2 }, () => {
     const { code, lines, last } = await run({ 'test/a.test.ts': hangs }, '--timeout', '1')
     assert.equal(last, '0 passed, 1 failed, 0 skipped')
     assert.equal(code, 1)
-    assert.match(lines.join('\n'), /did not end within 1 s, was killed/)
+    assert.match(lines.join('\n'), /timed out after 1 s/)
   })
 
   it('kills the processes that a file leaves behind', async () => {

@@ -27,8 +27,8 @@ export interface ConnectionLimits {
    */
   readonly heldBytes: number
   /**
-   * The connection takes no further streams after one with this number, and its client opens another one. Clients should
-   * not run out of numbers, because grpc-js 1.14 then fails every call with INTERNAL and never reconnects.
+   * The connection accepts no more streams after this stream id, so the client opens a new one. Clients must not run
+   * out of stream ids, because grpc-js 1.14 then fails every call with INTERNAL and never reconnects.
    */
   readonly lastStream: number
 }
