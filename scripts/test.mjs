@@ -61,7 +61,8 @@ export async function main(root, argv) {
     })
   }
   const startedAt = performance.now()
-  const bundle = files.length >= MIN_FILES_TO_BUNDLE && !options.slow ? await bundleTests(root, files) : undefined
+  const bundle =
+    files.length >= MIN_FILES_TO_BUNDLE && !options.slow ? await bundleTests(root, files) : undefined
   const results = await runAll(root, files, {
     ...options,
     signal: abort.signal,
@@ -225,8 +226,7 @@ function summarize(results, elapsedMs) {
       console.log(`failed: ${file}: ${name}: ${error.trim().split('\n', 1).join('').slice(0, 300)}`)
     }
   }
-  if (passed + failed === 0)
-    console.log('no test ran: check the path and pattern (npm test -- --list)')
+  if (passed + failed === 0) console.log('no test ran: check the path and pattern (npm test -- --list)')
   console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`)
   process.exitCode = failed > 0 || passed === 0 ? 1 : 0
 }

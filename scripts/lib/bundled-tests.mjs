@@ -36,7 +36,10 @@ export async function bundleTests(root, files) {
       sourcesContent: false,
       logLevel: 'silent',
       plugins: [
-        { name: 'inline-import-meta', setup: (bundler) => bundler.onLoad({ filter: /\.(ts|mjs)$/ }, inlineImportMeta) },
+        {
+          name: 'inline-import-meta',
+          setup: (bundler) => bundler.onLoad({ filter: /\.(ts|mjs)$/ }, inlineImportMeta),
+        },
       ],
     })
   } catch {
@@ -52,8 +55,9 @@ export async function bundleTests(root, files) {
  */
 function inlineImportMeta({ path }) {
   const meta = { url: pathToFileURL(path).href, dirname: dirname(path) }
-  const contents = readFileSync(path, 'utf8').replace(IMPORT_META, (_, /** @type {'url' | 'dirname'} */ name) =>
-    JSON.stringify(meta[name]),
+  const contents = readFileSync(path, 'utf8').replace(
+    IMPORT_META,
+    (_, /** @type {'url' | 'dirname'} */ name) => JSON.stringify(meta[name]),
   )
   return { contents, loader: path.endsWith('.ts') ? 'ts' : 'js' }
 }

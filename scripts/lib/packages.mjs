@@ -35,7 +35,9 @@ export async function prepare(root) {
   const modules = join(root, 'node_modules')
   const isProductionInstall = existsSync(modules) && !existsSync(join(modules, 'typescript'))
   if (!(await setUp(root, { types }))) return false
-  return !isProductionInstall || (await runNpm(['prune', '--omit=dev', '--no-audit', '--no-fund'], root)) === 0
+  return (
+    !isProductionInstall || (await runNpm(['prune', '--omit=dev', '--no-audit', '--no-fund'], root)) === 0
+  )
 }
 
 /**

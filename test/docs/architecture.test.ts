@@ -9,7 +9,7 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
 const page = await readFile(join(ROOT, 'docs/architecture.md'), 'utf8')
 
-/** The part of the page under a heading. */
+/** The section under a heading. */
 function section(heading: string): string {
   const found = page.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
   assert.ok(found, `docs/architecture.md has no section "${heading}"`)
@@ -31,8 +31,8 @@ function rows(heading: string): string[][] {
 
 describe('docs/architecture.md', () => {
   it('lists every directory and what it may import', () => {
-    const documented = rows('Folders').map(([folder, , imports]) => [
-      folder,
+    const documented = rows('Directories').map(([directory, , imports]) => [
+      directory,
       imports!.split(', ').filter(Boolean),
     ])
     assert.deepEqual(documented, Object.entries(LAYERS))
