@@ -1,7 +1,7 @@
 import { UnavailableError } from '../errors.ts'
 import type { MemberAction, MembersRequest, MembersResponse, MemberStatus } from '../wire/members.ts'
 import type { CallOptions } from './arguments.ts'
-import { NotDeliveredError } from './unary-call.ts'
+import { UnreachedError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
 /** A cluster member, as seen by the leader. */
@@ -45,7 +45,7 @@ export async function requestMembers(
       return await connector.askMembers(endpoint, request, timeoutMs)
     } catch (error) {
       lastError = error
-      if (!(error instanceof NotDeliveredError)) break
+      if (!(error instanceof UnreachedError)) break
     }
   }
   throw lastError

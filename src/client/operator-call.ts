@@ -3,7 +3,7 @@ import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { followMethod, setArchiveMethod, type UnaryMethod } from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
 import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
-import { unaryCall, NotDeliveredError } from './unary-call.ts'
+import { unaryCall, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
 
@@ -41,7 +41,7 @@ async function callAsOperator<Request, Response>(
       return await unaryCall(withoutScheme(endpoint), method, request, timeoutMs, dial)
     } catch (error) {
       if (error instanceof PermissionDeniedError) failure = error
-      else if (error instanceof NotDeliveredError) failure ??= error
+      else if (error instanceof UnreachedError) failure ??= error
       else throw error
     }
   }

@@ -64,7 +64,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     ...identity,
     clock,
     join: options.join,
-    ...(options.pickIncarnation && { drawIncarnation: options.pickIncarnation }),
+    ...(options.pickIncarnation && { pickIncarnation: options.pickIncarnation }),
   })
   try {
     const tuning = { ...KV_TUNING, ...options.tuning, cacheBytes: config.cacheBytes }

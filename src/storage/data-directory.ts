@@ -38,7 +38,7 @@ export interface DataDirectoryOptions extends ExpectedIdentity {
   /**
    * Generates the incarnation on the first start, and the random number that identifies each start. Default: random.
    */
-  readonly drawIncarnation?: () => number
+  readonly pickIncarnation?: () => number
   /**
    * Finds the cluster for a new node to join. Only called on the first start. Default: the node founds a new cluster.
    */
@@ -128,7 +128,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     await states.open(identity === undefined)
     if (identity === undefined) await assertEmpty(disk, states.store)
     const peers = await (identity === undefined ? PeersFile.create(disk) : PeersFile.open(disk))
-    const draw = options.drawIncarnation ?? randomIncarnation
+    const draw = options.pickIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
     const ownIdentity = identity ?? newIdentity(options, draw(), await options.join?.())

@@ -274,9 +274,9 @@ export class Operator {
     this.#world.lineages.recordSuccessor(cluster, known)
   }
 
-  get #randomness(): { drawIncarnation: () => number; randomBytes: (count: number) => Uint8Array } {
+  get #randomness(): { pickIncarnation: () => number; randomBytes: (count: number) => Uint8Array } {
     return {
-      drawIncarnation: () => 1 + this.#rng.below(2 ** 31),
+      pickIncarnation: () => 1 + this.#rng.below(2 ** 31),
       randomBytes: (count) => this.#rng.bytes(count),
     }
   }

@@ -70,7 +70,7 @@ export interface NewCluster {
   readonly signal?: AbortSignal | undefined
   /** For simulations, which restore one node at a time from a backup in the current format. */
   readonly openDisk?: (directory: string) => Promise<Disk>
-  readonly drawIncarnation?: () => number
+  readonly pickIncarnation?: () => number
 }
 
 /**
@@ -173,7 +173,7 @@ function inherit(
 }
 
 async function finishNodes(
-  { nodes, members, signal, drawIncarnation: draw = randomIncarnation }: NewCluster,
+  { nodes, members, signal, pickIncarnation: draw = randomIncarnation }: NewCluster,
   disks: Disks,
   clusterName: string,
   boundary: LogPosition,

@@ -20,7 +20,7 @@ import type { IntactLog } from './rebuild.ts'
 
 /** The sources of randomness that a simulation replaces. */
 export interface Randomness {
-  readonly drawIncarnation?: () => number
+  readonly pickIncarnation?: () => number
   readonly randomBytes?: (count: number) => Uint8Array
 }
 
@@ -42,7 +42,7 @@ export async function makeNewCluster(
   disk: DiskWithCopy,
   clock: Clock,
   { identity, log }: { readonly identity: Identity; readonly log: IntactLog },
-  { drawIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
+  { pickIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
 ): Promise<Pick<InheritedState, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
     throw new WrongDirectoryError(`${disk.path} has no data yet: start a new cluster with an empty directory`)
@@ -72,8 +72,8 @@ export async function makeNewCluster(
   const reset = { boundary, keepSuffix: false, directory: name }
   await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
   await (await PeersFile.create(disk)).close()
-  await (await StartsFile.open(disk, drawIncarnation)).forgetPeers()
+  await (await StartsFile.open(disk, pickIncarnation)).forgetPeers()
   await clearVerdict(disk)
-  await writeIdentity(disk, singleNodeIdentity(identity, randomBytes(16), drawIncarnation()))
+  await writeIdentity(disk, singleNodeIdentity(identity, randomBytes(16), pickIncarnation()))
   return { revision, archive }
 }
