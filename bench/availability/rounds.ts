@@ -135,7 +135,7 @@ export async function measureRound(
   } finally {
     await prober.stop()
   }
-  return { round: round.name, gaps: gaps.sort((one, other) => one - other), failed: prober.failed }
+  return { round: round.name, gaps: gaps.sort((a, b) => a - b), failed: prober.failed }
 }
 
 /** Returns the leader's id once every node is reachable and has applied what the leader had committed. */

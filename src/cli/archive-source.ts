@@ -20,8 +20,8 @@ export interface RestorePointFlags {
 /** Adds `--at`, `--revision` and `--base` to a command. */
 export function addRestorePointOptions(command: Command): Command {
   return command
-    .addOption(timeOption('--at <time>', 'restore point as a time').conflicts('revision'))
-    .option('--revision <revision>', 'restore point as the last revision to include', parseRevision)
+    .addOption(timeOption('--at <time>', 'use the state at this time').conflicts('revision'))
+    .option('--revision <revision>', 'use the state at this revision', parseRevision)
     .option(
       '--base <revision>',
       'ignore base backups after this revision, to work around a damaged one',
@@ -54,11 +54,11 @@ export async function openTimeline(
   signal: AbortSignal,
 ): Promise<Timeline> {
   const { openStore } = await import('../archive/stores/open.ts')
-  const { findArchives: clustersIn } = await import('../archive/archive.ts')
+  const { findArchives } = await import('../archive/archive.ts')
   const { Timeline } = await import('../archive/reader/timeline.ts')
   const store = await openStore(target, { env, signal })
   const timelines = await Promise.all(
-    (await clustersIn(store)).map((archive) => Timeline.of(archive, formatTime)),
+    (await findArchives(store)).map((archive) => Timeline.of(archive, formatTime)),
   )
   if (timelines.length === 1) return timelines[0]!
   if (timelines.length === 0) {

@@ -24,7 +24,7 @@ type LogLevel = (typeof LOG_LEVELS)[number]
 export const TLS_SETTINGS = Object.freeze({
   tlsCert: optional(
     'file',
-    'none: no TLS',
+    'none (no TLS)',
     'Certificate for the client port, as PEM. TLS files are reloaded when they change.',
   ),
   tlsKey: optional('file', 'none', 'Private key for `--tls-cert`.'),
@@ -33,7 +33,7 @@ export const TLS_SETTINGS = Object.freeze({
   tlsClientAuth: onOff(false, 'Require a client certificate from `--tls-ca`.'),
   peerTlsCert: optional(
     'file',
-    'none: no TLS',
+    'none (no TLS)',
     "Certificate for the peer port. It must name the node's id and `--peer-advertise` host.",
   ),
   peerTlsKey: optional('file', 'none', 'Private key for `--peer-tls-cert`.'),
@@ -83,13 +83,13 @@ export const SETTINGS = Object.freeze({
   peers: {
     placeholder: 'n1=host:port,…',
     description: 'Ids and peer addresses of all founding nodes, including this one.',
-    defaultText: 'none: a single node',
+    defaultText: 'none (a single node)',
     defaultValue: undefined,
     parse: parseMembers,
   } satisfies Setting<ReadonlyMap<NodeId, string>>,
   join: optional(
     'host:port',
-    'none: `--peers` form a new cluster',
+    'none (start a new cluster)',
     'Client address of any member of the cluster to join. Ignored once the node has data.',
     dialAddress,
   ),
@@ -163,7 +163,7 @@ export const SETTINGS = Object.freeze({
   maxUnwrittenBytes: bytes(
     256 * MIB,
     [KIB, 64 * GIB],
-    'Memory for changes awaiting a checkpoint. Above it, the node rejects writes and stops applying. Must fit one checkpoint.',
+    'Memory for changes awaiting a checkpoint. Above this limit, the node rejects writes and stops applying entries. Must fit one checkpoint.',
   ),
   checkpointIntervalMs: milliseconds(
     5000,
@@ -227,7 +227,7 @@ export const SETTINGS = Object.freeze({
   ),
   warmUp: onOff(
     true,
-    'Warm up the JIT compiler if the node is idle after startup, so that occasional calls are faster.',
+    'Warm up the JIT compiler if the node is idle after startup, so that infrequent requests are faster.',
   ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   slowMs: milliseconds(100, 3_600_000, 'Threshold for logging slow operations. 0 disables it.', 0),

@@ -16,16 +16,17 @@ export function whileLeader<Setting>(
   task: (signal: AbortSignal, setting: Setting) => void,
 ): () => void {
   const { events } = replica
-  let current: { readonly setting: Setting; readonly term: number; readonly end: AbortController } | undefined
+  let current:
+    { readonly setting: Setting; readonly term: number; readonly controller: AbortController } | undefined
 
   const update = (): void => {
     const { role, term } = replica.status
     const setting =
       role === 'leader' && !replica.isStopping ? settingOf(replica.machine.mirroring) : undefined
     if (setting === current?.setting && term === current?.term) return
-    current?.end.abort()
-    current = setting === undefined ? undefined : { setting, term, end: new AbortController() }
-    if (current !== undefined) start(current.end.signal, current.setting, term)
+    current?.controller.abort()
+    current = setting === undefined ? undefined : { setting, term, controller: new AbortController() }
+    if (current !== undefined) start(current.controller.signal, current.setting, term)
   }
 
   const start = (signal: AbortSignal, setting: Setting, term: number): void => {
@@ -42,6 +43,6 @@ export function whileLeader<Setting>(
   update()
   return () => {
     for (const unsubscribe of subscriptions) unsubscribe()
-    current?.end.abort()
+    current?.controller.abort()
   }
 }

@@ -174,9 +174,7 @@ const TYPES: Readonly<Record<string, number>> = {
 function describeMessage(type: protobuf.Type): IDescriptorProto {
   const isOptional = (oneof: OneOf): boolean => isProto3Optional(oneof.fieldsArray[0]!)
   // Synthetic oneofs, which only wrap an optional field, must come last.
-  const oneofs = [...type.oneofsArray].sort(
-    (one, other) => Number(isOptional(one)) - Number(isOptional(other)),
-  )
+  const oneofs = [...type.oneofsArray].sort((a, b) => Number(isOptional(a)) - Number(isOptional(b)))
   const maps = type.fieldsArray.filter((field) => field instanceof protobuf.MapField)
   const reserved = (type.reserved as (string | number[])[] | undefined) ?? []
   return {

@@ -320,7 +320,7 @@ describe('a restored cluster', () => {
       assert.equal((await balsa('backup', 'verify', join(dir, name))).exitCode, 4)
       const damaged = await balsa('restore', join(dir, name), '--dir', join(dir, 'new'))
       assert.equal(damaged.exitCode, 4, damaged.errors)
-      assert.match(damaged.errors, /is not an intact backup/)
+      assert.match(damaged.errors, /is not a valid backup/)
       const node = ['--node', 'n1', '--members', 'n1', '--cluster-name', 'x', '--data', join(dir, 'mount')]
       assert.equal((await balsa('restore', join(dir, name), ...node)).exitCode, 4)
     }

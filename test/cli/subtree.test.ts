@@ -166,7 +166,7 @@ describe('copy and move', () => {
 
   const refused: [string, RegExp][] = [
     ['move a/ a/', /are the same/],
-    ['copy a/ a/b/', /TO must not start with FROM/],
+    ['copy a/ a/b/', /destination must not start with the source/],
     ['move  a/', /must not be empty/],
     ['move a/ ', /must not be empty/],
     ['copy --hex a/ 00', /"a\/" is not valid hex/],

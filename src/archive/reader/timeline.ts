@@ -4,7 +4,7 @@ import type { RevisionRecord } from '../../wire/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
 
-/** A past state of the archived cluster, and the base to rebuild it from. */
+/** A past state of the archived cluster, and the base backup to rebuild it from. */
 export interface RestorePoint {
   readonly base: Base
   readonly revision: number
@@ -36,7 +36,7 @@ export class Timeline {
     }
   }
 
-  /** Lists an archive, which must have a base. `formatTime` formats the times in messages. */
+  /** Lists an archive, which must have a base backup. `formatTime` formats the times in messages. */
   static async of(archive: Archive, formatTime: (ms: number) => string): Promise<Timeline> {
     // A listing can miss segments that are merged concurrently. The second listing includes their replacement.
     const listings = [await archive.catalog(), await archive.catalog()]

@@ -168,7 +168,7 @@ function responseError(problem: string, { status, code, headers, body }: S3Respo
   if (bucketRegion !== undefined && bucketRegion !== region)
     return new InvalidArgumentError(`${problem} Set AWS_REGION to ${bucketRegion}.`)
   if (code === 'RequestTimeTooSkewed')
-    return new PermissionDeniedError(`${problem} Correct this machine's clock.`)
+    return new PermissionDeniedError(`${problem} Check this machine's clock.`)
   if (status === 401 || status === 403 || code === 'ExpiredToken' || code === 'InvalidToken')
     return new PermissionDeniedError(`${problem} Check the credentials and their permissions on the bucket.`)
   return new InvalidArgumentError(`${problem} Check the bucket name, AWS_ENDPOINT_URL and AWS_REGION.`)

@@ -15,7 +15,7 @@ import { Authority } from './authority.ts'
 import { CLIENT_PREFIX, normalizeHost, type Subject } from './subject.ts'
 
 const DAY_MS = 86_400_000
-const AUTHORITY_DAYS = 3650
+const CA_VALIDITY_DAYS = 3650
 /** Certificates that expire within this many days are renewed. */
 export const RENEWAL_DAYS = 30
 
@@ -69,7 +69,10 @@ export class CertificateDirectory {
     makePrivateDirectory(path)
     const { certificate, key } = filesIn(path, AUTHORITY)
     if (!existsSync(certificate))
-      writeNew(certificate, await Authority.createSelfSigned(readOrCreateKey(key), inDays(AUTHORITY_DAYS)))
+      writeNew(
+        certificate,
+        await Authority.createSelfSigned(readOrCreateKey(key), daysFromNow(CA_VALIDITY_DAYS)),
+      )
     const directory = CertificateDirectory.open(path)
     if (!existsSync(directory.authority.list)) await directory.#updateRevocationList([])
     return directory
@@ -116,7 +119,7 @@ export class CertificateDirectory {
 
   /** Renews the certificates that expire soon, or all of them. Returns the new ones. */
   async renew({ days, all = false }: { days: number; all?: boolean }): Promise<CertificateFiles[]> {
-    const soon = inDays(RENEWAL_DAYS)
+    const soon = daysFromNow(RENEWAL_DAYS)
     const renewed: CertificateFiles[] = []
     for (const old of this.list().filter(({ until }) => all || until < soon)) {
       const signer = await this.#getSigner()
@@ -188,7 +191,7 @@ export class CertificateDirectory {
 
   #readSigner(): Promise<Authority> {
     const { certificate, key } = filesIn(this.path, AUTHORITY)
-    if (!existsSync(key)) throw new UsageError(`${key} is missing: put it back to sign certificates`)
+    if (!existsSync(key)) throw new UsageError(`${key} is missing: restore it to sign certificates`)
     const found = readKey(key)
     if (!this.#authority.checkPrivateKey(found) || found.asymmetricKeyDetails?.namedCurve !== CURVE)
       throw new UsageError(`${key} is not the key that \`balsa certs init\` created for ${certificate}`)
@@ -200,7 +203,7 @@ export class CertificateDirectory {
     const caExpiry = expiryOf(this.#authority)
     if (caExpiry < new Date())
       throw new UsageError(`the CA expired on ${formatDate(caExpiry)}: create a new one in another directory`)
-    const until = inDays(days)
+    const until = daysFromNow(days)
     return until < caExpiry ? until : caExpiry
   }
 }
@@ -240,7 +243,7 @@ function readKey(path: string): KeyObject {
   try {
     return createPrivateKey(text)
   } catch (error) {
-    throw new UsageError(`${path} cannot be read as a private key: ${(error as Error).message}`)
+    throw new UsageError(`${path} is not a valid private key: ${(error as Error).message}`)
   }
 }
 
@@ -259,11 +262,11 @@ function readCertificate(path: string): X509Certificate {
   try {
     return new X509Certificate(readFileSync(path))
   } catch (error) {
-    throw new UsageError(`${path} cannot be read as a certificate: ${(error as Error).message}`)
+    throw new UsageError(`cannot read the certificate ${path}: ${(error as Error).message}`)
   }
 }
 
-function inDays(days: number): Date {
+function daysFromNow(days: number): Date {
   return new Date(Date.now() + days * DAY_MS)
 }
 

@@ -67,7 +67,7 @@ export function addUser(program: Command, invocation: Invocation): void {
     user
       .command('add')
       .description('add a user; omit the password for certificate-only login')
-      .argument('<name>')
+      .argument('<name>', 'user name')
       .argument('[password]', passwordHelp),
     invocation,
     async ([user = '', password]) => ({
@@ -80,7 +80,7 @@ export function addUser(program: Command, invocation: Invocation): void {
     user
       .command('password')
       .description("set a user's password")
-      .argument('<name>')
+      .argument('<name>', 'user name')
       .argument('<password>', passwordHelp),
     invocation,
     async ([user = '', password]) => ({
@@ -90,7 +90,7 @@ export function addUser(program: Command, invocation: Invocation): void {
     }),
   )
   setChangeAction(
-    user.command('delete').description('delete a user').argument('<name>'),
+    user.command('delete').description('delete a user').argument('<name>', 'user name'),
     invocation,
     ([name = '']) => ({
       action: 'deleteUser',
@@ -103,7 +103,11 @@ export function addUser(program: Command, invocation: Invocation): void {
     ['revoke', 'revokeRole', 'revoke a role from a user'],
   ] as const) {
     setChangeAction(
-      user.command(name).description(description).argument('<user>').argument('<role>'),
+      user
+        .command(name)
+        .description(description)
+        .argument('<user>', 'user name')
+        .argument('<role>', 'role name'),
       invocation,
       ([subject = '', role = '']) => ({ action, user: subject, role }),
     )
@@ -126,7 +130,7 @@ export function addRole(program: Command, invocation: Invocation): void {
     ['delete', 'deleteRole', 'delete a role and revoke it from all users'],
   ] as const) {
     setChangeAction(
-      role.command(name).description(description).argument('<role>'),
+      role.command(name).description(description).argument('<role>', 'role name'),
       invocation,
       ([subject = '']) => ({
         action,
@@ -144,8 +148,8 @@ export function addRole(program: Command, invocation: Invocation): void {
       role
         .command('grant')
         .description('grant a role permission to read or write keys')
-        .argument('<role>')
-        .argument('<read|write|readwrite>'),
+        .argument('<role>', 'role name')
+        .argument('<read|write|readwrite>', 'permission to grant'),
     ),
     invocation,
     ([subject = '', mode, key = '', to], flags) => {
@@ -157,7 +161,10 @@ export function addRole(program: Command, invocation: Invocation): void {
   )
   setChangeAction(
     withRangeArguments(
-      role.command('revoke').description("revoke a role's permission for these keys").argument('<role>'),
+      role
+        .command('revoke')
+        .description("revoke a role's permission for these keys")
+        .argument('<role>', 'role name'),
     ),
     invocation,
     ([subject = '', key = '', to], flags) => ({

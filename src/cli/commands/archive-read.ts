@@ -77,7 +77,7 @@ export function addArchiveReadCommands(group: Command, invocation: Invocation): 
       'verify the whole archive or one restore point; exits with 4 if it is damaged, 1 if it has gaps',
     ),
   )
-    .argument('[location]', 'same as --from')
+    .argument('[location]', 'archive location; an alternative to --from')
     .action((location: string | undefined, flags: RestorePointFlags, command: Command) =>
       withArchive(command, invocation, (readContext) => verify(readContext, flags), location),
     )
@@ -185,12 +185,12 @@ async function get(
   prefix: Buffer,
   flags: RestorePointFlags,
 ): Promise<number> {
-  const { entriesOf, openRestorePoint: materialOf, withState } = await loadRebuildModule()
+  const { entriesOf, openRestorePoint, withState } = await loadRebuildModule()
   const restorePoint = await chooseRestorePoint(timeline, flags)
   using progress = showProgress(context.stderr, 'Reading', 0)
-  const material = materialOf(timeline.archive, restorePoint, progressReporter(progress, signal))
+  const archivedState = openRestorePoint(timeline.archive, restorePoint, progressReporter(progress, signal))
   let keys = 0
-  await withState(material, systemClock({ keepAlive: true }), async (state) => {
+  await withState(archivedState, systemClock({ keepAlive: true }), async (state) => {
     progress[Symbol.dispose]()
     for (const entries of entriesOf(state, prefix)) {
       signal.throwIfAborted()
@@ -213,7 +213,7 @@ async function verify(
   { timeline, context, json, signal }: ReadContext,
   flags: RestorePointFlags,
 ): Promise<number> {
-  const { openRestorePoint: materialOf, verifyAll, withState } = await loadRebuildModule()
+  const { openRestorePoint, verifyAll, withState } = await loadRebuildModule()
   const { archive, catalog, end } = timeline
   const { location } = archive
   const restorePoint =
@@ -226,7 +226,7 @@ async function verify(
     const clock = systemClock({ keepAlive: true })
     await (restorePoint === undefined
       ? verifyAll(timeline, clock, onRead)
-      : withState(materialOf(archive, restorePoint, onRead), clock))
+      : withState(openRestorePoint(archive, restorePoint, onRead), clock))
   }
   const report = (result: object, summary: string) =>
     write(context.stdout, `${json ? JSON.stringify(result) : summary}\n`)

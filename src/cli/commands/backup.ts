@@ -142,7 +142,7 @@ async function backUpStoppedNode(
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { copyDirectory } = await import('../../storage/recovery/copy.ts')
   const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
-  const { preserveOwnership: keepingOwner } = await import('../../storage/directory-owner.ts')
+  const { preserveOwnership } = await import('../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)
   const use = async ({ head, chunks }: BackupStream): Promise<BackupSummary> => {
     checkComplete(decodeSnapshotMeta(head.meta).mirroring, data, flags)
@@ -154,12 +154,14 @@ async function backUpStoppedNode(
     }
     return writeStream({ head, chunks: untilAborted() })
   }
-  return keepingOwner(data, () => copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use))
+  return preserveOwnership(data, () =>
+    copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use),
+  )
 }
 
 async function verifyFile(file: string, command: Command, invocation: Invocation): Promise<void> {
   const { readBackup } = await import('../../storage/backup/content.ts')
-  const { nullDestination: nowhere } = await import('../../storage/snapshot/builder.ts')
+  const { nullDestination } = await import('../../storage/snapshot/builder.ts')
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
   const { name, size, bytes } = await decompressed(await openBackupFile(file, context))
@@ -167,7 +169,7 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
   {
     using progress = showProgress(context.stderr, 'Verifying', size)
     const source = withByteCount(bytes, (count) => progress.update(count))
-    summary = await readBackup(source, { name, destination: nowhere() })
+    summary = await readBackup(source, { name, destination: nullDestination() })
   }
   checkComplete(summary.meta.mirroring, name, command.optsWithGlobals<IncompleteFlag>())
   const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`

@@ -40,11 +40,11 @@ export function addCheck(program: Command, invocation: Invocation): void {
   const command = program
     .command('check')
     .description(
-      'check whether a recorded history is linearizable; exits with 1 if it is not, or if undecided',
+      'check whether a recorded history is linearizable; exits with 1 if it is not, or if the check is inconclusive',
     )
     .argument('<file>', 'history file with one event per line, or - for standard input')
     .addOption(
-      new Option('--model <name>', 'model to check against (default: detected from the operations)').choices(
+      new Option('--model <name>', 'model to check against; detected from the operations if omitted').choices(
         MODEL_NAMES,
       ),
     )

@@ -37,7 +37,7 @@ interface Totals {
 const ZERO_TOTALS: Readonly<Totals> = Object.freeze({ keys: 0, bytes: 0, parts: 0, revision: 0 })
 
 const COMMON_HELP = `
-FROM and TO are prefixes: \`jobs/ old/\` maps jobs/1 to old/1, and \`jobs old\` also maps jobs-1 to old-1.
+Both arguments are prefixes: \`jobs/ old/\` maps jobs/1 to old/1, and \`jobs old\` also maps jobs-1 to old-1.
 
 If a destination key exists with a different value, nothing is written unless you pass --overwrite.
 Up to 2,500 keys or about 2 MB are written atomically. Larger ranges are written in atomic batches.
@@ -392,11 +392,13 @@ class PrefixMapper {
     this.to = to
     this.formatKey = formatKey
     // For example, `balsa move "$A" "$B"` in a script where one variable is unset.
-    if (from.length === 0 || to.length === 0) throw new UsageError('FROM and TO must not be empty')
-    if (Buffer.compare(from, to) === 0) throw new UsageError('FROM and TO are the same')
+    if (from.length === 0 || to.length === 0)
+      throw new UsageError('the source and destination prefixes must not be empty')
+    if (Buffer.compare(from, to) === 0)
+      throw new UsageError('the source and destination prefixes are the same')
     if (startsWith(to, from))
       throw new UsageError(
-        `TO must not start with FROM, or every new key would be under ${this.formatKey(from)} too: use an intermediate prefix`,
+        `the destination must not start with the source prefix, or every new key would be under ${this.formatKey(from)} too: use an intermediate prefix`,
       )
   }
 

@@ -29,7 +29,10 @@ export function addFollow(program: Command, invocation: Invocation): void {
     .option('--prefix <prefix>', 'replicate only keys with this prefix (default: all keys)')
     .option('--promote', 'stop following permanently and accept writes')
     .option('--force', 'promote even if the copy is incomplete')
-    .option('--recopy', 'copy a source that cannot be verified; deletes keys that are not in the source')
+    .option(
+      '--recopy',
+      'copy all data again if the source cannot be verified; deletes keys that are not in the source',
+    )
   command.action(
     async (
       source: string | undefined,

@@ -37,7 +37,10 @@ export function addImport(program: Command, invocation: Invocation): void {
     )
     .argument('<file>', 'input file, or - for standard input')
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
-    .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
+    .option(
+      '--prefix <prefix>',
+      'prepend this to every key, such as app/; required for JSON, YAML and .env settings',
+    )
     .option('--dry-run', 'list the keys that would be created or updated, without writing them')
     .action(async (path: string, flags: ImportOptions) => {
       const stats: ImportStats = { keys: 0, changes: 0 }

@@ -16,7 +16,7 @@ import {
 import { type Call, printExitReason, printResult, withClient } from '../with-client.ts'
 
 const ID_HELP =
-  'lease id from `balsa lease ls` or `balsa get --long`; prefix an id from a lock key or etcdctl with 0x'
+  'lease id from `balsa lease ls` or `balsa get --long`; ids from lock keys and etcdctl are hexadecimal and need a 0x prefix'
 
 /** Maximum number of keys that `revoke` prints. With `--json`, it lists them all. */
 const MAX_NAMED_KEYS = 20

@@ -38,8 +38,8 @@ export function addLock(program: Command, invocation: Invocation): void {
 export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
-      'campaign in a leader election; once elected, stays leader until Ctrl-C or runs a command like `lock`; ' +
-        '`get --prefix NAME/` lists all candidates',
+      'campaign in a leader election; once elected, runs the command as `balsa lock` does, or stays leader until Ctrl-C; ' +
+        '`balsa get --prefix NAME/` lists all candidates',
     )
     .usage('[options] <name> [-- <command> [arguments...]]')
     .argument('<name>')
@@ -65,7 +65,7 @@ function addHoldOptions(command: Command): Command {
     .addOption(
       durationOption(
         '--ttl <duration>',
-        'release automatically if this process is unresponsive for this long',
+        'release the lock or leadership if this process is unresponsive for this long',
       ).default(10_000, '10s'),
     )
     .addOption(

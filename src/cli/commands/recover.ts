@@ -69,10 +69,10 @@ export function addRecover(program: Command, invocation: Invocation): void {
   command.action(async (flags: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
-    const { preserveOwnership: keepingOwner } = await import('../../storage/directory-owner.ts')
+    const { preserveOwnership } = await import('../../storage/directory-owner.ts')
     // If a signal killed the process, file ownership would not be restored.
     const report = await interruptible(context.signals, (signal) =>
-      keepingOwner(flags.data!, () => recover(flags, options, { ...context, signal })),
+      preserveOwnership(flags.data!, () => recover(flags, options, { ...context, signal })),
     )
     await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : formatReport(report))
     if (!report.done) invocation.exitCode = EXIT_CODES[report.damaged]

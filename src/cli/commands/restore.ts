@@ -145,7 +145,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     .addOption(
       new Option(
         '--final',
-        'continue at the very next revision; use only if etcd accepted no writes after this snapshot',
+        'continue from the snapshot revision without a gap; use only if etcd accepted no writes after this snapshot',
       ).conflicts('firstRevision'),
     )
     .option(
@@ -309,35 +309,39 @@ async function fromArchive(
   signal: AbortSignal,
 ): Promise<RestoreSource> {
   rejectEtcdFlags(location, flags)
-  const { openRestorePoint: materialOf } = await import('../../archive/reader/rebuild.ts')
+  const { openRestorePoint } = await import('../../archive/reader/rebuild.ts')
   const timeline = await openTimeline(location, context, signal)
-  const moment =
+  const restorePoint =
     flags.restorePoint === undefined
       ? await chooseRestorePoint(timeline, flags)
       : parseRestorePointId(flags.restorePoint, timeline)
-  const description = describeRestorePoint(timeline, moment, flags)
+  const description = describeRestorePoint(timeline, restorePoint, flags)
   // Clocks and time zones differ between machines, and the archive may grow between restores. Members that start from
   // different states never converge.
   if (flags.node !== undefined && flags.members?.length !== 1 && flags.restorePoint === undefined) {
     throw new UsageError(
       `all members must use exactly the same restore point. For ${description}, ` +
-        `pass this on each machine, without --at or --revision: --restore-point ${formatRestorePointId(moment)}`,
+        `pass this on each machine, without --at or --revision: --restore-point ${formatRestorePointId(restorePoint)}`,
     )
   }
   return {
     size: 0,
     async restore(cluster, progress) {
       const { restoreBackup } = await loadRestoreModule()
-      const material = materialOf(timeline.archive, moment, progressReporter(progress, signal))
+      const archivedState = openRestorePoint(
+        timeline.archive,
+        restorePoint,
+        progressReporter(progress, signal),
+      )
       const { revision, head, meta } = await restoreBackup({
         ...cluster,
-        ...material,
-        check: ({ mirroring }) => checkComplete(mirroring, material.name, flags),
+        ...archivedState,
+        check: ({ mirroring }) => checkComplete(mirroring, archivedState.name, flags),
       })
       return {
         revision,
         words: `cluster "${head.clusterName}" at ${description}`,
-        json: { archive: restorePointJson(timeline, moment, flags) },
+        json: { archive: restorePointJson(timeline, restorePoint, flags) },
         warnings: restoreWarnings(meta),
       }
     },
@@ -375,8 +379,8 @@ async function executePlan(
   { stderr }: CliContext,
 ): Promise<RestoreResult & { clusterName: string }> {
   const { discardRestored } = await loadRestoreModule()
-  const { transferOwnership: giveTo, nonRootOwnerOf: otherOwnerOf } = await loadOwnerModule()
-  const owner = otherOwnerOf(plan.directory)
+  const { transferOwnership, nonRootOwnerOf } = await loadOwnerModule()
+  const owner = nonRootOwnerOf(plan.directory)
   const startedDirs: string[] = []
   try {
     using progress = showProgress(stderr, 'Restoring', restoreSource.size)
@@ -392,7 +396,7 @@ async function executePlan(
     }
     const result = await restoreSource.restore(cluster, progress)
     await plan.finish(clusterName)
-    giveTo(owner, plan.directory)
+    transferOwnership(owner, plan.directory)
     return { ...result, clusterName }
   } catch (error) {
     for (const directory of startedDirs) await discardRestored(directory)
@@ -455,7 +459,7 @@ async function planNode({
   members,
   clusterName,
   nodes,
-  restorePoint: moment,
+  restorePoint,
 }: RestoreFlags): Promise<Plan> {
   if (nodes !== undefined)
     throw new UsageError('--nodes applies only to --dir; with --node, use --members n1,n2,…')
@@ -472,7 +476,7 @@ async function planNode({
     members,
     nodes: [{ id: node, directory: directory.path }],
     advice:
-      `Restore the other members from the same ${moment === undefined ? 'file' : 'restore point'}, then start each with:\n` +
+      `Restore the other members from the same ${restorePoint === undefined ? 'file' : 'restore point'}, then start each with:\n` +
       `  npx balsa serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
     finish: async () => {},
     abandon: () => directory.discard(),

@@ -24,8 +24,8 @@ const STOP_GRACE_MS = 10_000
 
 const EXIT_CODES_HELP = `
 Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unavailable, 4 damaged
-data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 older copy of the
-data, 70 a bug. The last line of the log explains what to do.`
+data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 outdated copy of
+the data, 70 internal error. The last line of the log explains what to do.`
 
 type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
 

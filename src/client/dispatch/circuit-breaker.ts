@@ -6,7 +6,7 @@ const OPEN_MS = 500
 /** A TCP proxy with no node behind it accepts a connection, and then resets it. */
 const REFUSED = /ECONNREFUSED|ECONNRESET|EPIPE/
 
-/** Lets calls that prefer an error to a wait fail while every endpoint refuses connections. */
+/** Lets fail-fast calls fail immediately while every endpoint refuses connections. */
 export class CircuitBreaker {
   readonly #endpoints: readonly string[]
   readonly #clock: Clock

@@ -92,7 +92,7 @@ export class ClusterSurvey {
           .map(({ at, ...rest }) => ({ ...rest, ageMs: Math.round(now - at) })),
       }
     })
-    nodes.sort((one, other) => (one.id < other.id ? -1 : 1))
+    nodes.sort((a, b) => (a.id < b.id ? -1 : 1))
     const problems = problemsOf({ leader, nodes: nodes.map((node) => ({ ...responseOf(node.id), ...node })) })
     return { self, leader, term, nodes, problems }
   }

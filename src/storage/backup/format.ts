@@ -131,10 +131,7 @@ export async function* readParts(
 
 /** Creates the error for a damaged backup. */
 export function damagedBackup(name: string, problem: string, cause?: unknown): DamagedDataError {
-  return new DamagedDataError(
-    `${name} is not an intact backup: ${problem}. Nothing was restored; use another backup.`,
-    { cause },
-  )
+  return new DamagedDataError(`${name} is not a valid backup: ${problem}. Use another backup.`, { cause })
 }
 
 async function readFirstLine(bytes: ByteQueue, name: string): Promise<{ line: Uint8Array; format: number }> {

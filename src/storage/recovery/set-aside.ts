@@ -54,5 +54,5 @@ async function moveInside(directory: string): Promise<string> {
 }
 
 function unusedPath(stem: string): string {
-  for (let number = 1; ; number++) if (!existsSync(`${stem}${number}`)) return `${stem}${number}`
+  for (let suffix = 1; ; suffix++) if (!existsSync(`${stem}${suffix}`)) return `${stem}${suffix}`
 }

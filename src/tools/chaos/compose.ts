@@ -259,7 +259,7 @@ class ComposeProject {
     const output = await this.docker('inspect', '--type', 'container', ...this.#containers)
     const nodes = (JSON.parse(output) as InspectOutput[]).flatMap((container) => nodeOf(container) ?? [])
     if (nodes.length === 0) throw new FaultsError('no container in the project sets BALSA_ID')
-    return nodes.sort((one, other) => one.id.localeCompare(other.id, 'en', { numeric: true }))
+    return nodes.sort((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
   }
 
   async isRunning(service: string): Promise<boolean> {

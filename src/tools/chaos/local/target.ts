@@ -40,7 +40,7 @@ export class LocalTarget implements ChaosTarget {
     this.#dir = resolve(dir)
     this.#clock = clock
     const { nodes, control } = readLocalCluster(this.#dir)
-    const sorted = [...nodes].sort((one, other) => (one.id < other.id ? -1 : 1))
+    const sorted = [...nodes].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.#control = control
     this.nodes = Object.freeze(sorted.map(({ id }) => id))
     this.endpoints = new Map(sorted.map(({ id, clientAddress }) => [id, clientAddress]))
