@@ -96,10 +96,11 @@ export async function measureSnapshot(
       sending = load(endpoints, 3000)
     })
     const whileSending = await sending!
-    const bytes = Number(/"bytes":(\d+)[^\n]*sent the snapshot/.exec(leader.log)?.[1] ?? 0)
+    const sent = /"bytes":(\d+)[^\n]*sent the snapshot/.exec(leader.log)
+    if (sent === null) throw new Error('the leader did not log the size of the snapshot')
     return {
       keys: options.keys,
-      megabytes: Math.round(bytes / 1e6),
+      megabytes: Math.round(Number(sent[1]) / 1e6),
       idleSeconds: Math.round(idleSeconds * 100) / 100,
       idleKeysPerSecond: Math.round(options.keys / idleSeconds),
       seconds: Math.round(seconds * 100) / 100,
