@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
 import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
-import { temporaryFolder } from './support/temporary-folder.ts'
+import { temporaryDirectory } from './support/temporary-directory.ts'
 import { record, type Frame } from '../explore/recorder.ts'
 import { renderAll, renderScreen } from '../explore/screen.ts'
 import { findScript, summaryOf, bundledScripts } from '../explore/scripts.ts'
@@ -276,7 +276,7 @@ describe('npm run explore', { concurrency: true }, () => {
   })
 
   it('exits with 2 and explains what to do', async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const path = join(folder, 'mine.golden')
     writeFileSync(path, '> cluster 3\n> dance n1\n')
     const [missing, malformed] = await Promise.all([explore('nowhere'), explore(path)])

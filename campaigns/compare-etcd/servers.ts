@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises'
 import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
 import type { System } from '../../bench/etcd/system.ts'
 import { allFeatures, startLiveNode, type LiveNode } from '../../test/support/live-cluster.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 
 /** Fast elections; durability is not needed. */
 const FLAGS = [
@@ -24,7 +24,7 @@ export class Servers implements AsyncDisposable {
 
   /** @param port the port for etcd, which may also use those just above it */
   static async start(port: number): Promise<Servers> {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const [etcd, balsa] = await Promise.all([startEtcd(dir, port, 1, FLAGS), startLiveNode()])
     await allFeatures([balsa])
     return new Servers(etcd, balsa, dir)

@@ -1,7 +1,7 @@
 import { symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { runGoTests } from './go-tests.ts'
 import { edit, ETCD, etcdPrograms, go, sourceOf } from './go.ts'
 import type { Checks, Suite } from './suite.ts'
@@ -42,7 +42,7 @@ async function runEtcdTests(checks: Checks): Promise<void> {
   edit(join(source, 'go.mod'), /^toolchain .*/m, '')
   withoutTls(source)
 
-  const bin = temporaryFolder()
+  const bin = temporaryDirectory()
   for (const name of ['etcdctl', 'etcdutl']) symlinkSync(join(programs, name), join(bin, name))
   const standin = fileURLToPath(new URL('etcd-standin.mjs', import.meta.url))
   writeFileSync(join(bin, 'etcd'), `#!/bin/sh\nexec '${process.execPath}' '${standin}' "$@"\n`, {

@@ -3,7 +3,7 @@ import { execFile, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { reservePorts } from '../../test/support/ports.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { etcdPrograms } from './go.ts'
 import { startNode, type Checks, type Suite } from './suite.ts'
@@ -143,7 +143,7 @@ class Session {
   readonly transcript: { readonly command: string; readonly output: Output }[] = []
   readonly address: string
   readonly #program: string
-  readonly #dir = temporaryFolder()
+  readonly #dir = temporaryDirectory()
   readonly #leases: string[] = []
 
   constructor(program: string, address: string) {
@@ -261,7 +261,7 @@ class Etcd implements Disposable {
       'initial-advertise-peer-urls': `http://${peer}`,
       'initial-cluster': `n1=http://${peer}`,
     }
-    const flags = Object.entries({ name: 'n1', 'data-dir': temporaryFolder(), ...urls }).map(
+    const flags = Object.entries({ name: 'n1', 'data-dir': temporaryDirectory(), ...urls }).map(
       ([name, value]) => `--${name}=${value}`,
     )
     const child = spawn(join(programs, 'etcd'), flags, { stdio: 'ignore' })

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { once } from 'node:events'
 import { basename, join } from 'node:path'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import type { Checks } from './suite.ts'
 
 export interface GoTests {
@@ -75,7 +75,7 @@ async function outputOf(
   { program, folder, only, args = [], env }: GoTests,
   without: string,
 ): Promise<string> {
-  const file = join(temporaryFolder(), 'output')
+  const file = join(temporaryDirectory(), 'output')
   const log = openSync(file, 'w')
   const flags = ['-test.v=test2json', '-test.timeout=30m', `-test.run=${only}`]
   if (without !== '') flags.push(`-test.skip=${without}`)

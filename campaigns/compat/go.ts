@@ -1,7 +1,7 @@
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { isInstalled, run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { MissingDependencyError } from './suite.ts'
 
 /** The etcd release that Balsa is compatible with. */
@@ -33,7 +33,7 @@ async function hasEtcd(dir: string): Promise<boolean> {
 }
 
 async function buildEtcd(): Promise<string> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   await go(dir, 'mod', 'init', 'balsa.invalid/etcd')
   const packages = ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3@${ETCD}`)
   await fetched('etcd', go(dir, 'get', '-tool', ...packages))
@@ -44,7 +44,7 @@ async function buildEtcd(): Promise<string> {
 
 /** Returns a writable copy of a module's source. @param module such as `k8s.io/api@v0.37.2` */
 export async function sourceOf(module: string): Promise<string> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   await go(dir, 'mod', 'init', 'balsa.invalid/source')
   const { Dir } = JSON.parse(await fetched(module, go(dir, 'mod', 'download', '-json', module))) as {
     readonly Dir: string

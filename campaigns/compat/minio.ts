@@ -15,7 +15,7 @@ import { TestCluster } from '../../test/support/cluster.ts'
 import { LiveCluster } from '../../test/support/live-cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { programOf, ServerProcess } from './servers.ts'
 import type { Checks, Suite } from './suite.ts'
@@ -119,7 +119,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
   await checks.check('has no gap', () => assert.equal(spans.length, 1))
   const { first, last } = spans[0]!
   const restore = async (...moment: string[]): Promise<number> => {
-    const dir = join(temporaryFolder(), 'new')
+    const dir = join(temporaryDirectory(), 'new')
     const output = await server.balsa(
       'restore',
       ARCHIVE_URL,
@@ -233,7 +233,7 @@ class Load implements AsyncDisposable {
 class Minio implements AsyncDisposable {
   /** Points to this server, overriding the environment. */
   readonly env: Readonly<Record<string, string>>
-  readonly #dir = temporaryFolder()
+  readonly #dir = temporaryDirectory()
   readonly #program: string
   readonly #address: string
   #process: ServerProcess | undefined

@@ -5,7 +5,7 @@ import { chownSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, 
 import { delimiter, join } from 'node:path'
 import { reservePorts } from '../../test/support/ports.ts'
 import { run, type User } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { installPackages } from './python.ts'
 import { MissingDependencyError, startNode, type Checks, type Suite } from './suite.ts'
@@ -113,7 +113,7 @@ async function install(): Promise<Programs> {
   if (isRoot && user === undefined)
     throw new MissingDependencyError('running as root requires a user named postgres')
 
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   if (user !== undefined) chownSync(dir, user.uid, user.gid)
   const packages = join(dir, 'packages')
   // That user may not have access to the default Python.

@@ -6,7 +6,7 @@ import { METRICS } from '../../src/server/metrics.ts'
 import { TestCluster } from '../../test/support/cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { programOf, ServerProcess } from './servers.ts'
 import type { Checks, Suite } from './suite.ts'
@@ -53,7 +53,7 @@ export const prometheus: Suite = {
 async function scrapeCluster(program: string, checks: Checks): Promise<void> {
   await using cluster = await TestCluster.start({ nodes: 3 })
   const client = cluster.client()
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const address = `127.0.0.1:${(await reservePorts(1))[0]}`
   const config = read('prometheus.yaml')
     .replaceAll('15s', '1s')

@@ -14,7 +14,7 @@ import { BalsaClient, type Change } from '../../src/index.ts'
 import { TestCluster, type Flags } from '../../test/support/cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Authority, writeFiles } from '../../test/support/tls/authority.ts'
 import { until } from '../../test/support/until.ts'
 import { programOf, ServerProcess } from './servers.ts'
@@ -134,7 +134,7 @@ async function testProxy(
   checks: Checks,
   { areSecure }: { readonly areSecure: boolean },
 ): Promise<void> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const authority = await Authority.create()
   const renew = async (who: string): Promise<Certificate> => {
     const pair = await authority.issue(who, { names: ['localhost', '127.0.0.1', 'balsa'] })

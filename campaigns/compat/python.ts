@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { INSTALL_MS, isInstalled, run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { MissingDependencyError, startNode, type Checks, type Suite } from './suite.ts'
 
 /** OpenStack's client, which uses the JSON gateway. */
@@ -50,7 +50,7 @@ const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
 async function runTests(checks: Checks, { packages, tests, leftOut = [] }: PythonTests): Promise<void> {
   if (!(await isInstalled('python3', '--version')))
     throw new MissingDependencyError('python3 is not installed')
-  const dir = join(temporaryFolder(), 'packages')
+  const dir = join(temporaryDirectory(), 'packages')
   await installPackages(dir, packages)
   await using balsa = await startNode()
   const port = balsa.nodes[0]!.clientAddress.split(':').at(-1)!

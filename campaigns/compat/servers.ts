@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { appendFileSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { INSTALL_MS, isInstalled, run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { MissingDependencyError } from './suite.ts'
 
 /** Finds a program, or installs it from conda-forge. @param version the argument that makes it print its version */
@@ -11,7 +11,7 @@ export async function programOf(name: string, version: string, condaPackage = na
   if (await isInstalled(name, version)) return name
   if (!(await isInstalled('micromamba', '--version')))
     throw new MissingDependencyError(`${name} is not installed`)
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const install = ['create', '--yes', '--quiet', '--prefix', dir, '--channel', 'conda-forge', condaPackage]
   await run('micromamba', install, { timeoutMs: INSTALL_MS }).catch((error: Error) => {
     throw new MissingDependencyError(`cannot install ${name}: ${error.message}`)

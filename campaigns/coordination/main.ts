@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError } from 'commander'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { runCampaign } from './campaign.ts'
 
 interface Flags {
@@ -23,7 +23,7 @@ const program = new Command('npm run campaign -- coordination')
   .option('--seed <seed>', 'random seed for the faults', parsePositiveInteger, 1)
 const { seconds, seed } = program.parse().opts<Flags>()
 
-const dir = temporaryFolder()
+const dir = temporaryDirectory()
 const checks = await runCampaign({ dir, seconds, seed, print: (line) => console.log(line) })
 const failed = checks.filter(({ problems }) => problems.length > 0)
 for (const { name, problems } of failed) {

@@ -1,7 +1,7 @@
 import { copyFileSync, linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import * as path from 'node:path'
 import { StopError } from '../../src/errors.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Rng } from '../sim/engine/rng.ts'
 import { contentOf, type Content } from './content.ts'
 import { corrupt, FILE_CLASSES, type Corruption } from './corruption.ts'
@@ -34,7 +34,7 @@ const REFUSALS: readonly number[] = [4, 7]
  */
 export async function runCampaign(options: CampaignOptions): Promise<Outcome[]> {
   const { seed, count, only } = options
-  const parent = temporaryFolder()
+  const parent = temporaryDirectory()
   const image = await makeImage(parent, seed)
   const reference = path.join(parent, 'reference')
   copyImage(image.directory, reference)

@@ -6,7 +6,7 @@ import { injected, injectionObstacle, type InjectedError } from '../../test/clus
 import { Writer } from '../../test/cluster/support/writer.ts'
 import { smallDiskObstacle } from '../../test/cluster/support/small-disk.ts'
 import { TestCluster, type TestNode } from '../../test/support/cluster.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { fullDisk, lowSpace } from './full-disk.ts'
 import { ERRORS, STEPS, type Phase, type Step } from './steps.ts'
 
@@ -169,7 +169,7 @@ async function withFault(
   error: InjectedError,
   meanwhile: () => Promise<void>,
 ): Promise<void> {
-  const directory = temporaryFolder()
+  const directory = temporaryDirectory()
   try {
     const output = join(directory, 'injected')
     const { call, nth } = step

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { isInstalled, run } from '../../test/support/programs.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { balsaCases } from './balsa-client.ts'
 import type { Case } from './cases.ts'
 import { grpcJsCases } from './grpc-js-client.ts'
@@ -81,7 +81,7 @@ async function withCurl(address: string): Promise<void> {
   else skipped('curl', curlCases.length, 'no curl with HTTP/2 support found')
 }
 
-const dir = temporaryFolder()
+const dir = temporaryDirectory()
 const server = await startTestServer()
 const grpcJs = await startGrpcJsServer()
 const address = `127.0.0.1:${server.port}`

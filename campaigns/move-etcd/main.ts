@@ -10,7 +10,7 @@ import { integerParser } from '../../src/cli/option-values.ts'
 import { balsa } from '../../test/cli/support/balsa.ts'
 import { allFeatures, startLiveNode } from '../../test/support/live-cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { Rng } from '../sim/engine/rng.ts'
 import { contentsOf, History } from './history.ts'
@@ -58,7 +58,7 @@ console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped}
 process.exit(counts.failed > 0 ? 1 : 0)
 
 async function checkSeed(seed: number): Promise<void> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   try {
     await roundTrip(new History(new Rng(seed)), dir)
     counts.passed++

@@ -1,6 +1,6 @@
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 
 /** The parts of the tree that tests need. */
 const PARTS = ['src', 'test', 'campaigns', 'protos', 'scripts', 'docs', 'package.json', 'tsconfig.json']
@@ -11,7 +11,7 @@ export class TreeCopy implements Disposable {
 
   /** @param source the root of the tree to copy */
   constructor(source: string) {
-    this.root = temporaryFolder()
+    this.root = temporaryDirectory()
     for (const part of PARTS) {
       if (existsSync(join(source, part)))
         cpSync(join(source, part), join(this.root, part), { recursive: true })

@@ -16,11 +16,7 @@ import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
 import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
 
-export {
-  MAX_NESTING_DEPTH as MOST_LEVELS,
-  NESTED_TOO_DEEPLY as TOO_MANY_LEVELS,
-  transaction,
-} from './operations.ts'
+export { MAX_NESTING_DEPTH, NESTED_TOO_DEEPLY, transaction } from './operations.ts'
 
 /** The result of an executed step. */
 export type StepResult<Range = ReadResult> =

@@ -7,7 +7,7 @@ import { Journal, type JournalDeps } from '../../src/archive/writer/journal.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { encodeTimeStamp } from '../../src/wire/command.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** A follower's journal, backed by a store that only counts. */
 function journalWith(parts: Partial<JournalDeps> = {}) {
@@ -64,7 +64,7 @@ describe('the archive journal', () => {
   })
 
   it('continues after a page torn by a crash', async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const file = new JournalFile(folder, assert.ifError)
     const pages = [1, 2].map((index) => ({ index, lostUpTo: -1, notes: [] }))
     for (const page of pages) {

@@ -13,7 +13,7 @@ import { openStore } from '../../src/archive/stores/open.ts'
 import { bucketUrl, type S3Options } from '../../src/archive/stores/s3-bucket.ts'
 import { s3Settings } from '../../src/archive/stores/s3-settings.ts'
 import { systemClock, type Clock } from '../../src/clock.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { STORE_CONTRACT } from './store-contract.ts'
 
 const KEYS = {
@@ -33,10 +33,10 @@ function refused(attempt: Promise<unknown>, code: string, message: RegExp): Prom
 
 describe('a directory as an object store', () => {
   for (const [name, check] of Object.entries(STORE_CONTRACT))
-    it(name, async () => check(await openStore(join(temporaryFolder(), 'new'))))
+    it(name, async () => check(await openStore(join(temporaryDirectory(), 'new'))))
 
   it('does not exhaust the thread pool while it hangs, however often it is opened', async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     // Opening a pipe without a writer blocks a thread, like a hung network share.
     execFileSync('mkfifo', [join(folder, 'pipe')])
     const stuck = (await openStore(folder)).get('pipe')[Symbol.asyncIterator]()
@@ -48,7 +48,7 @@ describe('a directory as an object store', () => {
       await assert.rejects(read, { name: 'AbortError' })
     }
     const later = (await openStore(folder)).directories()
-    await (await openStore(temporaryFolder())).put('elsewhere', [])
+    await (await openStore(temporaryDirectory())).put('elsewhere', [])
 
     const writer = openSync(join(folder, 'pipe'), 'r+')
     writeFileSync(writer, 'back')
@@ -59,7 +59,7 @@ describe('a directory as an object store', () => {
   })
 
   it('is private, and removes old leftovers from a crash', async () => {
-    const store = await openStore(temporaryFolder())
+    const store = await openStore(temporaryDirectory())
     await store.put('a/b', [])
     assert.deepEqual(
       ['a', 'a/b'].map((name) => statSync(join(store.location, name)).mode & 0o077),
@@ -238,7 +238,7 @@ describe('S3 as an object store', () => {
   })
 
   it('reads settings from a profile, unless environment variables override them', async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const env = {
       AWS_PROFILE: 'a.b',
       AWS_CONFIG_FILE: join(folder, 'config'),

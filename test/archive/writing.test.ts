@@ -22,7 +22,7 @@ import {
   type Settings,
   startLiveNode,
 } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 /** Runs a command, and returns its exit code followed by its output. */
@@ -41,7 +41,7 @@ async function balsa(endpoint: string, ...args: string[]): Promise<string> {
 
 /** A target behind a symlink, so that it can be made unavailable atomically. */
 class Target {
-  readonly #root = temporaryFolder()
+  readonly #root = temporaryDirectory()
   readonly path = join(this.#root, 'link')
 
   constructor() {
@@ -81,7 +81,7 @@ const keysIn = (records: readonly RevisionRecord[]): string[] =>
   records.flatMap(({ changes }) => changes.map(({ key }) => Buffer.from(key).toString()))
 
 describe('archiving on a single node', () => {
-  const data = temporaryFolder()
+  const data = temporaryDirectory()
   const target = new Target()
   let node: LiveNode
   let client: BalsaClient
@@ -117,7 +117,7 @@ describe('archiving on a single node', () => {
     assert.match(await run('archive', 'start', target.path, '--archive-lag', '100ms'), /^0 .*100ms.*30d/)
     await caughtUp(client)
     assert.match(await run('archive', 'start', target.path, '--keep', '7d'), /^0 .*100ms.*7d/)
-    assert.match(await run('archive', 'start', temporaryFolder()), /^2 .*archive stop` first/)
+    assert.match(await run('archive', 'start', temporaryDirectory()), /^2 .*archive stop` first/)
     const { folder } = await caughtUp(client)
     assert.deepEqual(
       readdirSync(target.path).filter((name) => !name.startsWith('.')),
@@ -260,7 +260,7 @@ describe('archiving on a single node', () => {
 
 describe('archiving in a cluster', () => {
   it('can be started through a follower but not from a web page, and survives a leader failure', async () => {
-    await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'archived')
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'archived')
     const { client, nodes, addresses } = cluster
     await allFeatures(nodes)
     const target = new Target()

@@ -5,7 +5,7 @@ import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
 import { until } from '../support/until.ts'
 
@@ -53,7 +53,12 @@ describe('the console layout', { skip: NO_BROWSER }, () => {
 
   it('logs in and out over TLS', async () => {
     const authority = await Authority.create()
-    const { cert, key } = await writeFiles(temporaryFolder(), 'n1', await authority.issue('n1'), authority.ca)
+    const { cert, key } = await writeFiles(
+      temporaryDirectory(),
+      'n1',
+      await authority.issue('n1'),
+      authority.ca,
+    )
     await using secure = await startLiveNode({ tlsCert: cert, tlsKey: key })
     await using client = new BalsaClient({ endpoints: [secure.clientAddress], tls: { ca: authority.ca } })
     await requireLogin(client)

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { FaultsError, LocalTarget } from '../../src/tools/chaos/index.ts'
 import type { StatusResponse } from '../../src/wire/cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** A fake relay that records requests and responds slowly enough for the next request to overlap. */
 async function relay(): Promise<{ control: string; told: unknown[] } & AsyncDisposable> {
@@ -37,7 +37,7 @@ const IDS = ['n1', 'n2', 'n3']
  * ID.
  */
 async function cluster(control?: string, pid = process.pid): Promise<string> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const nodes = IDS.map((id) => {
     return { id, pid, clientAddress: id, dataDir: join(dir, id), restartCommand: 'true' }
   })

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url'
 import { type ChaosResult, type ChaosTarget, LocalTarget } from '../../src/tools/chaos/index.ts'
 import { checkEvents, parseHistory } from '../../src/tools/check/index.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const NODE = process.env.BALSA_NODE ?? process.execPath
@@ -43,7 +43,7 @@ describe('balsa chaos on local processes', () => {
   let said = ''
 
   before(async () => {
-    dir = temporaryFolder()
+    dir = temporaryDirectory()
     const args = ['cluster', 'start', '--relay', '--dir', join(dir, 'cluster'), '--base-port', '0']
     const env = {
       ...process.env,

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { accessAdvice } from '../../src/cli/access-advice.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 /** Runs a command that fails. Returns the line below the error. */
@@ -15,7 +15,7 @@ async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
 
 describe('the hint for a denied connection', () => {
   it('identifies TLS problems', async () => {
-    const [own, other] = [temporaryFolder(), temporaryFolder()]
+    const [own, other] = [temporaryDirectory(), temporaryDirectory()]
     for (const dir of [own, other]) {
       const names = ['--node', 'n1=127.0.0.1', '--client', 'ann']
       const { exitCode, errors } = await balsa('certs', 'init', ...names, '--dir', dir)

@@ -17,7 +17,7 @@ import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
 import { bytes, LogMaker, put } from '../kv/support.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { balsa } from './support/balsa.ts'
 
@@ -72,7 +72,7 @@ async function backupAt(revision: number): Promise<Uint8Array[]> {
 async function archiveOf(
   bases: number[],
   segments: RevisionRecord[][],
-  place = temporaryFolder(),
+  place = temporaryDirectory(),
 ): Promise<Archive> {
   const archive = new Archive(await openStore(place), '')
   for (const revision of bases)
@@ -92,7 +92,7 @@ async function succeed(...args: string[]): Promise<string> {
 
 /** Restores one node, and reads its state without starting it. */
 async function restored(place: string, ...flags: string[]) {
-  const data = temporaryFolder()
+  const data = temporaryDirectory()
   await succeed(
     'restore',
     place,
@@ -131,7 +131,7 @@ async function restored(place: string, ...flags: string[]) {
 }
 
 async function assertRefused(place: string, flags: string[], code: string, message: RegExp): Promise<void> {
-  const dir = join(temporaryFolder(), 'fresh')
+  const dir = join(temporaryDirectory(), 'fresh')
   const { exitCode, errors } = await balsa('restore', place, '--dir', dir, '--json', ...flags)
   const { error } = JSON.parse(errors.trim().split('\n').at(-1)!) as {
     error: { code: string; message: string }
@@ -213,7 +213,7 @@ describe('a restore from an archive', () => {
   })
 
   it('does not choose among several clusters', async () => {
-    const place = temporaryFolder()
+    const place = temporaryDirectory()
     await assertRefused(place, [], 'INVALID_ARGUMENT', /has no archive/)
     await archiveOf([2], [], join(place, 'older'))
     await archiveOf([3], [], join(place, 'newer'))
@@ -223,7 +223,15 @@ describe('a restore from an archive', () => {
   it('gives each machine the same state while the archive grows', async () => {
     const { location } = await archiveOf([2], [counting(3, 4)])
     const flags = ['--members', 'n1,n2', '--cluster-name', 'new']
-    const { errors } = await balsa('restore', location, '--node', 'n1', '--data', temporaryFolder(), ...flags)
+    const { errors } = await balsa(
+      'restore',
+      location,
+      '--node',
+      'n1',
+      '--data',
+      temporaryDirectory(),
+      ...flags,
+    )
     flags.push('--restore-point', /--restore-point (\S+)/.exec(errors)![1]!)
     const first = await restored(location, ...flags)
     await archiveOf([4], [counting(5)], location)
@@ -252,7 +260,7 @@ describe('balsa archive log and get', () => {
   })
 
   it('help undo a deletion in a running cluster, or restore a new cluster from before it', async () => {
-    const [place, dir] = [temporaryFolder(), temporaryFolder()]
+    const [place, dir] = [temporaryDirectory(), temporaryDirectory()]
     await using node = await startLiveNode()
     await allFeatures([node])
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
@@ -271,7 +279,7 @@ describe('balsa archive log and get', () => {
     const entries = await run('archive', 'get', 'config/', ...before)
     assert.deepEqual(entries.match(/(?<="key":")[^"]+/g), ['config/a', 'config/b'])
     assert.match(await run('archive', 'verify'), /is intact/)
-    const file = join(temporaryFolder(), 'entries')
+    const file = join(temporaryDirectory(), 'entries')
     await writeFile(file, entries)
     await run('import', file)
     assert.equal((await client.get('config/b'))?.text(), value)

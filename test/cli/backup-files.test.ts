@@ -25,14 +25,14 @@ import { clusterMethods } from '../../src/wire/proto.ts'
 import type { BackupResponse } from '../../src/wire/cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { smallCopy } from '../support/small-backup.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { fakeWorld, type FakeWorld } from './support/fake-context.ts'
 import { clusterFile } from './support/local-cluster.ts'
 
 let dir: string
 beforeEach(() => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 /** A cluster whose node sends its backup on demand. */

@@ -10,7 +10,7 @@ import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { readBackup } from '../../src/storage/backup/content.ts'
 import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import { LiveCluster, peersOf, startMember } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 import { clusterFile } from './support/local-cluster.ts'
 import { callUnary } from '../cluster/support/unary.ts'
@@ -53,7 +53,7 @@ async function fill(client: BalsaClient, count: number): Promise<string[]> {
 
 describe('a backup of a running cluster', () => {
   it('restores into clusters of other sizes, preserving keys, revisions and history but not sessions', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     let keys: string[]
     let before: unknown[]
@@ -105,7 +105,7 @@ describe('a backup of a running cluster', () => {
   })
 
   it('contains every write acknowledged before it started, from any node and under write load', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(join(dir, 'old'), 3, 'old')
     const acknowledged: string[] = []
     let going = true
@@ -137,7 +137,7 @@ describe('a backup of a running cluster', () => {
   })
 
   it('uses a temporary file, never silently overwrites, and goes to standard output for -', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
     await cluster.client.put('a', '1')
     const file = join(dir, 'backup')
@@ -162,7 +162,7 @@ describe('a backup of a running cluster', () => {
   })
 
   it('fails with a clear error if the node creating it stops', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
     const value = Buffer.alloc(200_000, 'v')
     await Promise.all(Array.from({ length: 120 }, (_, i) => cluster.client.put(`key/${i}`, value)))
@@ -175,7 +175,7 @@ describe('a backup of a running cluster', () => {
   })
 
   it('is accepted by a node before it starts work, so that no other node is tried', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const place = { id: 'n1', dir: join(dir, 'n1'), peers: await peersOf(2), clusterName: 'old' }
     const alone = await startMember(place)
     const taken: string[] = []
@@ -195,7 +195,7 @@ describe('a backup of a running cluster', () => {
   })
 
   it('leaves no file if the cluster does not respond', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const [peer] = (await peersOf(1)).split('=').slice(1)
     const { exitCode } = await balsa('backup', join(dir, 'backup'), '--endpoints', peer!)
     assert.equal(exitCode, 3)
@@ -205,7 +205,7 @@ describe('a backup of a running cluster', () => {
 
 describe('a restored cluster', () => {
   it('does not mix with the old one, even on the same addresses', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     {
       await using cluster = await LiveCluster.start(join(dir, 'old'), 3, 'old')
@@ -244,7 +244,7 @@ describe('a restored cluster', () => {
   })
 
   it('keeps its identity when started by `cluster start`', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     {
       await using cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
@@ -276,7 +276,7 @@ describe('a restored cluster', () => {
   })
 
   it('can be restored node by node, including into existing empty directories', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     {
       await using cluster = await LiveCluster.start(join(dir, 'old'), 1, 'old')
@@ -297,7 +297,7 @@ describe('a restored cluster', () => {
   })
 
   it('cannot reuse the old identity or overwrite data, and a damaged file leaves nothing behind', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     {
       await using cluster = await LiveCluster.start(join(dir, 'old'), 3, 'old')

@@ -9,12 +9,12 @@ import { readBuild } from '../../src/cli/build.ts'
 import { newProgram } from '../../src/cli/run.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 describe('the build commit', () => {
   it('comes only from the source repository', () => {
-    const root = temporaryFolder()
+    const root = temporaryDirectory()
     const git = (...args: string[]) =>
       execFileSync('git', ['-c', 'user.name=a', '-c', 'user.email=a@a.test', ...args], {
         cwd: root,
@@ -31,7 +31,7 @@ describe('the build commit', () => {
   })
 
   it('follows the version in --version, if known', () => {
-    const root = temporaryFolder()
+    const root = temporaryDirectory()
     const main = pathToFileURL(join(root, 'dist/cli/main.js')).href
     const printed = () => newProgram({ ...fakeWorld().context, ...readBuild(main) }).version()
     writeFileSync(join(root, 'package.json'), '{"version":"1.2.3"}')

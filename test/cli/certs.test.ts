@@ -6,14 +6,14 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { connect, createServer, type TLSSocket } from 'node:tls'
 import type { CertificateFiles } from '../../src/cli/certs/certificate-directory.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 const DAY_MS = 86_400_000
 
 /** A per-test directory in which to run `balsa certs`. */
 class Certs {
-  readonly dir = join(temporaryFolder(), 'certs')
+  readonly dir = join(temporaryDirectory(), 'certs')
 
   /** Runs a command with `--json`. Returns the certificates it lists. */
   async make(...args: string[]): Promise<(Omit<CertificateFiles, 'until'> & { until: string })[]> {

@@ -3,12 +3,12 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { HistoryRecorder } from '../../src/tools/check/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 let dir = ''
 before(async () => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 /** Puts two values and reads one of them. */

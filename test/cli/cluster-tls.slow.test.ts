@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { realWorld } from './support/balsa.ts'
 import { clusterFile, withLocalWorld } from './support/local-cluster.ts'
 
@@ -17,7 +17,7 @@ function balsa(args: readonly string[], env: Record<string, string | undefined> 
 
 describe('balsa cluster start --tls', () => {
   it('prints how to connect, rejects other clients, and issues a certificate to a new node', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const start = ['cluster', 'start', '--tls', '--nodes', '1', '--base-port', '0', '--dir', dir]
     const cluster = balsa(start, TIMES)
     try {

@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test'
 import { splitWords } from '../../src/cli/shell-words.ts'
 import { BalsaClient, UnavailableError } from '../../src/index.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa, balsaIn } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
@@ -13,7 +13,7 @@ const ODD_KEY = 'odd $(echo a)`echo b`;*!{c,d}"\\n\'é'
 describe('balsa completion', () => {
   let cluster: LiveCluster
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 1, 'completion')
+    cluster = await LiveCluster.start(temporaryDirectory(), 1, 'completion')
     const many = Array.from({ length: 600 }, (_, index) => `many/a${index}`)
     const untypable = ['app/line\nbreak', 'app/\x1b[2J', Buffer.from('app/\xff', 'latin1')]
     const keys = [

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { recorded } from '../recorded/recording.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { zipOf } from '../support/zip.ts'
 import { balsa } from './support/balsa.ts'
 
@@ -14,7 +14,7 @@ const backup = recorded(FORMAT_VERSION, 'backup')
 describe('a compressed backup', () => {
   for (const [format, bytes] of Object.entries({ gzip: gzipSync(backup), zip: zipOf({ backup }) })) {
     it(`is verified, converted and restored from ${format}, unless it is truncated`, async () => {
-      const file = join(temporaryFolder(), 'backup')
+      const file = join(temporaryDirectory(), 'backup')
       for (const [content, expected] of [
         [bytes.subarray(0, -4), 4],
         [bytes, 0],

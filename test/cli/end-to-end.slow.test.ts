@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsaIn, realWorld } from './support/balsa.ts'
 import { clusterFile } from './support/local-cluster.ts'
 
@@ -52,7 +52,7 @@ const balsa = (args: readonly string[], stdin: string | Uint8Array = '') =>
   balsaIn(realWorld({ stdin }), ...args)
 
 async function withDirectory(test: (dir: string, started: Program[]) => Promise<void>): Promise<void> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const started: Program[] = []
   try {
     await test(dir, started)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from './support/balsa.ts'
 
 const TEXT = 'é\u001b[31m\u009b\u007f\u202e\r\n\t.'
@@ -13,7 +13,7 @@ describe('control characters', () => {
   let at: string[]
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 1, 'escape')
+    cluster = await LiveCluster.start(temporaryDirectory(), 1, 'escape')
     at = ['--endpoints', cluster.addresses.join(), '--timeout', '1m']
     await cluster.client.putMany([
       [KEY, TEXT],

@@ -5,12 +5,12 @@ import { PassThrough, Readable } from 'node:stream'
 import { before, describe, it } from 'node:test'
 import { toPairs } from '../../src/client/arguments.ts'
 import { InvalidArgumentError, OutcomeUnknownError } from '../../src/errors.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { entry, type FakeMethods, fakeWorld } from './support/fake-context.ts'
 
 let directory = ''
 before(() => {
-  directory = temporaryFolder()
+  directory = temporaryDirectory()
 })
 
 const accepting: FakeMethods = {

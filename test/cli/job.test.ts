@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Job } from '../../src/cli/job.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 const canSwitchUser = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
@@ -16,7 +16,7 @@ describe('terminating a job', () => {
     'does not leave `su` stopped, although it stops itself when its child is stopped',
     { skip },
     async () => {
-      const folder = temporaryFolder()
+      const folder = temporaryDirectory()
       chmodSync(folder, 0o711)
       const one = async (name: string): Promise<void> => {
         const ready = join(folder, name)

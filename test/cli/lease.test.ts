@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { formatTimeLeft } from '../../src/cli/values.ts'
 import { PermissionDeniedError, UnavailableError } from '../../src/errors.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 import { entry, fakeWorld } from './support/fake-context.ts'
 
@@ -20,7 +20,7 @@ describe('leases on the command line', () => {
     balsa('--endpoints', cluster.addresses.join(), '--timeout', '1m', ...args)
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 1, 'lease')
+    cluster = await LiveCluster.start(temporaryDirectory(), 1, 'lease')
     await cluster.client.put('day', '1', { ttlMs: 24 * HOUR_MS })
     id = (await cluster.client.lease({ ttlMs: HOUR_MS })).id
     await cluster.client.put('a/held', '2', { leaseId: id })

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from './support/balsa.ts'
 
 /** Signals that it has started, and is slow to exit. */
@@ -23,7 +23,7 @@ describe('balsa lock and balsa elect', () => {
   let to: string[]
 
   before(async () => {
-    dir = temporaryFolder()
+    dir = temporaryDirectory()
     cluster = await LiveCluster.start(dir, 1, 'locks')
     to = ['--endpoints', cluster.addresses.join()]
     await writeFile(join(dir, 'worker'), WORKER)

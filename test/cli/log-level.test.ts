@@ -7,7 +7,7 @@ import { resolveConfig } from '../../src/config/config.ts'
 import { startNode } from '../../src/server/node.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
@@ -30,7 +30,14 @@ describe('balsa log-level', () => {
   it('changes what a running node logs, but never silences the audit log', async (t) => {
     let log = ''
     const addresses = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
-    const flags = { ...addresses, id: 'n1', data: temporaryFolder(), warmUp: 'off', audit: 'on', slowMs: '0' }
+    const flags = {
+      ...addresses,
+      id: 'n1',
+      data: temporaryDirectory(),
+      warmUp: 'off',
+      audit: 'on',
+      slowMs: '0',
+    }
     const logger = pino({}, { write: (line) => void (log += line) })
     const node = await startNode(resolveConfig({ flags, env: {} }).config, { logger, version: '' })
     t.after(() => node.stop())

@@ -3,11 +3,11 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 it('commands whose endpoints span two clusters report it, or use the cluster with the most endpoints', async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   await using staging = await LiveCluster.start(join(dir, 'staging'), 1, 'staging')
   await using production = await LiveCluster.start(join(dir, 'production'), 2, 'production')
   const [stray, own, other] = [...staging.addresses, ...production.addresses]

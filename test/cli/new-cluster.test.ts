@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { FORMAT_VERSION, writeUnfinished } from '../../src/storage/identity.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { unpackDirectory } from '../recorded/recording.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 describe('balsa recover --force-new-cluster', () => {
@@ -13,7 +13,7 @@ describe('balsa recover --force-new-cluster', () => {
    * Applies `change` to the recorded directory and runs the command on it. Also returns the files it has afterward.
    */
   async function force(change: (directory: string) => unknown, ...flags: string[]) {
-    const parent = temporaryFolder()
+    const parent = temporaryDirectory()
     const directory = join(parent, 'n1')
     unpackDirectory(FORMAT_VERSION, directory)
     await change(directory)

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { recorded, unpackDirectory } from '../recorded/recording.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 const HINT =
@@ -12,7 +12,7 @@ const HINT =
 
 describe('data from the version that stored current state and history separately', () => {
   it('is read by `recover` and `backup --data` once its node has started, and left unchanged until then', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const data = join(dir, 'n1')
     unpackDirectory(2, data)
     const files = (await readdir(data)).sort()
@@ -35,7 +35,7 @@ describe('data from the version that stored current state and history separately
   })
 
   it('can be migrated by restoring a backup into a new cluster', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const file = join(dir, 'backup')
     await writeFile(file, recorded(2, 'backup'))
     const verified = await balsa('backup', 'verify', file)

@@ -7,7 +7,7 @@ import { BalsaClient } from '../../src/client/client.ts'
 import { OlderCopyError } from '../../src/errors.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { peersOf, startMember } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { balsa } from './support/balsa.ts'
 
@@ -103,7 +103,7 @@ async function endOf(node: RunningNode): Promise<OlderCopyError> {
 
 describe('a node that is started on an older copy of its data directory', () => {
   it('stops permanently if a peer knows of newer state, and can rejoin with the newest copy', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using nodes = await cluster(dir)
     const data = nodes.dataOf('n1')
     await nodes.stop('n1')
@@ -135,7 +135,7 @@ describe('a node that is started on an older copy of its data directory', () => 
   })
 
   it('is detected after the cluster continued with it, as soon as a peer that knows of newer state returns', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using nodes = await cluster(dir)
     const data = nodes.dataOf('n1')
     await nodes.stop('n1')

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
@@ -21,7 +21,7 @@ describe('ranges on the command line', () => {
   })
 
   it('are listed, counted, printed, exported and imported', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(dir, 1, 'ranges')
     const to = ['--endpoints', cluster.addresses.join()]
     const pairs = Array.from({ length: 1500 }, (_, i) => [`jobs/${i % 3}/${i}`, `job ${i}`] as const)

@@ -7,13 +7,20 @@ import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { recorded, unpackDirectory } from '../recorded/recording.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { isInstalled, run } from '../support/programs.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from './support/balsa.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const SERVICE = [61_234, 61_235] as const
 const isRoot = process.geteuid?.() === 0
-const canMount = await isInstalled('unshare', '-rm', 'mount', '--bind', temporaryFolder(), temporaryFolder())
+const canMount = await isInstalled(
+  'unshare',
+  '-rm',
+  'mount',
+  '--bind',
+  temporaryDirectory(),
+  temporaryDirectory(),
+)
 
 function treeOf(directory: string): string[] {
   const names = fs.readdirSync(directory, { recursive: true, encoding: 'utf8' })
@@ -22,7 +29,10 @@ function treeOf(directory: string): string[] {
 
 /** A directory behind a symlink, as systemd creates it. When running as root, the service user owns it. */
 function stateDirectory({ isEmpty = false } = {}): { link: string; real: string } {
-  const [link, real] = [join(temporaryFolder(), 'balsa'), join(fs.realpathSync(temporaryFolder()), 'balsa')]
+  const [link, real] = [
+    join(temporaryDirectory(), 'balsa'),
+    join(fs.realpathSync(temporaryDirectory()), 'balsa'),
+  ]
   fs.mkdirSync(real, { mode: 0o750 })
   fs.symlinkSync(real, link)
   if (!isEmpty) unpackDirectory(FORMAT_VERSION, real)
@@ -39,7 +49,7 @@ function assertOwned(directory: string): void {
 }
 
 function backupFile(): string {
-  const file = join(temporaryFolder(), 'backup')
+  const file = join(temporaryDirectory(), 'backup')
   fs.writeFileSync(file, recorded(FORMAT_VERSION, 'backup'))
   return file
 }
@@ -106,7 +116,7 @@ describe('recovery commands run as root', { skip: !isRoot && 'needs root' }, () 
 
 describe('balsa recover --set-aside', () => {
   it('leaves a directory alone that merely has a `log`', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     fs.mkdirSync(join(directory, 'log'))
     assert.equal((await balsa('recover', '--data', directory, '--set-aside')).exitCode, 7)
     assert.deepEqual(fs.readdirSync(directory), ['log'])
@@ -128,7 +138,7 @@ describe('balsa recover --set-aside', () => {
     'empties a mount point for a new node or a restore',
     { skip: !canMount && 'needs unshare' },
     async () => {
-      const [volume, mountPoint] = [temporaryFolder(), temporaryFolder()]
+      const [volume, mountPoint] = [temporaryDirectory(), temporaryDirectory()]
       const setAside = () => {
         fs.rmSync(join(volume, 'mark'))
         const script = 'mount --bind "$0" "$1" && exec "$2" "$3" recover --data "$1" --set-aside'

@@ -8,7 +8,7 @@ import type { RunningNode } from '../../src/server/node.ts'
 import { DamagedDataError, DiskFullError, type StopError } from '../../src/errors.ts'
 import type { NodeConfig } from '../../src/config/config.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld, type FakeOptions } from './support/fake-context.ts'
 
 /** A node that runs until it is stopped. */
@@ -162,7 +162,7 @@ describe('balsa serve', () => {
   })
 
   it('does not create a new node n1 if BALSA_NODE_ID gives another name, but resumes an existing one', async () => {
-    const data = temporaryFolder()
+    const data = temporaryDirectory()
     const env = { BALSA_NODE_ID: 'n2', BALSA_DATA: data }
     const fresh = fakeWorld({ env })
     assert.equal(await fresh.run('serve'), 2)
@@ -183,7 +183,7 @@ describe('balsa serve', () => {
   })
 
   it('reads the file given by --config or BALSA_CONFIG', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const path = join(dir, 'balsa.json')
     // Saved as Windows editors do. The BOM and CRLFs are not part of any value.
     await writeFile(path, '\ufeff{\r\n  "id": "x7",\r\n  "clusterName": "from-file"\r\n}\r\n')

@@ -8,7 +8,7 @@ import { UsageError } from '../../src/cli/failure.ts'
 import { historyFile, loadHistory, saveHistory } from '../../src/cli/commands/shell.ts'
 import { splitWords } from '../../src/cli/shell-words.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { realWorld } from './support/balsa.ts'
 import { entry, fakeWorld } from './support/fake-context.ts'
@@ -124,7 +124,7 @@ describe('balsa shell', () => {
   })
 
   it('keeps no history if standard input is not a terminal', async () => {
-    const home = temporaryFolder()
+    const home = temporaryDirectory()
     const world = fakeWorld({ methods: store(), stdin: 'put a 1\n', env: { HOME: home } })
     await world.run('shell')
     await assert.rejects(stat(join(home, '.balsa_history')), { code: 'ENOENT' })
@@ -135,14 +135,14 @@ describe('balsa shell with a cluster', () => {
   let cluster: LiveCluster
   let revision: number
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 1, 'shell')
+    cluster = await LiveCluster.start(temporaryDirectory(), 1, 'shell')
     revision = (await cluster.client.put('my city', 'London')).revision
   })
   after(() => cluster[Symbol.asyncDispose]())
   const shell = () => ['shell', '--endpoints', cluster.addresses.join(), '--timeout', '30s']
 
   it('runs admin commands, including those that open their own connections', async () => {
-    const file = join(temporaryFolder(), 'backup')
+    const file = join(temporaryDirectory(), 'backup')
     const world = realWorld({ stdin: `health\nmembers\nrole add readers\nrole\nbackup '${file}'\n` })
     assert.equal(await world.run(...shell()), 0, world.stderr.text)
     assert.match(world.stdout.text, / SERVING[^]*n1[^]*readers/)
@@ -151,7 +151,7 @@ describe('balsa shell with a cluster', () => {
 
   it('supports completion on a terminal, and survives a command interrupted by Ctrl-C', async () => {
     const stdin = Object.assign(new PassThrough(), { isTTY: true })
-    const world = realWorld({ stdin, env: { HOME: temporaryFolder() } })
+    const world = realWorld({ stdin, env: { HOME: temporaryDirectory() } })
     world.stdout.isTTY = true
     const shows = (pattern: RegExp) =>
       until(`${pattern}`, () => pattern.test(world.stdout.text), { evidence: () => world.stdout.text })
@@ -189,7 +189,7 @@ describe('balsa shell with a cluster', () => {
 
 describe('the shell history', () => {
   it('omits passwords and tokens', () => {
-    const path = historyFile({ HOME: temporaryFolder() })
+    const path = historyFile({ HOME: temporaryDirectory() })
     saveHistory(path, [
       'user add ada x',
       'user --json password ada x',
@@ -200,7 +200,7 @@ describe('the shell history', () => {
   })
 
   it('is stored oldest first, readable only by its owner, and loaded newest first', async () => {
-    const home = temporaryFolder()
+    const home = temporaryDirectory()
     const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })
     assert.deepEqual(loadHistory(path), [])
     saveHistory(path, ['get b', 'get a'])

@@ -5,13 +5,13 @@ import { describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import { recorded, unpackDirectory } from '../recorded/recording.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 const RELEASE = '0a3e9326'
 const INCOMPLETE = /incomplete copy of 127\.0\.0\.1:\d+, so keys may be missing/
 
-const newPath = () => join(temporaryFolder(), 'new')
+const newPath = () => join(temporaryDirectory(), 'new')
 
 function fileOf(name: string): string {
   const file = newPath()
@@ -21,7 +21,7 @@ function fileOf(name: string): string {
 
 /** The node's data is in the subdirectory n1, as in a local cluster. */
 function directoryOf(name: string): { parent: string; data: string } {
-  const parent = temporaryFolder()
+  const parent = temporaryDirectory()
   unpackDirectory(RELEASE, join(parent, 'n1'), name)
   return { parent, data: join(parent, 'n1') }
 }

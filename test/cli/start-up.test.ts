@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { newProgram } from '../../src/cli/run.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
@@ -15,7 +15,7 @@ const BUNDLE = 'dist/cli/store-commands.cjs'
 
 describe('startup of put and get', () => {
   it('needs three build files and one package', async () => {
-    const place = temporaryFolder()
+    const place = temporaryDirectory()
     const needed = [
       'dist/cli/main.js',
       'dist/cli/commands/store.js',
@@ -25,7 +25,7 @@ describe('startup of put and get', () => {
     ]
     for (const path of needed)
       cpSync(join(ROOT, path), join(place, path), { recursive: true, dereference: true })
-    await using cluster = await LiveCluster.start(temporaryFolder(), 1, 'start-up')
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 1, 'start-up')
     const start = [join(place, 'dist/cli/main.js'), '--endpoints', cluster.addresses.join(), '--timeout=30s']
     const balsa = (...args: string[]) => promisify(execFile)(process.execPath, [...start, ...args])
     await balsa('--json', 'put', 'city', 'London')

@@ -3,7 +3,7 @@ import type { EventEmitter } from 'node:events'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsaIn, realWorld } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
@@ -16,7 +16,7 @@ describe('copy and move', () => {
   let client: BalsaClient
 
   before(async () => {
-    dir = temporaryFolder()
+    dir = temporaryDirectory()
     cluster = await LiveCluster.start(dir, 1, 'subtree')
     client = cluster.client
   })

@@ -3,12 +3,12 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import type { NodeConfig } from '../../src/config/config.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { type FakeMethods, fakeWorld } from './support/fake-context.ts'
 
 let dir = ''
 before(() => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 let files = 0

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DEFAULT_LIMITS } from '../../src/client/arguments.ts'
 import { Namespace } from '../../src/client/namespace.ts'
-import { toWireChange, type RightsChange } from '../../src/client/rights.ts'
+import { toWireChange, type RightsChange } from '../../src/client/access-control.ts'
 import { type Operation, prepareTransaction } from '../../src/client/transaction.ts'
 import { InvalidArgumentError } from '../../src/errors.ts'
 

@@ -6,7 +6,7 @@ import { Mark } from '../../src/storage/log/mark.ts'
 import { MemoryLogStore } from '../../src/storage/memory-stores.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { logTrimmingConformance } from './log-cutting.ts'
 import { logStoreConformance, type LogStoreHost } from './log-store.ts'
 
@@ -19,7 +19,7 @@ conformance('in memory', async () => ({
 }))
 
 conformance('LevelDB', async () => {
-  const directory = temporaryFolder()
+  const directory = temporaryDirectory()
   let count = 0
   return levelHost(() => NodeDisk.open(join(directory, String(++count))))
 })

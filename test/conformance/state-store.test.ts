@@ -4,7 +4,7 @@ import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import type { StateStore } from '../../src/storage/state/state-store.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { stateStoreConformance, type StateStoreHost } from './state-store.ts'
 
 stateStoreConformance('in memory', async () => ({
@@ -16,7 +16,7 @@ stateStoreConformance('in memory', async () => ({
 }))
 
 stateStoreConformance('LevelDB', async () => {
-  return levelHost(await NodeDisk.open(temporaryFolder()))
+  return levelHost(await NodeDisk.open(temporaryDirectory()))
 })
 
 stateStoreConformance('LevelDB on a disk in memory', async () => levelHost(new MemoryDisk()))

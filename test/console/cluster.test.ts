@@ -7,13 +7,13 @@ import type { ClusterOverview } from '../../src/console/cluster/messages.ts'
 import { formatBytes } from '../../src/overview.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 describe('the cluster overview', () => {
   let cluster: LiveCluster
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 3, 'overview')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'overview')
   })
   after(() => cluster[Symbol.asyncDispose]())
 

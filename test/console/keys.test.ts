@@ -4,7 +4,7 @@ import type { Api, RequestOf } from '../../src/console/api.ts'
 import type { KeyState } from '../../src/console/keys/types.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 describe("the console's key methods, on a follower", () => {
@@ -20,7 +20,7 @@ describe("the console's key methods, on a follower", () => {
 
   before(async () => {
     // A leader change would leave the outcome of a write unknown.
-    cluster = await LiveCluster.start(temporaryFolder(), 2, 'keys', { electionMs: '1500' })
+    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'keys', { electionMs: '1500' })
     await allFeatures(cluster.nodes)
     const { nodes } = await cluster.client.status()
     follower = cluster.addresses[nodes.find(({ id }) => id === 'n1')!.role === 'leader' ? 1 : 0]!

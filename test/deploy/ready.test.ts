@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { RunningNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const SCRIPT = fileURLToPath(new URL('../../docker/ready.sh', import.meta.url))
@@ -19,7 +19,7 @@ describe("the image's health check", () => {
   let node: RunningNode
   let folder = ''
   before(async () => {
-    folder = temporaryFolder()
+    folder = temporaryDirectory()
     // A stand-in for the program, which prints its arguments.
     writeFileSync(join(folder, 'balsa'), '#!/bin/sh\necho "$*"\nexit 3\n')
     chmodSync(join(folder, 'balsa'), 0o755)

@@ -7,7 +7,7 @@ import { describe, it, mock } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf8')
 const LIBRARY = new URL('../../src/index.ts', import.meta.url).href
@@ -38,7 +38,7 @@ describe('docs/client.md', () => {
   })
 
   it('has examples that run', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const log = mock.method(console, 'log', () => {})
     try {
       await using cluster = await LiveCluster.start(join(dir, 'data'), 1, 'examples')

@@ -13,10 +13,10 @@ import { MAX_CONCURRENT_BACKUPS } from '../../src/services/backup-service.ts'
 import { MAX_TOKEN_SECONDS } from '../../src/services/token-service.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
 import { MAX_REQUEST_ITEMS } from '../../src/wire/reads.ts'
-import { MOST_LEVELS } from '../../src/wire/transaction.ts'
+import { MAX_NESTING_DEPTH } from '../../src/wire/transaction.ts'
 import { DEFAULT_MAX_RESPONSE_BYTES } from '../../src/wire/unary/writes.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const PAGE = new URL('../../docs/configuration.md', import.meta.url)
 
@@ -84,7 +84,7 @@ describe('docs/configuration.md', () => {
       [/^keys per read/, count(MAX_REQUEST_ITEMS)],
       [/^keys compared by a transaction/, `${count(MAX_COMPARED_KEYS)}, or ${size(MAX_COMPARED_BYTES)}`],
       [/^transaction response/, `${count(DEFAULT_MAX_RESPONSE_BYTES / 1024)} KiB`],
-      [/^nested transactions/, `${MOST_LEVELS} levels`],
+      [/^nested transactions/, `${MAX_NESTING_DEPTH} levels`],
       [/in the etcd API/, count(SETTINGS.maxTxnOps.defaultValue!), '`--max-txn-ops`, up to 10,000'],
       [/^fast write/, size(MAX_FAST_BYTES)],
       [/^writes in flight/, count(ClientSession.WINDOW)],
@@ -112,7 +112,7 @@ describe('docs/configuration.md', () => {
   })
 
   it('lists everything in a data directory', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(dir, 1, 'directory')
     assert.equal(cluster.nodes.length, 1)
     const named = cellsOf(tableUnder('The data directory')).flatMap(([names]) =>

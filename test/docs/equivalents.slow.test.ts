@@ -8,7 +8,7 @@ import { runInThisContext } from 'node:vm'
 import { fileURLToPath } from 'node:url'
 import { BalsaClient, type Change } from '../../src/index.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -168,7 +168,7 @@ describe('docs/equivalents.md', () => {
     ['call', startCall],
   ] as const) {
     describe(`each ${column}`, () => {
-      const dir = temporaryFolder()
+      const dir = temporaryDirectory()
       let cluster: LiveCluster
       before(async () => {
         cluster = await LiveCluster.start(dir, 3, 'equivalents', { electionMs: '1000' })

@@ -6,7 +6,7 @@ import type { BalsaClient, Lease, Mirror } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { writeRecipes } from '../support/recipes.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 /** The recipe functions, as this test calls them. */
@@ -68,7 +68,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   const run: string[] = []
 
   before(async () => {
-    dir = temporaryFolder()
+    dir = temporaryDirectory()
     written = await writeRecipes(dir)
     cluster = await LiveCluster.start(join(dir, 'data'), 1, 'recipes')
     client = cluster.client

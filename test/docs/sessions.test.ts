@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { balsaIn, realWorld } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /**
  * Pages with terminal sessions: blocks of `$ balsa …` or `$ export …` and their output. The sessions on a page share
@@ -48,7 +48,7 @@ describe('the terminal sessions in the documentation', () => {
       const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
       const steps = stepsOf(page)
       assert.ok(steps.length > 0)
-      const dir = temporaryFolder()
+      const dir = temporaryDirectory()
       const home = process.cwd()
       try {
         await using cluster = await LiveCluster.start(dir, 1, 'sessions')

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { BalsaClient } from '../../src/index.ts'
 import { clusterFile } from '../cli/support/local-cluster.ts'
 import { callConsole } from '../support/console.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -42,7 +42,7 @@ function stepsOf(page: string): Step[] {
 
 /** Runs the page's commands in order, each in its own shell. */
 class Reader implements AsyncDisposable {
-  readonly dir = temporaryFolder()
+  readonly dir = temporaryDirectory()
   readonly steps = stepsOf(PAGE)
   readonly #interrupts: (() => Promise<unknown>)[] = []
   #endpoints: string[] = []

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc, byJson } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
@@ -20,7 +20,7 @@ describe("etcd's API on a follower", () => {
   let askJson: EtcdCall
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 3, 'followed')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'followed')
     const { nodes } = await cluster.client.status()
     const [leader] = nodes.filter(({ role }) => role === 'leader')
     const [follower] = nodes.filter(({ role }) => role === 'follower')

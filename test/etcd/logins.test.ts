@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
 
@@ -42,7 +42,7 @@ async function enableAccessControl(address: string): Promise<void> {
 
 describe('etcd client tokens', () => {
   it('stay valid on all nodes while in use, even after a leader change, until the password changes', async (t) => {
-    await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'logins')
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'logins')
     await allFeatures(cluster.nodes)
     const [first, second] = cluster.addresses as [string, string]
     await enableAccessControl(first)
@@ -82,7 +82,7 @@ describe('etcd client tokens', () => {
   })
 
   it('stay valid after a restart', async (t) => {
-    const data = temporaryFolder()
+    const data = temporaryDirectory()
     const forward = movableTime(t)
     let token: string
     {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Client, credentials, Metadata, status, type ServiceError } from '@grpc/grpc-js'
 import { peersOf, startMember } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
 
 interface Method {
@@ -16,7 +16,7 @@ const KEY = Buffer.from('k').toString('base64')
 
 describe('a node without a leader', () => {
   it('fails fast for etcd clients that require a leader, over gRPC and JSON', async () => {
-    const member = { id: 'n1', dir: temporaryFolder(), peers: await peersOf(3), clusterName: 'cut off' }
+    const member = { id: 'n1', dir: temporaryDirectory(), peers: await peersOf(3), clusterName: 'cut off' }
     await using node = await startMember(member)
     const client = new Client(node.clientAddress, credentials.createInsecure())
     const metadata = new Metadata()

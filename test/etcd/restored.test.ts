@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { balsa } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { byGrpc, type EtcdCall } from './support/etcd-client.ts'
 import { Watching } from './support/watching.ts'
 
@@ -19,7 +19,7 @@ interface Answer {
 async function withRestored(
   use: (nodes: { address: string; ask: EtcdCall }[], revision: number) => Promise<void>,
 ): Promise<void> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const file = join(dir, 'backup')
   {
     await using old = await LiveCluster.start(join(dir, 'old'), 1, 'old')

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc, withToken } from './support/etcd-client.ts'
 
 type Fields = Readonly<Record<string, unknown>>
@@ -61,7 +61,7 @@ describe("permissions in etcd's API", () => {
   const asks = new Map<string, EtcdCall & Disposable>()
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryFolder(), 3, 'rights')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'rights')
     await allFeatures(cluster.nodes)
     const { nodes } = await cluster.client.status()
     const { clientAddress } = nodes.find(({ role }) => role === 'follower')!

@@ -13,7 +13,7 @@ import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { balsa, balsaIn, realWorld } from '../cli/support/balsa.ts'
 import { LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { run } from '../support/programs.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { zipOf } from '../support/zip.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
@@ -35,7 +35,7 @@ function altered(from: string, to: string): Buffer {
 }
 
 function saved(bytes: Uint8Array): string {
-  const file = join(temporaryFolder(), 'snapshot.db')
+  const file = join(temporaryDirectory(), 'snapshot.db')
   writeFileSync(file, bytes)
   return file
 }
@@ -64,7 +64,7 @@ async function stateIn(data: string) {
 describe('restoring an etcd snapshot', () => {
   for (const version of ['3.4', '3.7']) {
     it(`keeps the history, leases and permissions of etcd ${version}, and continues at the next revision`, async () => {
-      const data = temporaryFolder()
+      const data = temporaryDirectory()
       const flags = ['--final', '--root-password', '-', ...member('n1', 'n1', data)]
       const { text, errors } = await balsaIn(
         realWorld({ stdin: 'new\n' }),
@@ -112,7 +112,7 @@ describe('restoring an etcd snapshot', () => {
   }
 
   it('gives members the same state, from a file or a pipe, far above the old revisions', async () => {
-    const [one, other] = [temporaryFolder(), temporaryFolder()]
+    const [one, other] = [temporaryDirectory(), temporaryDirectory()]
     const stdin = recorded('3.7')
     // Use the built program, which must be able to find its lazily loaded modules.
     const main = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -124,7 +124,7 @@ describe('restoring an etcd snapshot', () => {
   })
 
   it('lets every node read the newest revision of a snapshot that was compacted up to it', async () => {
-    const [file, dir] = [join(temporaryFolder(), 'compacted.db'), join(temporaryFolder(), 'new')]
+    const [file, dir] = [join(temporaryDirectory(), 'compacted.db'), join(temporaryDirectory(), 'new')]
     {
       await using node = await startLiveNode()
       const at = ['--endpoints', node.clientAddress]
@@ -162,7 +162,7 @@ describe('restoring an etcd snapshot', () => {
       [zipped, true],
     ] as const) {
       for (const file of [saved(stdin), '-']) {
-        const data = temporaryFolder()
+        const data = temporaryDirectory()
         const args = ['restore', file, ...PASSWORD, ...member('n1', 'n1,n2', data)]
         const { exitCode, errors } = await balsaIn(realWorld({ stdin }), ...args)
         assert.equal(exitCode, 0, errors)
@@ -201,7 +201,7 @@ describe('restoring an etcd snapshot', () => {
     ['--final for other files', Buffer.from('balsa backup 2\n'), ['--final'], 2, /--final requires/],
   ] as const) {
     it(`refuses ${what}, and writes nothing`, async () => {
-      const [file, dir] = [saved(bytes), join(temporaryFolder(), 'new')]
+      const [file, dir] = [saved(bytes), join(temporaryDirectory(), 'new')]
       const refusal = await balsa('restore', file, '--dir', dir, ...flags)
       assert.match(refusal.errors, message)
       assert.ok(refusal.errors.includes(file))

@@ -8,7 +8,7 @@ import { type EtcdSnapshot, readEtcdSnapshot } from '../../src/storage/etcd-snap
 import { balsa } from '../cli/support/balsa.ts'
 import { PlainClient } from '../services/support/plain-client.ts'
 import { allFeatures, peersOf, startMember, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { byGrpc, ETCD_PROTOS } from './support/etcd-client.ts'
 
@@ -29,7 +29,7 @@ async function contentsOf(path: string): Promise<EtcdSnapshot> {
 
 describe('a snapshot for etcd', () => {
   it('is root-only, and is the same from a node, its directory and its backup', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const data = join(dir, 'data')
     const path = join(dir, 'db')
     const convert = async (...flags: readonly string[]): Promise<string> => {
@@ -91,7 +91,12 @@ describe('a snapshot for etcd', () => {
 
   it('is available from every node, even the last one left', async () => {
     const peers = await peersOf(2)
-    const [one, two] = ['n1', 'n2'].map((id) => ({ id, dir: temporaryFolder(), peers, clusterName: 'pair' }))
+    const [one, two] = ['n1', 'n2'].map((id) => ({
+      id,
+      dir: temporaryDirectory(),
+      peers,
+      clusterName: 'pair',
+    }))
     const hasWrite = async (address: string): Promise<boolean> =>
       (await save(address)).includes('acknowledged')
     {
@@ -108,7 +113,7 @@ describe('a snapshot for etcd', () => {
   })
 
   it('leaves no file behind if the flags or the backup are invalid', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await writeFile(join(dir, 'other'), 'This is not a backup of anything.')
     const command = ['backup', join(dir, 'db'), '--from', join(dir, 'other')]
     assert.match((await balsa(...command)).errors, /--from requires --format etcd/)

@@ -7,7 +7,7 @@ import { revisionsIn, type WatchResponse } from '../../src/follow/etcd-events.ts
 import { BalsaClient } from '../../src/index.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 function event(key: string, revision: number, version: number, more = {}): WatchResponse['events'][0] {
@@ -62,7 +62,7 @@ describe('etcd watch events', () => {
 
 describe('balsa follow etcd://', () => {
   it('logs in, copies a prefix with its leases, and keeps up', async () => {
-    const followPasswordFile = join(temporaryFolder(), 'password')
+    const followPasswordFile = join(temporaryDirectory(), 'password')
     await using source = await startLiveNode()
     await using standby = await startLiveNode({
       clusterName: 'standby',

@@ -7,12 +7,12 @@ import type { FollowStatus } from '../../src/wire/follow.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 /** A single-node cluster that keeps its address across restarts. */
 class Site implements AsyncDisposable {
-  readonly data = join(temporaryFolder(), 'data')
+  readonly data = join(temporaryDirectory(), 'data')
   readonly #name: string
   readonly address: string
   #node: LiveNode | undefined
@@ -78,7 +78,7 @@ describe('a standby', { concurrency: true }, () => {
     await using west = await Site.start('west')
     assert.match(await west.run('follow', east.address), /^0/)
     await west.reaches(await east.client.put('order', 'paid'))
-    const saved = temporaryFolder()
+    const saved = temporaryDirectory()
     await west.restart(async () => {
       await east.restart(() => {
         cpSync(east.data, saved, { recursive: true })
@@ -103,7 +103,7 @@ describe('a standby', { concurrency: true }, () => {
     await using east = await Site.start('east')
     await using west = await Site.start('west')
     await east.client.putMany(Array.from({ length: 1500 }, (_, i) => [`a/${i}`, ''] as const))
-    const earlier = temporaryFolder()
+    const earlier = temporaryDirectory()
     await east.restart(() => cpSync(east.data, earlier, { recursive: true }))
     assert.match(await west.run('follow', `etcd://${east.address}`), /^0/)
     await west.reaches(await east.client.put('z/lost', ''))
@@ -179,7 +179,7 @@ describe('the archive of a standby', { concurrency: true }, () => {
   it('has its users and leases at every restore point, by prefix and across a promotion', async () => {
     await using east = await Site.start('east')
     await using west = await Site.start('west')
-    const target = temporaryFolder()
+    const target = temporaryDirectory()
     const archived = (revision: number) =>
       until('the archive', async () => {
         const { archive } = (await west.client.status()).nodes[0]!
@@ -230,7 +230,7 @@ describe('the archive of a standby', { concurrency: true }, () => {
 describe('an archive', { concurrency: true }, () => {
   async function archiving(): Promise<{ site: Site; target: string; written: () => Promise<string> }> {
     const site = await Site.start('east')
-    const target = temporaryFolder()
+    const target = temporaryDirectory()
     assert.match(await site.run('archive', 'start', target, '--archive-lag', '100ms'), /^0/)
     const written = () =>
       until('the archive', async () => {
@@ -252,7 +252,7 @@ describe('an archive', { concurrency: true }, () => {
     await east[Symbol.asyncDispose]()
     for (const name of segments) rmSync(join(folder, name))
     assert.match(
-      await east.run('restore', folder, '--dir', temporaryFolder()),
+      await east.run('restore', folder, '--dir', temporaryDirectory()),
       /^4 .*change to users or leases is missing/,
     )
   })
@@ -267,13 +267,13 @@ describe('an archive', { concurrency: true }, () => {
     await until('a new base', () => named('base').length > 1)
     await east.client.put('k', '')
     await written()
-    assert.match(await east.run('restore', folder, '--dir', temporaryFolder()), /^0/)
+    assert.match(await east.run('restore', folder, '--dir', temporaryDirectory()), /^0/)
   })
 
   it('moves to a new directory if its cluster was rolled back', async () => {
     const { site, written } = await archiving()
     await using east = site
-    const earlier = temporaryFolder()
+    const earlier = temporaryDirectory()
     await east.restart(() => cpSync(east.data, earlier, { recursive: true }))
     await east.client.put('lost', '')
     const folder = await written()

@@ -8,7 +8,7 @@ import { after, before, describe, it, type TestContext } from 'node:test'
 import { promisify, stripVTControlCharacters } from 'node:util'
 import { clusterFile } from '../cli/support/local-cluster.ts'
 import { deadLinks } from '../docs/links.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { OLDER_PROGRAM, PROGRAM, RUNTIME_PROGRAM, typedProgram } from './programs.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
@@ -40,7 +40,7 @@ function filesOf(folder: string): string[] {
 const SKIP = registry ? false : 'SKIPPED: npm reaches no registry, so no package was installed or tested'
 
 describe('the packages', { skip: SKIP }, () => {
-  const place = temporaryFolder()
+  const place = temporaryDirectory()
   const folder = (name: string): string => {
     mkdirSync(join(place, name), { recursive: true })
     return join(place, name)

@@ -4,14 +4,14 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { balsa } from '../cli/support/balsa.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { recorded, unpackDirectory } from './recording.ts'
 import { putOnce, withNode } from './small-cluster.ts'
 
 // If this fails, this version cannot use the data of an earlier version with the same format.
 describe('the recorded data directory for this format', () => {
   it('is intact, and a node started on it has all the data and keeps working', async () => {
-    const parent = temporaryFolder()
+    const parent = temporaryDirectory()
     const directory = join(parent, 'n1')
     unpackDirectory(FORMAT_VERSION, directory)
     const checked = await balsa('recover', '--data', directory)
@@ -44,7 +44,7 @@ describe('the recorded data directory for this format', () => {
   })
 
   it('has a backup that can be restored', async () => {
-    const parent = temporaryFolder()
+    const parent = temporaryDirectory()
     const file = join(parent, 'backup')
     await writeFile(file, recorded(FORMAT_VERSION, 'backup'))
     const verified = await balsa('backup', 'verify', file)

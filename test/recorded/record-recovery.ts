@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type * as Balsa from '../../src/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import {
   type Contents,
@@ -69,7 +69,7 @@ async function addLeasedKey({ client, port }: Node, key: string): Promise<void> 
  */
 async function recordArchive(): Promise<void> {
   await using release = install()
-  const [data, backup] = [temporaryFolder(), join(temporaryFolder(), 'backup')]
+  const [data, backup] = [temporaryDirectory(), join(temporaryDirectory(), 'backup')]
   const open = await release.start(data, 'archived')
   await change(open, 'base')
   await addLeasedKey(open, 'base/leased')
@@ -98,12 +98,12 @@ async function recordArchive(): Promise<void> {
 /** A source and its standby, which is one change behind, and the archive of another standby that was promoted. */
 async function recordStandbys(): Promise<void> {
   await using release = install()
-  const [sourceData, standbyData] = [temporaryFolder(), temporaryFolder()]
+  const [sourceData, standbyData] = [temporaryDirectory(), temporaryDirectory()]
   const source = await release.start(sourceData, 'source')
   await release.offerAsSource(source)
   await change(source, 'copied')
   const standby = await release.start(standbyData, 'standby')
-  const promoted = await release.start(temporaryFolder(), 'promoted')
+  const promoted = await release.start(temporaryDirectory(), 'promoted')
   for (const node of [standby, promoted]) {
     await node.balsa('follow', SOURCE_ADDRESS)
     await untilCopied(node, 'round', 'copied')
@@ -129,8 +129,8 @@ async function recordStandbys(): Promise<void> {
 /** A standby that crashed during its first copy, before any checkpoint, and a backup of its directory. */
 async function recordIncomplete(): Promise<void> {
   await using release = install()
-  const [data, backup] = [temporaryFolder(), join(temporaryFolder(), 'backup')]
-  const source = await release.start(temporaryFolder(), 'source')
+  const [data, backup] = [temporaryDirectory(), join(temporaryDirectory(), 'backup')]
+  const source = await release.start(temporaryDirectory(), 'source')
   await source.client.put('first', 'copied')
   for (let i = 10; i < 70; i++) await source.client.put(`large/${i}`, Buffer.alloc(200_000))
   await release.offerAsSource(source, 5_000_000)

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type * as Balsa from '../../src/index.ts'
 import { reservePorts } from '../support/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { addRecording, packDirectory, type Answers, type RecordedEntry } from './recording.ts'
 import { grantLease, openSession, putOnce } from './small-cluster.ts'
 
@@ -226,6 +226,6 @@ async function recordYoung(directory: string): Promise<void> {
   record('young', directory, answers)
 }
 
-const parent = temporaryFolder()
+const parent = temporaryDirectory()
 await recordCluster(join(parent, 'cluster'), join(parent, 'backup'))
 await recordYoung(join(parent, 'young'))

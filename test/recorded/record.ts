@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { balsa } from '../cli/support/balsa.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { addRecording, packDirectory } from './recording.ts'
 import { fill } from './small-cluster.ts'
 
@@ -11,7 +11,7 @@ import { fill } from './small-cluster.ts'
 //
 // Run it once for each new format, and commit the output. Existing recordings are never overwritten.
 
-const parent = temporaryFolder()
+const parent = temporaryDirectory()
 await fill(join(parent, 'n1'), async ({ clientAddress }) => {
   // This comes first because a backup checkpoints everything, and the log must have entries beyond the checkpoint.
   addRecording(FORMAT_VERSION, 'data.json', packDirectory(join(parent, 'n1')))

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { BalsaClient } from '../../src/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { type Contents, contentsOf, Installation, ROOT, untilArchived, untilCopied } from './installation.ts'
 import { recorded, unpackDirectory } from './recording.ts'
 
@@ -27,14 +27,14 @@ function install(archive?: string): Installation {
 }
 
 function directoryOf(name: string): string {
-  const directory = temporaryFolder()
+  const directory = temporaryDirectory()
   unpackDirectory(RELEASE, directory, name)
   return directory
 }
 
 /** Restores a single-node cluster and reads all of its contents. */
 async function restored(build: Installation, args: string[], login?: typeof ROOT): Promise<Contents> {
-  const data = temporaryFolder()
+  const data = temporaryDirectory()
   await build.balsa(
     'restore',
     ...args,
@@ -62,7 +62,7 @@ function lastRevisionOf({ keys }: Contents): string {
 describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
   it('verifies and restores a backup', async () => {
     await using build = install()
-    const file = join(temporaryFolder(), 'backup')
+    const file = join(temporaryDirectory(), 'backup')
     writeFileSync(file, recorded(RELEASE, 'backup'))
     await build.balsa('backup', 'verify', file)
     assert.deepEqual(await restored(build, [file], ROOT), expected.archived)

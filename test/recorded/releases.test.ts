@@ -9,7 +9,7 @@ import { balsa } from '../cli/support/balsa.ts'
 import { TestNode } from '../support/cluster.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { recorded, unpackDirectory, type Answers, type RecordedEntry } from './recording.ts'
 import { putOnce } from './small-cluster.ts'
@@ -74,7 +74,7 @@ for (const format of [2, 3]) {
   describe(`data from the last release with directory format ${format}`, () => {
     for (const name of ['cluster', 'young'] as const) {
       it(`opens intact, and its three nodes resume and converge (${name})`, async () => {
-        const dir = temporaryFolder()
+        const dir = temporaryDirectory()
         unpackDirectory(format, dir, name)
         const answers = answersOf(format, name)
         for (const start of [1, 2]) {
@@ -93,7 +93,7 @@ for (const format of [2, 3]) {
     }
 
     it('accepts a new node, which assigns the same revisions', async () => {
-      const dir = temporaryFolder()
+      const dir = temporaryDirectory()
       unpackDirectory(format, dir, 'young')
       await using cluster = await LiveCluster.start(dir, 3, 'recorded')
       const [port, peerPort] = await reservePorts(2)
@@ -117,7 +117,7 @@ for (const format of [2, 3]) {
     })
 
     it('has a backup that restores with its history', async () => {
-      const parent = temporaryFolder()
+      const parent = temporaryDirectory()
       const file = join(parent, 'backup')
       await writeFile(file, recorded(format, 'cluster-backup'))
       const verified = await balsa('backup', 'verify', file)

@@ -16,7 +16,7 @@ import {
 import type { LoadedReplica } from '../../src/replica/loading.ts'
 import { load, replay } from '../../campaigns/damage/content.ts'
 import { makeImage } from '../../campaigns/damage/images.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const MiB = 1024 * 1024
 const SILENT = pino({ level: 'silent' })
@@ -149,7 +149,7 @@ describe('scrubbing', () => {
   let image = ''
   let loaded: LoadedReplica
   before(async () => {
-    parent = temporaryFolder()
+    parent = temporaryDirectory()
     image = (await makeImage(parent, 3, 3)).directory
   })
 
@@ -158,7 +158,7 @@ describe('scrubbing', () => {
     damage: (directory: string, loaded: LoadedReplica) => Promise<void> | void,
     rate = 1024 * MiB,
   ): Promise<{ error: StopError | undefined; milliseconds: number; bytes: number }> {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     cpSync(image, directory, { recursive: true })
     loaded = await load(directory)
     await replay(loaded)

@@ -6,7 +6,7 @@ import { beforeEach, describe, it } from 'node:test'
 import { nodeProblem } from '../../scripts/bootstrap.mjs'
 import { prepare } from '../../scripts/lib/packages.mjs'
 import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.mjs'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('the Node version', () => {
   it('is accepted from the minimum in package.json upward', () => {
@@ -26,7 +26,7 @@ describe('the Node version', () => {
 })
 
 it('skips a directory that has package.json but no sources, as in an image', () => {
-  const folder = temporaryFolder()
+  const folder = temporaryDirectory()
   const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
   const { prepare } = (JSON.parse(manifest) as { scripts: Record<string, string> }).scripts
   assert.equal(execSync(prepare!, { cwd: folder, encoding: 'utf8' }), '')
@@ -43,7 +43,7 @@ describe('a clone', () => {
   const elsewhere = { version: '1.0.0', optional: true, os: ['plan9'] }
 
   beforeEach(() => {
-    root = temporaryFolder()
+    root = temporaryDirectory()
     const lock = { packages: { '': {}, 'node_modules/one': one, 'node_modules/elsewhere': elsewhere } }
     write('package-lock.json', lock)
     write('node_modules/.package-lock.json', { packages: { 'node_modules/one': one } })

@@ -6,12 +6,12 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const CACHE = fileURLToPath(new URL('../../.cache/erased/', import.meta.url))
 
 describe('a TypeScript program', () => {
-  const folder = temporaryFolder()
+  const folder = temporaryDirectory()
   const program = join(folder, 'program.ts')
 
   function run(source: string, env: Record<string, string> = {}): { output: string; errors: string } {

@@ -5,10 +5,10 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, describe, it } from 'node:test'
 import { takeLock } from '../../scripts/lib/lock.mjs'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('the setup lock', () => {
-  const folder = temporaryFolder()
+  const folder = temporaryDirectory()
   const file = join(folder, 'lock')
   beforeEach(() => rmSync(file, { force: true }))
 

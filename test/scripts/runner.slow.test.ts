@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const RUNNER = new URL('../../scripts/test.mjs', import.meta.url).href
 const IMPORT = "import { before, describe, it } from 'node:test'\n"
@@ -16,7 +16,7 @@ async function run(
   files: Record<string, string>,
   ...flags: string[]
 ): Promise<{ code: number | null; lines: string[]; last: string }> {
-  const root = temporaryFolder()
+  const root = temporaryDirectory()
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(root, path)), { recursive: true })
     writeFileSync(join(root, path), IMPORT + text)

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const MIB = 1024 * 1024
 
@@ -37,7 +37,7 @@ describe('request limits', () => {
   })
 
   it('allow the largest documented value, with a long key', async () => {
-    await using cluster = await LiveCluster.start(temporaryFolder(), 2, 'large', {
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 2, 'large', {
       maxValueBytes: '12MiB',
       electionMs: '1500',
     })

@@ -8,13 +8,13 @@ import { shellPath } from '../../src/config/shell-path.ts'
 import { ConfigurationError } from '../../src/errors.ts'
 import { startNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('a path with unexpanded shell syntax', () => {
   const here = process.cwd()
   let folder = ''
   before(() => {
-    folder = temporaryFolder()
+    folder = temporaryDirectory()
     process.chdir(folder)
   })
   after(() => process.chdir(here))

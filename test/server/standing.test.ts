@@ -6,7 +6,7 @@ import type { StateMachine } from '../../src/kv/types.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { ServingGuard } from '../../src/replica/peers/serving-guard.ts'
 import { LiveCluster, peersOf, startMember } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const KEY = btoa('key')
@@ -35,7 +35,7 @@ async function assertRefuses(address: string, why: RegExp): Promise<void> {
 
 describe("a node's own state", { concurrency: true }, () => {
   it('is not served before the node has any', async () => {
-    const member = { id: 'n1', dir: temporaryFolder(), peers: await peersOf(3), clusterName: 'empty' }
+    const member = { id: 'n1', dir: temporaryDirectory(), peers: await peersOf(3), clusterName: 'empty' }
     await using node = await startMember(member)
     await assertRefuses(node.clientAddress, /does not have the cluster's data yet/)
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 300 })
@@ -46,7 +46,7 @@ describe("a node's own state", { concurrency: true }, () => {
   })
 
   it('is not served after the node is removed, and its watches end', async () => {
-    await using cluster = await LiveCluster.start(join(temporaryFolder(), 'nodes'), 3, 'shrinking')
+    await using cluster = await LiveCluster.start(join(temporaryDirectory(), 'nodes'), 3, 'shrinking')
     const { client } = cluster
     await client.put('key', 'value')
     const { leader, nodes } = await client.status()

@@ -6,14 +6,14 @@ import { pino } from 'pino'
 import { resolveConfig } from '../../src/config/config.ts'
 import { startNode } from '../../src/server/node.ts'
 import { reservePorts } from '../support/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('a node that cannot start', () => {
   it('releases its port and its data directory', async () => {
     const [port] = await reservePorts(1)
     const flags = {
       id: 'n1',
-      data: temporaryFolder(),
+      data: temporaryDirectory(),
       listen: `127.0.0.1:${port}`,
       peerListen: '127.0.0.1:0',
     }

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import { checkHealth, HealthService } from '../../src/client/health.ts'
 import { LiveCluster, startLiveNode } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const LONG = '600000'
@@ -11,7 +11,7 @@ const LONG = '600000'
 describe('a node that is asked to stop', () => {
   it('is not ready, but keeps serving as leader until the drain period ends or it is asked again', async () => {
     const settings = { drainMs: LONG, electionMs: '2000' }
-    await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'draining', settings)
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'draining', settings)
     const leaderOf = async () => (await cluster.client.status()).leader
     const leader = (await leaderOf())!
     const node = cluster.nodes[Number(leader.slice(1)) - 1]!
@@ -39,7 +39,7 @@ describe('a node that is asked to stop', () => {
 
 describe('the probe address', () => {
   it('serves only the HTTP endpoints, without TLS', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const node = await startLiveNode({ data: dir, healthListen: '127.0.0.1:0', drainMs: LONG })
     const ask = (path: string, more?: RequestInit) => fetch(`http://${node.healthAddress}${path}`, more)
     await until('it to be ready', async () => (await ask('/readyz')).status === 200)

@@ -6,7 +6,7 @@ import { pino } from 'pino'
 import { startNode } from '../../src/server/node.ts'
 import { CHECK_MS, type WarmUpDeps, warmUpWhenQuiet } from '../../src/server/warm-up.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 /** A node in its own process, as seen by the warm-up. */
@@ -18,7 +18,7 @@ class Host implements WarmUpDeps {
     { write: (line) => void this.messages.push((JSON.parse(line) as { msg: string }).msg) },
   )
   readonly flags: string[] = []
-  readonly tempDir = temporaryFolder()
+  readonly tempDir = temporaryDirectory()
   starts = 0
   requests = 0
   readonly work = (): number => this.requests

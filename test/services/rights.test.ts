@@ -13,7 +13,7 @@ import * as leases from '../../src/wire/unary/leases.ts'
 import * as reads from '../../src/wire/unary/reads.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { LEASE, type Need, REQUESTS } from './support/requests.ts'
 
@@ -45,7 +45,7 @@ describe('user permissions', () => {
   }
 
   before(async () => {
-    directory = temporaryFolder()
+    directory = temporaryDirectory()
     const audit = { write: (line: string) => void log.push(line) }
     cluster = await LiveCluster.start(directory, 3, 'rights', { audit: 'on' }, audit)
     const { client } = cluster

@@ -15,7 +15,7 @@ import { clusterIdOf } from '../../src/storage/identity.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { bytes } from '../kv/support.ts'
 import { smallCopy } from '../support/small-backup.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const clock = systemClock({ keepAlive: true })
 
@@ -91,7 +91,7 @@ describe('restoring', () => {
   let dir: string
   before(async () => {
     file = await smallBackup()
-    dir = temporaryFolder()
+    dir = temporaryDirectory()
   })
 
   const members = ['n1', 'n2']

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
 import { SpaceProbe, type SpaceProbeDeps } from '../../src/storage/disk-space.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const GIB = 1024 ** 3
 
@@ -33,7 +33,7 @@ describe('free disk space', () => {
   })
 
   it('matches what the system reports', async (t) => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const { totalBytes, freeBytes } = await new SpaceProbe(folder).space()
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes)
     if (process.platform === 'win32') return t.skip('there is no df')

@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { LevelDatabase } from '../../src/storage/level-database.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1024 ** 2, cacheSize: 1024 ** 2 }
 
@@ -16,7 +16,7 @@ describe('the drive cache', () => {
       ['linux', 0],
       ['darwin', 2],
     ] as const) {
-      const location = join(temporaryFolder(), 'db')
+      const location = join(temporaryDirectory(), 'db')
       const database = await LevelDatabase.open(location, OPTIONS, false, platform)
       for (const isSynced of [true, false, true])
         await database.batch().put(Buffer.from('a'), Buffer.from('b')).write({ sync: isSynced })

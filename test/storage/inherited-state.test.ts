@@ -14,7 +14,7 @@ import { examine } from '../../src/storage/recovery/examination.ts'
 import { makeNewCluster } from '../../src/storage/recovery/new-cluster.ts'
 import { readAt } from '../kv/support.ts'
 import { recorded, unpackDirectory } from '../recorded/recording.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const clock = systemClock({ keepAlive: true })
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
@@ -61,7 +61,7 @@ async function inspectState(directory: string, revisions: readonly number[] = []
 
 describe('a state inherited through several restores', () => {
   it('lists all ancestor clusters and has their history, back to a backup from the first release', async () => {
-    const parent = temporaryFolder()
+    const parent = temporaryDirectory()
     const [first, second, third] = ['first', 'second', 'third'].map((name) => join(parent, name)) as [
       ...[string, string, string],
     ]
@@ -110,7 +110,7 @@ describe('a state inherited through several restores', () => {
   })
 
   it('can come from a data directory of the first release', async () => {
-    const parent = temporaryFolder()
+    const parent = temporaryDirectory()
     const directory = join(parent, 'n1')
     unpackDirectory(3, directory)
     const disk = await NodeDisk.open(directory)

@@ -5,11 +5,11 @@ import { DamagedDataError } from '../../src/errors.ts'
 import { META_KEY } from '../../src/kv/layout.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('a state store that cannot be opened', () => {
   it('is not left open: the next attempt reports the damage again, not a lock', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     const disk = await NodeDisk.open(directory)
     const options = { disk, name: 'state-1', clock: systemClock(), createIfMissing: true }
     const store = new LevelStateStore(options)

@@ -9,7 +9,7 @@ import { BLOCK_SIZE, RecordLogReader, type RecordLog } from '../../src/storage/l
 import { decompressSnappy, verifyTable } from '../../src/storage/leveldb/table.ts'
 import { verifyDatabase } from '../../src/storage/leveldb/verify.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 64 * 1024, cacheSize: 1024 * 1024 }
 
@@ -152,7 +152,7 @@ describe('a LevelDB database', () => {
   let parent = ''
   let count = 0
   before(() => {
-    parent = temporaryFolder()
+    parent = temporaryDirectory()
   })
 
   /** A database with one small table and something in its write-ahead file, as a crash leaves it. */

@@ -24,7 +24,7 @@ import { bytes, readAt } from '../kv/support.ts'
 import { recorded, unpackDirectory, type Answers } from '../recorded/recording.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Machine } from './machine.ts'
 
 const PEERS = 'n1=127.0.0.1:8001,n2=127.0.0.1:8002,n3=127.0.0.1:8003'
@@ -35,7 +35,7 @@ type Content = ReadonlyMap<string, Uint8Array | readonly [Uint8Array, Uint8Array
 /** The files and database rows of node n1. */
 async function contentOf(name: 'cluster' | 'young'): Promise<Content> {
   const content = new Map<string, Uint8Array | [Uint8Array, Uint8Array][]>()
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   unpackDirectory(2, dir, name)
   const disk = await NodeDisk.open(join(dir, 'n1'))
   for (const entry of await readdir(disk.path, { withFileTypes: true })) {

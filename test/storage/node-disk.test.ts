@@ -12,7 +12,7 @@ import { DamagedDataError, DiskError, DiskFullError, WrongDirectoryError } from 
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { openFailure, writeFailure } from '../../src/storage/disk-failure.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const N1 = { nodeId: 'n1', clusterName: 'balsa', members: ['n1', 'n2', 'n3'], clock: systemClock() }
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
@@ -21,7 +21,7 @@ const APPENDER = join(import.meta.dirname, 'appender.ts')
 describe('NodeDisk', () => {
   let base: string
   let count = 0
-  before(async () => (base = temporaryFolder()))
+  before(async () => (base = temporaryDirectory()))
   const newPath = () => join(base, String(++count), 'data')
 
   // This test must run first, before anything starts the second copy's thread.

@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { isWorldAccessible, makePrivateDirectory } from '../../src/storage/private-directory.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('a data directory', { skip: process.platform === 'win32' }, () => {
   let base: string
   const modeOf = (path: string): number => statSync(path).mode & 0o777
   before(() => {
-    base = temporaryFolder()
+    base = temporaryDirectory()
     chmodSync(base, 0o755)
   })
 

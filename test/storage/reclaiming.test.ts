@@ -5,7 +5,7 @@ import { RowSizes } from '../../src/kv/rows/row-directory.ts'
 import type { Database } from '../../src/storage/disk.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { bytesOfRows, deletedBytes, reclaimRows } from '../../src/storage/state/level-state-store.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const MB = 1_000_000
 const ROW = 10_000
@@ -23,7 +23,7 @@ class Rows {
   }
 
   static async use(run: (rows: Rows) => Promise<void>): Promise<void> {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     const disk = await NodeDisk.open(directory)
     const options = { createIfMissing: true, writeBufferSize: 4 * MB, cacheSize: MB }
     const database = await disk.openDatabase('state-1', options)

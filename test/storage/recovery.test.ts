@@ -19,7 +19,7 @@ import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
 import { contentOf, load, replay, type Content } from '../../campaigns/damage/content.ts'
 import { append, makeImage } from '../../campaigns/damage/images.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const CLOCK = systemClock()
 
@@ -30,7 +30,7 @@ describe('recovery', () => {
   let count = 0
 
   before(async () => {
-    parent = temporaryFolder()
+    parent = temporaryDirectory()
     image = (await makeImage(parent, 7, 2)).directory
     whole = await contentOf(fresh())
   })
@@ -127,7 +127,7 @@ describe('recovery', () => {
   })
 
   it('does not touch a directory that is in use or is not a data directory', async () => {
-    const empty = temporaryFolder()
+    const empty = temporaryDirectory()
     await assert.rejects(examine(await NodeDisk.open(empty), CLOCK), WrongDirectoryError)
     const used = await load(fresh())
     await assert.rejects(examine(await NodeDisk.open(used.directory.path), CLOCK), WrongDirectoryError)

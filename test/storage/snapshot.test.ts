@@ -20,7 +20,7 @@ import {
 import type { StateStore } from '../../src/storage/state/state-store.ts'
 import { bytes, LogMaker, put, succeeded } from '../kv/support.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const clock = systemClock({ keepAlive: true })
 
@@ -157,7 +157,7 @@ function roundTrip(name: string, open: () => Promise<Disk>): void {
 }
 
 roundTrip('LevelDB', async () => {
-  return NodeDisk.open(temporaryFolder())
+  return NodeDisk.open(temporaryDirectory())
 })
 
 roundTrip('a disk in memory', async () => new MemoryDisk())
@@ -336,7 +336,7 @@ describe('building a state from a snapshot', () => {
 
   it('leaves nothing on disk when it is discarded', async () => {
     const { source, meta, chunks } = await filled()
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     try {
       const disk = await NodeDisk.open(directory)
       const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })

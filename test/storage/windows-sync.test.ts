@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
 import { DirectoryStore } from '../../src/archive/stores/directory-store.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** Imitates a platform, and returns the paths that get synced. Windows refuses handles that are open only for reading. */
 function imitate(t: TestContext, platform: NodeJS.Platform): string[] {
@@ -34,7 +34,7 @@ function imitate(t: TestContext, platform: NodeJS.Platform): string[] {
 
 for (const platform of ['win32', 'linux'] as const) {
   it(`syncs files on ${platform}, and directories where that is possible`, async (t) => {
-    const data = join(temporaryFolder(), 'new', 'data')
+    const data = join(temporaryDirectory(), 'new', 'data')
     const synced = imitate(t, platform)
     const disk = await NodeDisk.open(data)
     await disk.replaceFile('identity', new Uint8Array(1))

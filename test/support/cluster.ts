@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { BalsaClient, type NodeStatus, type TlsOptions } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { reservePorts } from './ports.ts'
-import { temporaryFolder } from './temporary-folder.ts'
+import { temporaryDirectory } from './temporary-directory.ts'
 import { until } from './until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -160,7 +160,7 @@ export class TestCluster implements AsyncDisposable {
   /** A cluster whose nodes are not started yet. */
   static async create(options: ClusterOptions = {}): Promise<TestCluster> {
     const { nodes: count = 3, heartbeatMs = 50, electionMs = 500, flags = {} } = options
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     const ports = await reservePorts(count * 2)
     const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`)
     const peers = ids.map((id, i) => `${id}=127.0.0.1:${ports[count + i]!}`).join(',')

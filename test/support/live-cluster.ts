@@ -5,7 +5,7 @@ import { resolveConfig } from '../../src/config/config.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { startNode, type RunningNode } from '../../src/server/node.ts'
 import { reservePorts } from './ports.ts'
-import { temporaryFolder } from './temporary-folder.ts'
+import { temporaryDirectory } from './temporary-directory.ts'
 import { until } from './until.ts'
 
 /** A node's settings by name, as a user would type them. */
@@ -26,7 +26,7 @@ export async function startLiveNode(
 ): Promise<LiveNode> {
   const addresses = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
   const times = { heartbeatMs: '10', electionMs: '50' }
-  const flags = { id: 'n1', data: temporaryFolder(), warmUp: 'off', ...addresses, ...times, ...settings }
+  const flags = { id: 'n1', data: temporaryDirectory(), warmUp: 'off', ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
   const logger = pino({ level: 'silent', base: { node: flags.id } }, log)
   const node = await startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { clusterFile } from '../cli/support/local-cluster.ts'
-import { temporaryFolder } from './temporary-folder.ts'
+import { temporaryDirectory } from './temporary-directory.ts'
 import { until } from './until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -14,7 +14,7 @@ export interface StartedCluster extends AsyncDisposable {
 
 /** Runs three nodes as `npm start` does, on free ports. Resolves once there is a leader. */
 export async function npmStart(env: Readonly<Record<string, string>> = {}): Promise<StartedCluster> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const child = spawn(process.execPath, [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0'], {
     env: { ...process.env, BALSA_WARM_UP: 'off', ...env },
   })

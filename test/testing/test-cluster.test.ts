@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { afterEach, describe, it } from 'node:test'
 import { startTestCluster, type TestClusterOptions } from '../../src/testing/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('a test cluster', () => {
-  const temporary = (process.env['TMPDIR'] = temporaryFolder())
+  const temporary = (process.env['TMPDIR'] = temporaryDirectory())
   afterEach(() => assert.deepEqual(readdirSync(temporary), [], 'no data is left'))
 
   it('keeps its data and its addresses while nodes are killed and restarted', async () => {

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { RightsChange } from '../../../src/client/rights.ts'
+import type { RightsChange } from '../../../src/client/access-control.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import { ROOT } from '../../../src/kv/access-control.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Rights, RightsChange, RolePermission } from '../../client/rights.ts'
+import type { Rights, RightsChange, RolePermission } from '../../client/access-control.ts'
 import type { Range } from '../../client/scan.ts'
 import { PermissionDeniedError } from '../../errors.ts'
 import { type Invocation, write } from '../context.ts'

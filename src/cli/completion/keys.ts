@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import type { ReadOptions } from '../../client/arguments.ts'
-import type { RolePermission } from '../../client/rights.ts'
+import type { RolePermission } from '../../client/access-control.ts'
 import type { Range } from '../../client/scan.ts'
 import { PermissionDeniedError } from '../../errors.ts'
 import type { CliClient, CliContext } from '../context.ts'

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { SourceLocator } from '../../../campaigns/mutants/source-locator.ts'
 import { MUTANTS } from '../../../campaigns/mutants/table.ts'
 
@@ -90,7 +90,7 @@ describe('docs/testing.md', () => {
 })
 
 describe('an edit', () => {
-  const root = temporaryFolder()
+  const root = temporaryDirectory()
 
   const source = (files: Readonly<Record<string, string>>): SourceLocator => {
     rmSync(join(root, 'src'), { recursive: true, force: true })

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { ClusterFileNode } from '../../../src/cli/cluster/cluster-file.ts'
 import type { ClusterStatus, NodeStatus } from '../../../src/client/status.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld, type FakeWorld } from './fake-context.ts'
 
@@ -88,7 +88,7 @@ export interface LocalWorld {
 
 /** Gives a test its own directory and fake nodes, and cleans up both afterward. */
 export async function withLocalWorld(test: (local: LocalWorld) => Promise<void>): Promise<void> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const runs: { world: FakeWorld; exit: Promise<number> }[] = []
   const local: LocalWorld = {
     dir,

@@ -5,12 +5,12 @@ import { openStore } from '../../../src/archive/stores/open.ts'
 import { archiveOf } from '../../../src/overview.ts'
 import { setArchive } from '../../../src/client/operator-call.ts'
 import { TestCluster } from '../../support/cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 it('the archive has each write once, even if a deposed leader resumes and all nodes crash', async () => {
   await using cluster = await TestCluster.start()
   const client = cluster.client({ timeoutMs: 60_000 })
-  const request = { location: temporaryFolder(), lagMs: 100, keepMs: 0 }
+  const request = { location: temporaryDirectory(), lagMs: 100, keepMs: 0 }
   const options = { endpoints: cluster.nodes.map(({ clientAddress }) => clientAddress), timeoutMs: 30_000 }
   const { location, folder } = await cluster.until('the start', () =>
     setArchive(request, options).catch(() => undefined),

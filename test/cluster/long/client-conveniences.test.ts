@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaClient, KeyvBalsa, LockLostError } from '../../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 
 const connect = ({ clientAddress }: LiveNode, options = {}) =>
@@ -37,7 +37,7 @@ describe('a client', () => {
   })
 
   it('rides out an outage: lead campaigns again, and Keyv fails fast', async () => {
-    const data = temporaryFolder()
+    const data = temporaryDirectory()
     const first = await startLiveNode({ data })
     let retries = 0
     const ignore = () => {}

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import type { BalsaClient, Entry } from '../../../src/index.ts'
 import { balsa } from '../../cli/support/balsa.ts'
 import { type Flags, TestCluster } from '../../support/cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { ClusterCertificates } from '../support/tls.ts'
 
 const PREFIX = { prefix: 'a/' }
@@ -145,7 +145,7 @@ describe('a standby', { timeout: 240_000 }, () => {
         (await standby.statuses()).some(({ archive }) => archive?.baseAtMs && archive.revision >= revision),
       )
     await succeeds(follow(standby, source))
-    await succeeds(run(standby, 'archive', 'start', temporaryFolder(), '--archive-lag', '200ms'))
+    await succeeds(run(standby, 'archive', 'start', temporaryDirectory(), '--archive-lag', '200ms'))
     await archived(await there.put('a/first', ''))
     await there.put('outside', '')
     await archived(await there.put('a/second', ''))
@@ -169,7 +169,7 @@ describe('a standby', { timeout: 240_000 }, () => {
     await reaches(standby, last)
     assert.deepEqual(await entriesOf(here), await entriesOf(there))
 
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const restoreAfter = async (name: string, meanwhile?: () => Promise<void>): Promise<void> => {
       const [node, file] = [source.nodes[0]!, join(folder, name)]
       await succeeds(run(source, 'backup', file))

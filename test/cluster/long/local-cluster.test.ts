@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { BalsaClient } from '../../../src/index.ts'
 import { clusterFile } from '../../cli/support/local-cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 const CLI = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
 
@@ -27,7 +27,7 @@ async function stopped(child: ChildProcess): Promise<void> {
 
 describe('a local cluster', () => {
   it('replaces all its founders while running, and restarts with the new nodes', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const change = (...args: string[]) =>
       promisify(execFile)(process.execPath, [CLI, 'cluster', ...args, '--dir', dir])
     const client = (): BalsaClient =>

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { Etcd3 } from 'etcd3'
 import { balsa } from '../../cli/support/balsa.ts'
 import { TestCluster } from '../../support/cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { releaseTimers } from '../support/etcd3.ts'
 
 /** Tracks a key as etcd clients do: lists, watches from there, and starts over when the watch fails. */
@@ -36,7 +36,7 @@ class Follower {
 
 describe('a cluster that is restored at the same addresses', () => {
   it('notifies programs that have seen later revisions than the backup, before any write', async () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await using cluster = await TestCluster.start()
     const file = join(dir, 'backup')
     const hosts = cluster.nodes.map(({ clientAddress }) => clientAddress)

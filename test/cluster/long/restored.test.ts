@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient, BalsaError, Lock, Mirror, Watch } from '../../../src/index.ts'
 import { balsa } from '../../cli/support/balsa.ts'
 import { TestCluster, type TestNode } from '../../support/cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 async function command(...words: string[]): Promise<void> {
   const { exitCode, errors } = await balsa(...words)
@@ -76,7 +76,7 @@ class Program {
 
 describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () => {
   it('survives a restore of its cluster, and a forced new cluster', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     await using cluster = await TestCluster.start()
     const { nodes } = cluster
     const operator = cluster.client()
@@ -142,7 +142,7 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
   })
 
   it('gets an error immediately if an unrelated cluster takes over the addresses', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     await using cluster = await TestCluster.start()
     const client = cluster.client({ timeoutMs: 60_000 })
     await client.put('colour', 'red')

@@ -12,7 +12,7 @@ import { startNode } from '../../../src/server/node.ts'
 import { startTracing } from '../../../src/server/tracing.ts'
 import { kvMethods } from '../../../src/wire/services.ts'
 import { allFeatures, peersOf } from '../../support/live-cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 
 interface Span {
@@ -75,7 +75,7 @@ describe('traces', () => {
           peers,
           peerListen,
           listen: '127.0.0.1:0',
-          data: temporaryFolder(),
+          data: temporaryDirectory(),
           warmUp: 'off',
           electionMs: '5000',
         }

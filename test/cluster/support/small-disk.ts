@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 /** A small in-memory file system, mounted until disposed. */
 export class SmallDisk implements Disposable {
-  readonly path = temporaryFolder()
+  readonly path = temporaryDirectory()
 
   constructor(megabytes: number) {
     mount(['-t', 'tmpfs', '-o', `size=${megabytes}m`, 'balsa-test', this.path])

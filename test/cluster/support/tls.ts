@@ -1,6 +1,6 @@
 import type { TlsOptions } from '../../../src/index.ts'
 import type { Flags } from '../../support/cluster.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { Authority, pathsOf, writeFiles } from '../../support/tls/authority.ts'
 
 /** A cluster's certificates, in their own directory. All nodes share one certificate, which names them all. */
@@ -14,7 +14,7 @@ export class ClusterCertificates {
   }
 
   static async create(): Promise<ClusterCertificates> {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const certificates = new ClusterCertificates(dir, await Authority.create())
     await certificates.renew()
     return certificates

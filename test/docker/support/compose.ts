@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { BalsaClient, type ClusterStatus, type TlsOptions } from '../../../src/index.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 
 const execute = promisify(execFile)
@@ -62,7 +62,7 @@ export class ComposeCluster {
 
   /** Copies the files of the client `root` out of the container that created them. */
   async #certificates(): Promise<TlsOptions> {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await this.compose('cp', 'certs:/certs/.', dir)
     const read = (name: string) => readFile(join(dir, name))
     return {

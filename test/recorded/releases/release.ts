@@ -9,7 +9,7 @@ import ts from 'typescript'
 import type { Invocation } from '../../../src/cli/context.ts'
 import type { addGlobalOptions } from '../../../src/cli/global-options.ts'
 import { reservePorts } from '../../support/ports.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 /** The directory that has a subdirectory of test data for each release. */
 export const RELEASES = fileURLToPath(new URL('.', import.meta.url))
@@ -72,7 +72,7 @@ async function runNode(...args: string[]): Promise<{ code: unknown; stdout: stri
 /** Runs a one-node cluster of the build in `root` for the duration of `use`. */
 async function withNode<T>(root: string, use: (endpoint: string) => Promise<T>): Promise<T> {
   const [endpoint, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
-  const flags = ['--data', temporaryFolder(), '--listen', endpoint!, '--peer-listen', peer!]
+  const flags = ['--data', temporaryDirectory(), '--listen', endpoint!, '--peer-listen', peer!]
   const node = spawn(process.execPath, [join(root, 'dist/cli/main.js'), 'serve', ...flags], {
     env,
     stdio: 'ignore',
@@ -147,7 +147,7 @@ export async function flagsOf(root: string): Promise<string[]> {
 
 /** The sample program and recorded declarations of a release, compiled in a project that depends on a build. */
 export class Project {
-  readonly #directory = temporaryFolder()
+  readonly #directory = temporaryDirectory()
   readonly #root: string
   readonly #modules: string[]
   readonly #program: ts.Program

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { before, beforeEach, describe, it } from 'node:test'
 import { Credentials } from '../../../src/rpc/tls/credentials.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
 
@@ -18,7 +18,7 @@ describe("a port's certificates", () => {
   let authority: Authority
 
   before(async () => {
-    folder = temporaryFolder()
+    folder = temporaryDirectory()
     authority = await Authority.create()
   })
   beforeEach(() => {

@@ -11,7 +11,7 @@ import { RevocationList } from '../../../src/rpc/tls/revocation-list.ts'
 import type { DialTls } from '../../../src/rpc/tls/dialer.ts'
 import { exchangeMethod } from '../../../src/wire/services.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { Authority, writeFiles, type Pair } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
 import { closeAll, closeLater, dial, testServer } from '../support.ts'
@@ -33,7 +33,7 @@ describe('a certificate revocation list', () => {
   let bob: Pair
 
   before(async () => {
-    folder = temporaryFolder()
+    folder = temporaryDirectory()
     authority = await Authority.create()
     server = await authority.issue('server')
     ann = await authority.issue('ann')

@@ -4,11 +4,11 @@ import { describe, it } from 'node:test'
 import { DiskError, DiskFullError } from '../../../src/errors.ts'
 import { type Entry, ExternalSort } from '../../../src/storage/etcd-snapshot/external-sort.ts'
 import { Scratch, type ScratchOptions } from '../../../src/storage/etcd-snapshot/scratch.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 function scratchWith(options: Partial<ScratchOptions> = {}): Scratch {
   return new Scratch({
-    directory: temporaryFolder(),
+    directory: temporaryDirectory(),
     reserveBytes: 0,
     signal: new AbortController().signal,
     ...options,
@@ -34,7 +34,7 @@ describe('the external sort', () => {
 
 describe('temporary files', () => {
   it('have no name that a crash could leave behind, and cannot be opened after closing', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     const scratch = scratchWith({ directory })
     await scratch.file().append(Buffer.of(1))
     assert.deepEqual(readdirSync(directory), [])

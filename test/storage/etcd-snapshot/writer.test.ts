@@ -15,7 +15,7 @@ import { changeSize, writeChange } from '../../../src/kv/rows/change.ts'
 import type { StateChange } from '../../../src/kv/types.ts'
 import { readEtcdSnapshot } from '../../../src/storage/etcd-snapshot/reader.ts'
 import { EtcdSnapshotWriter } from '../../../src/storage/etcd-snapshot/writer.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 /** Builds a row from `REVISION KEY VALUE`. Without a value, it is a deletion. */
 function rowOf(change: string, number: number): StateChange {
@@ -29,7 +29,7 @@ function rowOf(change: string, number: number): StateChange {
 
 /** Writes a snapshot and reads it back. */
 async function written(changes: readonly string[], state: Partial<Meta>): Promise<object> {
-  const directory = temporaryFolder()
+  const directory = temporaryDirectory()
   await using writer = new EtcdSnapshotWriter({
     directory,
     reserveBytes: 0,

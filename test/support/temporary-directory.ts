@@ -13,6 +13,6 @@ process.once('exit', () => rmSync(ROOT_DIR, { recursive: true, force: true, maxR
  * Creates an empty directory that is removed when this process exits. Tests that use a lot of space may remove it
  * earlier.
  */
-export function temporaryFolder(): string {
+export function temporaryDirectory(): string {
   return mkdtempSync(join(ROOT_DIR, '/'))
 }
