@@ -176,7 +176,7 @@ export const ELECTIONS: readonly Mutant[] = [
         replace:
           `      const leads = message.type === 'append' || message.type === 'heartbeat'\n` +
           `      if (leads && this.#role instanceof Follower) this.#role.resetElectionTimer()\n` +
-          `      this.#answerOldTerm(message)\n`,
+          `      this.#rejectStaleTerm(message)\n`,
       },
     ],
     caughtBy: tests('raft/servers'),
@@ -230,7 +230,7 @@ export const ELECTIONS: readonly Mutant[] = [
         find: `    if (message.term > currentTerm && !hasProspectiveTerm(message)) {`,
         replace:
           `    const reply = message.type === 'appendReply' || message.type === 'heartbeatReply'\n` +
-          `    if (message.term > currentTerm && !reply && !speaksOfTheFuture(message)) {`,
+          `    if (message.term > currentTerm && !reply && !hasProspectiveTerm(message)) {`,
       },
     ],
     caughtBy: tests('raft/liveness', 'raft/servers'),
@@ -334,7 +334,7 @@ export const ELECTIONS: readonly Mutant[] = [
     this.#electionTimeout = electionTicks + Math.min(remaining, wait)
 `,
         replace:
-          `    this.#electionTimeout = this.#ticksSinceLeader + Math.min(left, wait)\n` +
+          `    this.#electionTimeout = this.#ticksSinceLeader + Math.min(remaining, wait)\n` +
           `    void electionTicks\n`,
       },
     ],

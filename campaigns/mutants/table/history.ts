@@ -134,7 +134,7 @@ export const COMPACTION: readonly Mutant[] = [
         find: `  step(): boolean {\n`,
         replace: `  step(compactedRevision: number): boolean {
     this.#compactedRevision = compactedRevision
-    this.#written = this.#deps.undoRef.end
+    this.#written = this.#deps.undoLog.end
 `,
       },
     ],

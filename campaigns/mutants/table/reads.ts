@@ -62,8 +62,8 @@ export const READS: readonly Mutant[] = [
         find: `  add(id: number): void {\n    this.#waiting.push(id)\n`,
         replace:
           `  add(id: number): void {\n` +
-          `    if (this.#underWay === undefined) this.#waiting.push(id)\n` +
-          `    else this.#underWay = { ...this.#underWay, ids: [...this.#underWay.ids, id] }\n`,
+          `    if (this.#current === undefined) this.#waiting.push(id)\n` +
+          `    else this.#current = { ...this.#current, ids: [...this.#current.ids, id] }\n`,
       },
     ],
     caughtBy: model(3),

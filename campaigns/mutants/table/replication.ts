@@ -162,7 +162,7 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    const firstNew = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
+        find: `    const fresh = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
 `,
         replace:
           `    const [first] = entries\n` +

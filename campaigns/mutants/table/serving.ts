@@ -26,10 +26,10 @@ export const SERVING: readonly Mutant[] = [
         file: 'src/client/dispatch/calls.ts',
         find: `    if (this.outcomeUnknown) {
       return new OutcomeUnknownError(
-        \`no response within \${this.timeoutMs} ms; the write may or may not have been applied\${suffix}\``,
+        \`no response`,
         replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {
       return new OutcomeUnknownError(
-        \`no answer`,
+        \`no response`,
       },
     ],
     caughtBy: tests('client/outcomes'),

@@ -165,7 +165,7 @@ export const SESSIONS: readonly Mutant[] = [
         replace:
           `    for (const change of final) {\n` +
           `      await batch.write()\n` +
-          `      batch = new SlicedBatch(this.#opened().batch())\n` +
+          `      batch = new SlicedBatch(this.#requireDatabase().batch())\n` +
           `      batch.add(change)\n` +
           `    }\n`,
       },
