@@ -65,7 +65,7 @@ export async function runTestFile(root, file, options) {
  * @param {string} root
  * @param {string[]} args
  * @param {{ timeoutMs: number, signal: AbortSignal, env: NodeJS.ProcessEnv }} options
- * @returns {Promise<Ended>}
+ * @returns {Promise<ProcessExit>}
  */
 function runProcess(root, args, options) {
   return new Promise((resolve, reject) => {
