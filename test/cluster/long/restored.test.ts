@@ -116,6 +116,13 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
 
     // All nodes but one are lost, and that one continues alone. Another returns with its old data.
     const [returning, , survivor] = nodes
+    // A forced recovery loses what the survivor lacks, and a majority does not have to include it.
+    const { lastIndex } = (await cluster.statuses()).find(({ role }) => role === 'leader')!
+    await cluster.until('the survivor to catch up', async () =>
+      (await cluster.statuses()).some(
+        ({ id, lastApplied }) => id === survivor!.id && lastApplied! >= lastIndex!,
+      ),
+    )
     await Promise.all(nodes.map((node) => node.kill()))
     await command('recover', '--data', dataOf(survivor!), '--force-new-cluster', '--yes')
     restored(returning!)
