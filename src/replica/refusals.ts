@@ -38,7 +38,7 @@ export function stateReplaced(): ErrorDetail {
 
 /** Too many requests or bytes are waiting. */
 export function tooBusy(): ErrorDetail {
-  const message = 'too many requests are waiting at the leader: try again later, or send fewer at a time'
+  const message = 'too many requests are waiting: try again later, or send fewer at a time'
   return refusal('RESOURCE_EXHAUSTED', message)
 }
 

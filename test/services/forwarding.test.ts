@@ -280,7 +280,7 @@ describe('a request that a follower forwards', () => {
       }
       handlers.get(path)!(call)
     }
-    const busy = 'too many requests are waiting at the leader: try again later, or send fewer at a time'
+    const busy = 'too many requests are waiting: try again later, or send fewer at a time'
     const reads = ['Get', 'GetMany', 'Range', 'Rights', 'KeepLeaseAlive'].map((name) => `${name}: ${busy}`)
     assert.deepEqual(asked, [...reads, 'Put: forwarded'])
   })
