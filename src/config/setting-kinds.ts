@@ -62,9 +62,9 @@ export function onOff(value: boolean, description: string): Setting<boolean> {
   return { ...rest, defaultText, defaultValue: value, parse: (input) => parse(input) === 'on' }
 }
 
-/** A positive integer. */
-export function count(value: number, max: number, description: string): Setting<number> {
-  return wholeNumber('count', '', value, max, description)
+/** An integer, at least `min` (default 1). */
+export function count(value: number, max: number, description: string, min = 1): Setting<number> {
+  return wholeNumber('count', '', value, max, description, min)
 }
 
 /** A number of milliseconds, at least `min` (default 1). Also accepts a duration with units. */

@@ -42,6 +42,10 @@ export const TLS_SETTINGS = Object.freeze({
     'none',
     'Only nodes with a certificate from this CA can connect to the peer port.',
   ),
+  peerTlsShared: onOff(
+    false,
+    'Accept one certificate for all nodes, such as a wildcard. Any holder of a certificate from `--peer-tls-ca` can then act as any node.',
+  ),
   peerTlsCrl: optional('file', 'none', 'Revocation lists, one for each CA in `--peer-tls-ca`.'),
 })
 
@@ -87,13 +91,39 @@ export const SETTINGS = Object.freeze({
     defaultValue: undefined,
     parse: parseMembers,
   } satisfies Setting<ReadonlyMap<NodeId, string>>,
+  /** Comma-separated. */
   join: optional(
-    'host:port',
+    'host:port,…',
     'none (start a new cluster)',
-    'Client address of any member of the cluster to join. Ignored once the node has data.',
-    dialAddress,
+    'Client addresses of the cluster to join. With `--peers`, the founders create it if it does not exist.',
+    dialAddresses,
   ),
   joinAs: oneOf(['voter', 'learner'], 'Role after `--join`. A learner receives all data but does not vote.'),
+  bootstrap: onOff(
+    true,
+    'Allow an empty founder to create the cluster. Turn it off once the cluster exists.',
+  ),
+  selfRepair: onOff(
+    false,
+    'Replace an empty or damaged disk, and remove voters that are gone, without an operator. Needs `--join`.',
+  ),
+  /** 0 means unknown. */
+  voters: {
+    ...count(3, 99, 'Intended number of voters. Self-repair never removes a voter below it.'),
+    defaultText: 'the number of `--peers`',
+    defaultValue: 0,
+  },
+  removeAfterMs: milliseconds(
+    600_000,
+    30 * 24 * 3_600_000,
+    'How long a voter must be unreachable before self-repair removes it.',
+  ),
+  leaderPriority: count(
+    1,
+    1000,
+    'Leadership moves to the healthy voter with the highest priority. 0 marks a tie-breaker.',
+    0,
+  ),
   clusterName: {
     ...text(
       'name',
@@ -124,6 +154,15 @@ export const SETTINGS = Object.freeze({
     'Election timeout, randomized to between one and two times this. At least 3 heartbeats.',
   ),
   drainMs: milliseconds(0, 600_000, 'How long a stopping node keeps serving after it reports not ready.', 0),
+  stopWaitMs: {
+    ...milliseconds(
+      0,
+      24 * 3_600_000,
+      'How long a stopping voter waits while its leaving would cost the majority.',
+      0,
+    ),
+    defaultText: '0; 300000 with `--self-repair on`',
+  },
   maxKeyBytes: bytes(64 * KIB, [1, MIB], 'Maximum key size.'),
   maxValueBytes: bytes(
     1.5 * MIB,
@@ -272,6 +311,13 @@ function dialAddress(given: string): string {
     throw new SettingProblem(`"${given}" is a wildcard address; use one that others can connect to`)
   }
   return formatAddress(address)
+}
+
+function dialAddresses(given: string): string {
+  return given
+    .split(',')
+    .map((part) => dialAddress(part.trim()))
+    .join(',')
 }
 
 /** Parses origins, normalized to the form that browsers send. */
