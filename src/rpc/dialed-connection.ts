@@ -137,7 +137,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
     else {
       startTls(socket, host, tls, {
         secured: (secured) => {
-          this.certified = certificateOf(secured)?.names
+          this.certified = certificateOf(secured, tls.isShared)?.names
           this.#attach(secured)
         },
         failed: (failure) => this.#fail(failure),

@@ -46,6 +46,7 @@ export class NodeCertificates {
         ca: peerTlsCa,
         crl: peerTlsCrl,
         uses: peerKeyUsages(config),
+        isShared: config.peerTlsShared,
       }
       return new NodeCertificates(clients, await loadPort({ flags: '--peer-tls', ...nodes }, 'nodes'))
     } catch (error) {
@@ -81,11 +82,11 @@ export class NodeCertificates {
  * that port has no TLS. Throws ConfigurationError if they are invalid.
  */
 export function loadJoinCredentials(
-  { tlsCert: cert, tlsKey: key, tlsCa: ca, tlsCrl: crl }: NodeConfig,
+  { tlsCert: cert, tlsKey: key, tlsCa: ca, tlsCrl: crl, peerTlsShared: isShared }: NodeConfig,
   deps: CredentialsDeps,
 ): Promise<Credentials> | undefined {
   if (cert === undefined || key === undefined) return undefined
-  return Credentials.load({ flags: '--tls', cert, key, ca, crl }, deps)
+  return Credentials.load({ flags: '--tls', cert, key, ca, crl, isShared }, deps)
 }
 
 /** In a multi-node cluster, a node also presents its certificate as a client. */

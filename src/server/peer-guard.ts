@@ -4,11 +4,13 @@ import type { DataDirectory } from '../storage/data-directory.ts'
 import { invalid } from '../wire/error-detail.ts'
 import type { Headers } from '../rpc/http2/headers.ts'
 import type { AcceptedConnection } from '../rpc/open-connections.ts'
+import { allowedIds } from '../rpc/tls/certificate.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 
 /**
  * Admits only peers to the peer port. A peer is recognized by its incarnation, which prevents mistakes but does not
- * stop an attacker who can read the network traffic. With TLS, its certificate must also name it.
+ * stop an attacker who can read the network traffic. With TLS, its certificate must also name it, unless
+ * it is shared.
  */
 export class PeerGuard {
   readonly #directory: Pick<DataDirectory, 'peerIncarnations'>
@@ -53,7 +55,7 @@ export class PeerGuard {
 
   #isKnown(nodeHeader: string, { certified }: AcceptedConnection): boolean {
     const id = nodeHeader.split('/', 1)[0]!
-    if (certified?.includes(id) === false) return false
+    if (allowedIds(certified)?.includes(id) === false) return false
     const incarnation = this.#directory.peerIncarnations().get(id)
     return incarnation !== undefined && nodeHeader === nodeHeaderOf({ id, incarnation })
   }

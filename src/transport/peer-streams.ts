@@ -7,6 +7,7 @@ import { throttle } from './throttle.ts'
 import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../clock.ts'
 import type { IncomingListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
+import { allowedIds } from '../rpc/tls/certificate.ts'
 import { status, statusName } from '../rpc/status.ts'
 import {
   peerOf,
@@ -396,12 +397,15 @@ export class PeerStream implements IncomingListener {
   }
 
   #onHello(hello: Hello): void {
-    const mismatch = findMismatch(this.#self, hello, this.#expected, this.#stream.certified)
+    const ids = allowedIds(this.#stream.certified)
+    const mismatch = findMismatch(this.#self, hello, this.#expected, ids)
     // A dialer keeps the id of the node that it dialed, because that is the one it cannot reach.
     this.#id ??= hello.from
     if (mismatch !== undefined) {
+      const advice =
+        ids?.includes(hello.from) === false ? ', or set --peer-tls-shared on if all nodes share it' : ''
       this.refuse({
-        reason: mismatch,
+        reason: mismatch + advice,
         verdict: isNonMember(this.#self, hello, this.#expected) ? 'notMember' : 'none',
       })
       return
@@ -465,7 +469,7 @@ export class PeerStream implements IncomingListener {
   #onRefusal(hello: Hello): void {
     // A dialed node is trusted to be the right one. A caller's identity is proven only once it is admitted.
     const known = this.#expected.role === 'dialer' || this.#stage === 'confirming' || this.#stage === 'open'
-    const isCertified = this.#stream.certified?.includes(this.#id!) !== false
+    const isCertified = allowedIds(this.#stream.certified)?.includes(this.#id!) !== false
     if (known && isCertified && hello.verdict !== 'none') this.#handler.onVerdict(this.#id!, hello.verdict)
     this.#stream.end()
     this.#end(hello.refusal, true)

@@ -7,6 +7,7 @@ import type {
   MessageStream,
   IncomingListener,
 } from '../rpc/message-stream.ts'
+import { allowedIds } from '../rpc/tls/certificate.ts'
 import { type LocalIdentity, peerOf, findMismatch, helloTo, helloToUntrusted } from './hello.ts'
 import { throttle } from './throttle.ts'
 import {
@@ -228,7 +229,12 @@ class Attempt implements MessageListener {
 
   #onHello({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
     const { self, handler } = this.#options
-    const mismatch = findMismatch(self, hello, { role: 'dialer', ...this.#to }, this.#stream.certified)
+    const mismatch = findMismatch(
+      self,
+      hello,
+      { role: 'dialer', ...this.#to },
+      allowedIds(this.#stream.certified),
+    )
     if (hello.refusal !== '' || mismatch !== undefined) {
       this.#events.ended(false)
       return
@@ -381,7 +387,12 @@ class SnapshotAcceptor implements IncomingListener {
 
   #onHello({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
     const { handler, peers, self } = this.#options
-    const mismatch = findMismatch(self, hello, { role: 'acceptor', peers }, this.#stream.certified)
+    const mismatch = findMismatch(
+      self,
+      hello,
+      { role: 'acceptor', peers },
+      allowedIds(this.#stream.certified),
+    )
     this.#from = hello.from
     if (mismatch !== undefined) {
       this.#refuse({ reason: mismatch })

@@ -87,7 +87,7 @@ export class TlsAcceptor {
     const key = socketKey(socket)
     const onAccepted = this.#callbacks.get(key)
     this.#callbacks.delete(key)
-    const certificate = certificateOf(socket)
+    const certificate = certificateOf(socket, this.#credentials.isShared)
     const refusal = this.#refusalOf(socket, certificate)
     if (refusal === undefined && certificate !== undefined) this.#credentials.opened(socket)
     onAccepted?.({ socket, refusal, certificate: refusal === undefined ? certificate : undefined })

@@ -1,4 +1,5 @@
-import type { PeerCertificate, TLSSocket } from 'node:tls'
+import { isIP } from 'node:net'
+import { checkServerIdentity, type PeerCertificate, type TLSSocket } from 'node:tls'
 
 /**
  * Extended key usages: the sides of a connection that a certificate can be valid for (RFC 5280, section 4.2.1.12).
@@ -9,23 +10,47 @@ export const KEY_USAGES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.
 export interface Certificate {
   /** The subject's common name; undefined if it has none, or more than one. */
   readonly commonName: string | undefined
-  /** The names that the peer may claim: the common name and the DNS names. */
+  /** The names that the peer may claim: the common name and the DNS names, or `ANY_NAME`. */
   readonly names: readonly string[]
   /** False if it is valid only for clients. */
   readonly isForServers: boolean
 }
 
-/** Returns the peer's certificate without validating it; undefined if it presented none. */
-export function certificateOf(socket: TLSSocket): Certificate | undefined {
+/** The names of a shared certificate. Compared by identity, so that no certificate's contents can produce it. */
+const ANY_NAME: readonly string[] = Object.freeze([])
+
+/** The ids that a node with these certified names may claim; undefined if it may claim any. */
+export function allowedIds(certified: readonly string[] | undefined): readonly string[] | undefined {
+  return certified === ANY_NAME ? undefined : certified
+}
+
+/**
+ * Returns the peer's certificate without validating it; undefined if it presented none.
+ *
+ * @param isShared true if all nodes may use the same certificate
+ */
+export function certificateOf(socket: TLSSocket, isShared = false): Certificate | undefined {
   const presented = socket.getPeerCertificate() as Partial<PeerCertificate> | null
   if (presented?.subject === undefined) return undefined
   const { subject, subjectaltname = '', ext_key_usage: uses } = presented
   const commonName = typeof subject.CN === 'string' ? subject.CN : undefined
+  const names = [...new Set([...(commonName === undefined ? [] : [commonName]), ...dnsNames(subjectaltname)])]
   return {
     commonName,
-    names: [...new Set([...(commonName === undefined ? [] : [commonName]), ...dnsNames(subjectaltname)])],
+    names: isShared ? ANY_NAME : names,
     isForServers: uses === undefined || uses.includes(KEY_USAGES.server),
   }
+}
+
+/**
+ * Like Node's check of the host name, but also accepts a wildcard with only two labels. Node refuses those because of
+ * `*.com`, but `*.service` is how Kubernetes names the pods of a StatefulSet within their namespace.
+ */
+export function checkSharedIdentity(host: string, presented: PeerCertificate): Error | undefined {
+  const [, domain] = /^[^.]+\.([^.]+)$/.exec(host.toLowerCase()) ?? []
+  const names = dnsNames(presented.subjectaltname ?? '').map((name) => name.toLowerCase())
+  const isMatch = domain !== undefined && isIP(host) === 0 && names.includes(`*.${domain}`)
+  return isMatch ? undefined : checkServerIdentity(host, presented)
 }
 
 /** Extracts the DNS names from Node's list format, such as `DNS:n1, IP Address:10.0.0.1`. */

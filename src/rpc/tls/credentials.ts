@@ -39,6 +39,8 @@ export interface CertificateFiles {
   readonly crl?: string | undefined
   /** The sides of a connection on which the certificate is presented. Default: server only. */
   readonly uses?: readonly (keyof typeof KEY_USAGES)[]
+  /** True if all nodes may use the same certificate. Default: false. */
+  readonly isShared?: boolean
 }
 
 interface Loaded {
@@ -95,6 +97,10 @@ export class Credentials implements DialTls {
 
   get context(): SecureContext {
     return this.#loaded.context
+  }
+
+  get isShared(): boolean {
+    return this.#files.isShared === true
   }
 
   /** When the certificate or its authority expires, in milliseconds since the epoch. */

@@ -1,8 +1,14 @@
 import { isIP, type Socket } from 'node:net'
-import { connect, type SecureContext, type SecureContextOptions, type TLSSocket } from 'node:tls'
+import {
+  connect,
+  type PeerCertificate,
+  type SecureContext,
+  type SecureContextOptions,
+  type TLSSocket,
+} from 'node:tls'
 import type { StreamStatus } from '../message-stream.ts'
 import { status } from '../status.ts'
-import { reasonOf } from './certificate.ts'
+import { checkSharedIdentity, reasonOf } from './certificate.ts'
 
 /** TLS for outgoing connections. */
 export interface DialTls {
@@ -12,6 +18,8 @@ export interface DialTls {
   readonly problem?: string | undefined
   /** The name that the server's certificate must match. Default: the dialed host. */
   readonly serverName?: string | undefined
+  /** True if all nodes may use the same certificate. Default: false. */
+  readonly isShared?: boolean
   /** Called for each connection after its handshake. */
   readonly opened?: ((socket: TLSSocket) => void) | undefined
 }
@@ -37,6 +45,7 @@ export function startTls(socket: Socket, host: string, tls: DialTls, listener: H
     // `host` is the name that the certificate must match. SNI may only carry names, not IP addresses.
     host: serverName,
     ...(isIP(serverName) === 0 && { servername: serverName }),
+    ...(tls.isShared === true && { checkServerIdentity: checkSharedIdentity }),
   })
   const failed = (error: NodeJS.ErrnoException): void => {
     const { details, ...failure } = statusOf(error, serverName)
@@ -71,7 +80,13 @@ function configErrorOf(error: NodeJS.ErrnoException, name: string): string | und
   const reason = reasonOf(code)
   if (reason !== undefined) return `the server certificate was rejected: ${reason} (${code})`
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
-    const { reason: found } = error as { reason?: string }
+    const { reason: found, cert } = error as { reason?: string; cert?: PeerCertificate }
+    if (cert !== undefined && checkSharedIdentity(name, cert) === undefined) {
+      return (
+        `the server certificate is not valid for ${name}, because its wildcard has only two labels: ` +
+        'use a longer name that the certificate covers or, between nodes, set --peer-tls-shared on'
+      )
+    }
     return `the server certificate is not valid for ${name}: ${found}`
   }
   // A plaintext response looks like a TLS record with an unknown version.
