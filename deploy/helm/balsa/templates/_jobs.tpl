@@ -1,0 +1,51 @@
+{{/* A pod that runs a task of files/hook.mjs. Takes { root, task }. */}}
+{{- define "balsa.hookPod" -}}
+{{- $task := .task -}}
+{{- with .root -}}
+{{- $name := include "balsa.name" . -}}
+{{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
+{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" .Values.archive -}}
+{{- $_ := set $plan "isShrinking" (include "balsa.cluster" . | fromYaml).isShrinking -}}
+{{ include "balsa.pod" . }}
+restartPolicy: Never
+containers:
+  - {{- include "balsa.container" . | nindent 4 }}
+    command: [node, --input-type=module, -e, {{ .Files.Get "files/hook.mjs" | toJson }}]
+    args: [{{ $task }}, {{ toJson $plan | toJson }}]
+    env: {{- include "balsa.clientEnv" . | nindent 6 }}
+    resources:
+      requests: { cpu: 100m, memory: 128Mi }
+      limits: { memory: 256Mi }
+    terminationMessagePolicy: FallbackToLogsOnError
+{{- if .Values.tls.enabled }}
+    volumeMounts:
+      - { name: tls, mountPath: /tls, readOnly: true }
+volumes: {{- include "balsa.tlsVolume" . | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A hook that runs such a pod. If it fails, it is kept for its log. Takes { root, task, events, weight }. */}}
+{{- define "balsa.hookJob" -}}
+{{- $name := include "balsa.name" .root -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ .task }}
+  labels: {{- include "balsa.labels" .root | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ .events }}
+    helm.sh/hook-weight: {{ quote .weight }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  # An eviction is not a failure of the task.
+  podFailurePolicy:
+    rules:
+      - action: Ignore
+        onPodConditions: [{ type: DisruptionTarget, status: 'True' }]
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: {{ $name }}-hook }
+    spec: {{- include "balsa.hookPod" . | nindent 6 }}
+{{- end }}

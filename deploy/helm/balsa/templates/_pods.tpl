@@ -1,0 +1,67 @@
+{{/* The parts that the pods of nodes and jobs have in common. */}}
+
+{{- define "balsa.pod" -}}
+# Balsa does not use the Kubernetes API.
+automountServiceAccountToken: false
+# Otherwise the `balsa` service would inject variables such as BALSA_PORT, which clash with Balsa's settings.
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "balsa.container" -}}
+name: balsa
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | include "balsa.text") | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* A value in command-line syntax. toString would print large numbers with an exponent. */}}
+{{- define "balsa.text" -}}
+{{- if kindIs "bool" . }}{{ ternary "on" "off" . }}{{ else if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end -}}
+{{- end }}
+
+{{/* What the `balsa` CLI needs to work without flags. A node also uses the login, to repair itself. */}}
+{{- define "balsa.clientEnv" -}}
+- { name: BALSA_ENDPOINTS, value: {{ include "balsa.endpoints" . | quote }} }
+{{- if .Values.tls.enabled }}
+- { name: BALSA_CLIENT_TLS_CA, value: /tls/ca.crt }
+{{- if .Values.tls.clientAuth }}
+- { name: BALSA_CLIENT_TLS_CERT, value: /tls/tls.crt }
+- { name: BALSA_CLIENT_TLS_KEY, value: /tls/tls.key }
+{{- end }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- name: ROOT_PASSWORD
+  valueFrom:
+    secretKeyRef: { name: {{ include "balsa.rootSecret" . }}, key: password }
+- { name: BALSA_USER, value: 'root:$(ROOT_PASSWORD)' }
+{{- end }}
+{{- end }}
+
+{{- define "balsa.rootSecret" -}}
+{{ .Values.auth.existingSecret | default (printf "%s-root" (include "balsa.name" .)) }}
+{{- end }}
+
+{{- define "balsa.tlsSecret" -}}
+{{ .Values.tls.existingSecret | default (printf "%s-tls" (include "balsa.name" .)) }}
+{{- end }}
+
+{{- define "balsa.tlsVolume" -}}
+- name: tls
+  secret: { secretName: {{ include "balsa.tlsSecret" . }}, defaultMode: 288 } # 0440
+{{- end }}

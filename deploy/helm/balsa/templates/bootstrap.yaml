@@ -1,0 +1,47 @@
+{{- /*
+Nodes read NAME-cluster, which forbids creating a cluster, and then NAME-bootstrap, which allows it but exists only
+from the start of the first installation until the cluster has a leader.
+*/ -}}
+{{- $name := include "balsa.name" . -}}
+{{- $cluster := include "balsa.cluster" . | fromYaml -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-cluster
+  labels: {{- include "balsa.labels" . | nindent 4 }}
+  annotations:
+    # The volumes outlive the release, and a new release needs these two to use them.
+    helm.sh/resource-policy: keep
+    balsa/cluster-name: {{ quote $cluster.clusterName }}
+    balsa/founders: {{ quote $cluster.founders }}
+data:
+  BALSA_BOOTSTRAP: {{ .Values.bootstrap | default false | include "balsa.text" | quote }}
+{{- if $cluster.isNew }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  annotations:
+    helm.sh/hook: pre-install
+data:
+  BALSA_BOOTSTRAP: 'on'
+{{- end }}
+{{- if $cluster.isFounding }}
+{{- if not .Values.maintenance.task }}
+---
+{{ include "balsa.hookJob" (dict "root" . "task" "wait" "events" "post-install,post-upgrade" "weight" -2) }}
+{{- end }}
+---
+# Replaces the one above, and is then deleted.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-weight: '-1'
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+data:
+  BALSA_BOOTSTRAP: 'off'
+{{- end }}

@@ -1,0 +1,122 @@
+# See docs/deploy.md#kubernetes for the procedures that use these values.
+
+image:
+  # There is no public image: build it from the Dockerfile and push it to a registry that your nodes can reach.
+  repository: balsa
+  # Default: the chart's appVersion.
+  tag: ''
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of voters. Change it with `helm upgrade`, which adds or removes members.
+replicas: 3
+
+# Nodes that serve reads but do not vote, behind the service NAME-read.
+readReplicas: 0
+
+# Node settings, by their keys in docs/configuration.md.
+settings:
+  # Services keep routing new clients to a terminating pod until every machine has seen the change.
+  drainMs: 10000
+
+# A node sizes itself from its memory limit. 512Mi holds about one million keys, and 2Gi seven million.
+# There is no CPU limit, because a leader that is throttled for an election timeout loses its leadership.
+resources:
+  requests: { cpu: 100m, memory: 256Mi }
+  limits: { memory: 512Mi }
+
+# Kubernetes does not allow changing these after the installation.
+storage:
+  size: 20Gi
+  # Use local disks or equally fast ones, because every write waits for an fsync. Default: the cluster's default class.
+  className: ''
+
+tls:
+  # On its own, this generates a certificate that lasts ten years, in the Secret NAME-tls.
+  enabled: false
+  # A Secret with ca.crt, tls.crt and tls.key to use instead.
+  existingSecret: ''
+  certManager:
+    # An issuer to use instead, such as { kind: ClusterIssuer, name: internal-ca }. It must provide ca.crt.
+    issuerRef: {}
+  # Require a client certificate from the same CA.
+  clientAuth: false
+
+auth:
+  # Creates the user root and turns on access control. Its password is generated, in the Secret NAME-root.
+  enabled: false
+  # A Secret with the key `password` to use instead.
+  existingSecret: ''
+
+archive:
+  # s3://bucket/path, or /archive with existingClaim. Requires auth.enabled.
+  target: ''
+  keep: 30d
+  lag: 5s
+  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other AWS_… variables.
+  existingSecret: ''
+  # A ReadWriteMany claim, which nodes and maintenance jobs mount at /archive.
+  existingClaim: ''
+
+# `required` never puts two voters on one machine or spreads them unevenly across zones. `preferred` tries not to.
+spread:
+  machines: preferred
+  zones: preferred
+nodeSelector: {}
+tolerations: []
+priorityClassName: ''
+podAnnotations: {}
+podLabels: {}
+
+# The image's `node` user, which also gets access to the volume.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+
+# How long a restarted pod must be ready before a rollout stops the next one.
+minReadySeconds: 10
+
+podDisruptionBudget:
+  enabled: true
+
+networkPolicy:
+  # Admits only nodes to the peer port, and only this namespace to the client port.
+  enabled: true
+  # More clients, such as { namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: web } } }.
+  clients: []
+
+monitoring:
+  # These two need the Prometheus Operator. The ServiceMonitor also opens the metrics port to all namespaces.
+  serviceMonitor: false
+  alerts: false
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard: false
+  # Labels for all three, such as the one that your Prometheus selects.
+  labels: {}
+
+# While a task is set, all nodes are stopped. Tasks move old data aside and delete nothing.
+maintenance:
+  # stop: do nothing else.
+  # inspect: print the last log entry on each volume.
+  # recover: turn the volume of `node` into a new cluster, which the other nodes then join.
+  # restore: the same, but from `source`.
+  task: ''
+  # A pod name. Default for restore: the first pod.
+  node: ''
+  # A backup file on that pod's volume (/data/…), or an archive (s3://bucket/path or /archive).
+  source: ''
+  # More options for `balsa restore`, such as [--at, '2026-12-24T10:31:00Z'].
+  restoreArgs: []
+
+# Helm works out the last three from the cluster. Set them if you render the chart offline, as Argo CD does.
+
+# Whether empty nodes may create a new cluster. Default: only during the first installation.
+bootstrap: null
+# How many pods created the cluster. Permanent. Default: 3, or 1 if first installed with fewer than three replicas.
+founders: null
+# Permanent. Default: NAMESPACE-NAME.
+clusterName: ''
