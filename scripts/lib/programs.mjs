@@ -26,6 +26,7 @@ export const CAMPAIGNS = {
   'move-etcd': ['campaigns/move-etcd/main.ts', 'migrate data from and to etcd'],
   'compare-etcd': ['campaigns/compare-etcd/main.ts', "compare responses with etcd's"],
   maelstrom: ['campaigns/maelstrom/main.ts', 'run workloads on a Maelstrom-style network'],
+  kubernetes: ['campaigns/kubernetes/main.ts', 'run the Helm chart on a real Kubernetes cluster'],
 }
 
 /** @type {Record<string, { group: Group, noun: string, example: string }>} */

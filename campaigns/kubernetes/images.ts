@@ -1,0 +1,52 @@
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type Lab, ROOT } from './lab.ts'
+
+/** The last release without a chart. */
+export const OLD_RELEASE = '0a3e9326'
+
+export interface ImageOptions {
+  /** Build with the Dockerfile, instead of packing the tree's build. */
+  readonly dockerfile: boolean
+  /** A built tree of the old release. */
+  readonly old?: string
+}
+
+/** Loads an image of this clone, and returns its tag. */
+export function loadCurrentImage(lab: Lab, options: ImageOptions): Promise<string> {
+  const sources = readFileSync(join(ROOT, 'dist', '.sources'), 'utf8')
+  return load(lab, ROOT, `dev-${sources.slice(0, 8)}`, options)
+}
+
+/** Loads an image of the old release, and returns its tag and its source tree. */
+export async function loadOldImage(lab: Lab, options: ImageOptions): Promise<{ tag: string; tree: string }> {
+  const tree = options.old ?? join(lab.directory, OLD_RELEASE)
+  if (options.old === undefined && !existsSync(join(tree, 'dist'))) {
+    lab.print(`extracting and building release ${OLD_RELEASE}`)
+    mkdirSync(tree, { recursive: true })
+    await lab.run('git', ['archive', '--output', `${tree}.tar`, OLD_RELEASE])
+    await lab.run('tar', ['-xf', `${tree}.tar`, '-C', tree])
+    if (!options.dockerfile) await lab.run('npm', ['--prefix', tree, 'run', 'build'])
+  }
+  return { tag: await load(lab, tree, OLD_RELEASE, options), tree }
+}
+
+/** Why the old release is unavailable, or an empty string. */
+export async function oldReleaseObstacle(lab: Lab, options: ImageOptions): Promise<string> {
+  if (options.old !== undefined) return ''
+  return lab.run('git', ['cat-file', '-e', `${OLD_RELEASE}^{commit}`]).then(
+    () => '',
+    () => `commit ${OLD_RELEASE} is not in this clone; fetch it or pass --old`,
+  )
+}
+
+async function load(lab: Lab, tree: string, version: string, options: ImageOptions): Promise<string> {
+  const tag = options.dockerfile ? `${version}-dockerfile` : version
+  const marker = join(lab.directory, `loaded-${tag}`)
+  if (!existsSync(marker)) {
+    lab.print(`building and loading balsa:${tag}`)
+    await lab.script(options.dockerfile ? 'build' : 'pack', tree, `balsa:${tag}`)
+    writeFileSync(marker, '')
+  }
+  return tag
+}

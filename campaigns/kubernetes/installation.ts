@@ -1,0 +1,196 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { erased } from '../../scripts/lib/erased.mjs'
+import type { ClientOptions, ClusterStatus, Member } from '../../src/index.ts'
+import type { Audit, Report } from './client.ts'
+import { CLIENT_MACHINE, type Lab } from './lab.ts'
+
+interface Pod {
+  readonly metadata: {
+    readonly name: string
+    readonly uid: string
+    readonly labels: Readonly<Record<string, string>>
+    readonly deletionTimestamp?: string
+  }
+  readonly spec: { readonly nodeName?: string }
+  readonly status: {
+    readonly phase: string
+    readonly conditions?: readonly { readonly type: string; readonly status: string }[]
+  }
+}
+
+interface StatefulSet {
+  readonly metadata: { readonly generation: number }
+  readonly status: { readonly observedGeneration: number; readonly updateRevision: string }
+}
+
+export function podNames(count: number): string[] {
+  return Array.from({ length: count }, (_, ordinal) => `balsa-${ordinal}`)
+}
+
+export function isReady(pod: Pod): boolean {
+  const ready = pod.status.conditions?.find(({ type }) => type === 'Ready')
+  return ready?.status === 'True' && pod.metadata.deletionTimestamp === undefined
+}
+
+/** A Balsa cluster and its client, in one namespace. */
+export class Installation {
+  readonly lab: Lab
+  readonly namespace: string
+
+  constructor(lab: Lab, namespace: string) {
+    this.lab = lab
+    this.namespace = namespace
+  }
+
+  kubectl(...args: string[]): Promise<string> {
+    return this.lab.kubectl(['--namespace', this.namespace, ...args])
+  }
+
+  helm(...args: string[]): Promise<string> {
+    return this.lab.helm(['--namespace', this.namespace, ...args])
+  }
+
+  async get<T>(resource: string): Promise<T> {
+    return JSON.parse(await this.kubectl('get', resource, '--output=json')) as T
+  }
+
+  /** Runs the command line in a pod. */
+  async balsa<T>(pod: string, ...args: string[]): Promise<T> {
+    return JSON.parse(
+      await this.kubectl('exec', pod, '--container=balsa', '--', 'balsa', ...args, '--json'),
+    ) as T
+  }
+
+  async pods(): Promise<Pod[]> {
+    const { items } = await this.get<{ items: Pod[] }>('pods')
+    return items.filter(({ metadata }) => /^balsa-\d+$/.test(metadata.name))
+  }
+
+  async leader(): Promise<string> {
+    const members = await this.balsa<Member[]>('balsa-0', 'members')
+    return members.find(({ leader }) => leader)?.id ?? assert.fail('there is no leader')
+  }
+
+  async machineOf(pod: string): Promise<string> {
+    return (await this.get<Pod>(`pod/${pod}`)).spec.nodeName ?? assert.fail(`${pod} is not scheduled`)
+  }
+
+  /** The directory on this host that the pod mounts at /data. */
+  async volumeOf(pod: string): Promise<string> {
+    const claim = await this.get<{ spec: { volumeName: string } }>(`pvc/data-${pod}`)
+    return this.lab.pathOf(claim.spec.volumeName)
+  }
+
+  /** Waits until exactly this many pods exist, and all are up to date, ready and connected voters. */
+  async settle(count = 3): Promise<void> {
+    await this.lab.until(`${count} ready voters`, async () => {
+      const { metadata, status } = await this.get<StatefulSet>('statefulset/balsa')
+      assert.equal(status.observedGeneration, metadata.generation, 'the rollout has not started')
+      const pods = (await this.pods()).map((pod) => ({
+        name: pod.metadata.name,
+        ready: isReady(pod),
+        updated: pod.metadata.labels['controller-revision-hash'] === status.updateRevision,
+      }))
+      assert.deepEqual(
+        pods,
+        podNames(count).map((name) => ({ name, ready: true, updated: true })),
+      )
+      const members = await this.balsa<Member[]>('balsa-0', 'members')
+      assert.deepEqual(
+        members
+          .map(({ id, voter, connected }) => ({ id, voter, connected }))
+          .sort((a, b) => a.id.localeCompare(b.id)),
+        podNames(count).map((id) => ({ id, voter: true, connected: true })),
+      )
+    })
+  }
+
+  /** Waits until all three nodes have applied a revision. */
+  async replicated(revision: number): Promise<void> {
+    await this.lab.until(`revision ${revision} on all nodes`, async () => {
+      const { nodes } = await this.balsa<ClusterStatus>('balsa-0', 'status')
+      const current = nodes.filter((node) => (node.revision ?? 0) >= revision).map(({ id }) => id)
+      assert.deepEqual(current, podNames(3))
+    })
+  }
+
+  /** Starts client.ts with the library of the given image. */
+  async startClient(tag: string, tls: boolean): Promise<void> {
+    const options: ClientOptions = {
+      endpoints: podNames(3).map((name) => `${name}.balsa-peers.${this.namespace}.svc:7001`),
+      ...(tls && { tls: { ca: '/tls/ca.crt' } }),
+    }
+    const program = String(await erased(join(import.meta.dirname, 'client.ts')))
+    const container = {
+      name: 'client',
+      image: `balsa:${tag}`,
+      command: ['node', '--input-type=module', '--eval', program],
+      env: [{ name: 'CLIENT_OPTIONS', value: JSON.stringify(options) }],
+      resources: { requests: { cpu: '100m' } },
+      volumeMounts: tls ? [{ name: 'tls', mountPath: '/tls' }] : [],
+      securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+    }
+    const spec = {
+      nodeName: CLIENT_MACHINE,
+      // A restart would forget failures and acknowledged writes.
+      restartPolicy: 'Never',
+      terminationGracePeriodSeconds: 1,
+      containers: [container],
+      volumes: tls ? [{ name: 'tls', secret: { secretName: 'balsa-tls' } }] : [],
+      securityContext: { runAsNonRoot: true, runAsUser: 1000, seccompProfile: { type: 'RuntimeDefault' } },
+    }
+    const pod = {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name: 'client', namespace: this.namespace },
+      spec,
+    }
+    await this.lab.kubectl(['create', '--filename=-'], JSON.stringify(pod))
+    await this.lab.until('the client', () => this.audit())
+  }
+
+  report(): Promise<Report> {
+    return this.#askClient('report')
+  }
+
+  audit(): Promise<Audit> {
+    return this.#askClient('audit')
+  }
+
+  async #askClient<T>(path: string): Promise<T> {
+    const url = `/api/v1/namespaces/${this.namespace}/pods/client:8080/proxy/${path}`
+    return JSON.parse(await this.lab.kubectl(['get', '--raw', url])) as T
+  }
+
+  /** Checks that the client has noticed nothing since the last check, and that every node has its writes. */
+  async verify(): Promise<void> {
+    const { revision, lost, holdsLock } = await this.audit()
+    await this.replicated(revision)
+    const { writes, slowestMs, failures } = await this.report()
+    this.lab.print(`${writes} writes, slowest call ${slowestMs} ms`)
+    assert.ok(failures.length === 0, `${failures.length} failed calls\n${failures.slice(0, 10).join('\n')}`)
+    assert.ok(lost.length === 0, `${lost.length} lost writes, starting with ${lost[0]?.key}`)
+    assert.ok(holdsLock, 'the lock was lost')
+    assert.ok(writes > 0, 'the client wrote nothing')
+  }
+
+  /** Deletes the namespace without waiting for graceful shutdowns. */
+  async remove(): Promise<void> {
+    await this.kubectl('delete', 'statefulsets,jobs', '--all', '--cascade=orphan')
+    await this.kubectl('delete', 'pods', '--all', '--grace-period=1')
+    await this.kubectl('delete', 'namespace', this.namespace, '--ignore-not-found')
+  }
+
+  async printDiagnostics(): Promise<void> {
+    const show = async (...args: string[]): Promise<void> => {
+      const output = await this.kubectl(...args).catch((error: Error) => error.message)
+      console.log(`---- kubectl --namespace ${this.namespace} ${args.join(' ')}\n${output}`)
+    }
+    await show('get', 'pods,pvc', '--output=wide')
+    await show('events', '--types=Warning')
+    const names = await this.kubectl('get', 'pods', '--output=name').catch(() => '')
+    for (const pod of names.split('\n').filter(Boolean))
+      await show('logs', pod, '--all-containers', '--tail=60')
+  }
+}

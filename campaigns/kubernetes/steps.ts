@@ -1,0 +1,265 @@
+import assert from 'node:assert/strict'
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  statSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
+import { join, relative } from 'node:path'
+import { type ImageOptions, loadOldImage, OLD_RELEASE, oldReleaseObstacle } from './images.ts'
+import { type Installation, isReady, podNames } from './installation.ts'
+import type { Lab } from './lab.ts'
+
+export interface Step {
+  readonly name: string
+  readonly title: string
+  /** The namespace of a step that has its own installation. The other steps share one. */
+  readonly separate?: string
+  /** Why the step cannot run, or an empty string. */
+  obstacle?(lab: Lab, options: ImageOptions): Promise<string>
+  run(cluster: Installation, tag: string, options: ImageOptions): Promise<void>
+}
+
+const CHART = 'deploy/helm/balsa'
+const OUTAGE_MS = 60_000
+/** How long to watch empty nodes, which must not create a cluster. */
+const OBSERVATION_MS = 20_000
+
+export const STEPS: readonly Step[] = [
+  { name: 'install', title: 'install the chart with TLS and start the client', run: install },
+  { name: 'helm-test', title: "run the chart's tests", run: helmTest },
+  { name: 'delete-leader', title: "delete the leader's pod", run: deleteLeader },
+  { name: 'delete-volume', title: 'delete a volume', run: deleteVolume },
+  { name: 'damage-volume', title: "damage the leader's log", run: damageVolume },
+  { name: 'rollout', title: 'roll out while a pod is down for a minute', run: rollOut },
+  { name: 'scale', title: 'scale from three nodes to five and back', run: scale },
+  { name: 'drain', title: "drain the leader's machine", run: drain },
+  {
+    name: 'upgrade',
+    title: `upgrade from the manifests of ${OLD_RELEASE} to the chart`,
+    separate: 'balsa',
+    obstacle: oldReleaseObstacle,
+    run: upgrade,
+  },
+  {
+    name: 'lose-majority',
+    title: 'lose two volumes, and recover by following the manual',
+    run: loseMajority,
+  },
+]
+
+function values(tag: string): string[] {
+  const shorterWaits = 'settings.drainMs=2000,minReadySeconds=2'
+  return ['--set', `image.repository=balsa,image.tag=${tag},spread.machines=required,${shorterWaits}`]
+}
+
+function change(cluster: Installation, ...flags: string[]): Promise<string> {
+  return cluster.helm('upgrade', 'balsa', CHART, '--reuse-values', ...flags)
+}
+
+async function install(cluster: Installation, tag: string): Promise<void> {
+  await cluster.remove()
+  await cluster.kubectl('create', 'namespace', cluster.namespace)
+  await cluster.kubectl(
+    'label',
+    'namespace',
+    cluster.namespace,
+    'pod-security.kubernetes.io/enforce=restricted',
+  )
+  await cluster.helm('install', 'balsa', CHART, ...values(tag), '--set', 'tls.enabled=true')
+  await cluster.settle()
+  await cluster.startClient(tag, true)
+  await cluster.verify()
+}
+
+async function helmTest(cluster: Installation): Promise<void> {
+  assert.match(await cluster.helm('test', 'balsa'), /Phase:\s+Succeeded/)
+  await cluster.verify()
+}
+
+async function deleteLeader(cluster: Installation): Promise<void> {
+  await cluster.kubectl('delete', 'pod', await cluster.leader())
+  await cluster.settle()
+  await cluster.verify()
+}
+
+async function deleteVolumes(
+  cluster: Installation,
+  pods: readonly string[],
+  ...flags: string[]
+): Promise<void> {
+  // A claim stays until its pod is gone.
+  await cluster.kubectl('delete', 'pvc', ...pods.map((pod) => `data-${pod}`), '--wait=false')
+  await cluster.kubectl('delete', 'pod', ...pods, ...flags)
+}
+
+async function deleteVolume(cluster: Installation): Promise<void> {
+  const before = await cluster.volumeOf('balsa-0')
+  await deleteVolumes(cluster, ['balsa-0'])
+  await cluster.settle()
+  assert.notEqual(await cluster.volumeOf('balsa-0'), before, 'the pod kept its volume')
+  await cluster.verify()
+}
+
+async function damageVolume(cluster: Installation): Promise<void> {
+  const pod = await cluster.leader()
+  const volume = await cluster.volumeOf(pod)
+  const setAside = (): number =>
+    readdirSync(volume, { recursive: true, encoding: 'utf8' }).filter((path) => /damaged-\d+$/.test(path))
+      .length
+  const before = setAside()
+  const log = join(volume, 'balsa', 'log')
+  for (const name of readdirSync(log).filter((name) => /\.(log|ldb)$/.test(name))) {
+    const file = openSync(join(log, name), 'r+')
+    writeSync(file, Buffer.alloc(64, 'damage'), 0, 64, Math.floor(statSync(join(log, name)).size / 2))
+    closeSync(file)
+  }
+  // A node checks its files when it starts. The next scrub is hours away.
+  await cluster.kubectl('delete', 'pod', pod)
+  await cluster.settle()
+  assert.equal(setAside(), before + 1, 'the damaged data was not set aside')
+  await cluster.verify()
+}
+
+async function rollOut(cluster: Installation): Promise<void> {
+  // A rollout starts with the highest ordinal, so this pod is the last that it would replace.
+  const machine = await cluster.machineOf('balsa-0')
+  const before = (await cluster.pods()).map(({ metadata }) => metadata.uid)
+  // The volume ties the pod to its machine.
+  await cluster.kubectl('cordon', machine)
+  await cluster.kubectl('delete', 'pod', 'balsa-0')
+  await Promise.all([
+    change(cluster, '--set-string', `podAnnotations.rollout=${Date.now()}`),
+    cluster.lab.sleep(OUTAGE_MS),
+  ])
+  assert.ok(
+    !(await cluster.pods()).some((pod) => pod.metadata.name === 'balsa-0' && isReady(pod)),
+    'balsa-0 is up',
+  )
+  await cluster.kubectl('uncordon', machine)
+  await cluster.settle()
+  const kept = (await cluster.pods()).filter(({ metadata }) => before.includes(metadata.uid))
+  assert.equal(kept.length, 0, 'the rollout did not replace every pod')
+  await cluster.verify()
+}
+
+async function scale(cluster: Installation): Promise<void> {
+  await change(cluster, '--set', 'replicas=5')
+  await cluster.settle(5)
+  cluster.lab.print('five voters')
+  // The hardest case: the leader is among the pods that leave.
+  await cluster.kubectl('exec', 'balsa-0', '--', 'balsa', 'transfer-leader', 'balsa-4')
+  await change(cluster, '--set', 'replicas=3')
+  await cluster.settle(3)
+  await cluster.verify()
+}
+
+async function drain(cluster: Installation): Promise<void> {
+  const leader = await cluster.leader()
+  const machine = await cluster.machineOf(leader)
+  await cluster.kubectl('drain', machine, '--delete-emptydir-data', '--timeout=120s')
+  const other = await cluster.machineOf(podNames(3).find((pod) => pod !== leader)!)
+  await assert.rejects(
+    cluster.kubectl('drain', other, '--delete-emptydir-data', '--timeout=4s'),
+    /disruption budget/,
+    'a second drain was not refused',
+  )
+  await cluster.kubectl('uncordon', machine, other)
+  await cluster.settle()
+  await cluster.verify()
+}
+
+async function upgrade(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
+  const old = await loadOldImage(cluster.lab, options)
+  const overlay = join(cluster.lab.directory, 'old-manifests')
+  mkdirSync(overlay, { recursive: true })
+  writeFileSync(
+    join(overlay, 'kustomization.yaml'),
+    JSON.stringify({
+      resources: [relative(overlay, join(old.tree, 'deploy', 'kubernetes'))],
+      images: [{ name: 'balsa', newTag: old.tag }],
+    }),
+  )
+  await cluster.remove()
+  await cluster.kubectl('apply', '--kustomize', overlay)
+  await cluster.settle()
+  await cluster.startClient(old.tag, false)
+  await cluster.verify()
+  cluster.lab.print('moving to the chart')
+  // From "Without Helm" in docs/deploy.md.
+  const resources = 'resources.requests.cpu=500m,resources.requests.memory=512Mi,resources.limits.memory=2Gi'
+  await cluster.helm(
+    'install',
+    'balsa',
+    CHART,
+    '--take-ownership',
+    '--force-conflicts',
+    ...values(tag),
+    '--set',
+    resources,
+  )
+  await cluster.settle()
+  const images = await cluster.kubectl(
+    'get',
+    'pods',
+    ...podNames(3),
+    '--output=jsonpath={.items[*].spec.containers[0].image}',
+  )
+  assert.deepEqual(images.split(' '), Array(3).fill(`balsa:${tag}`))
+  await cluster.verify()
+  await cluster.remove()
+}
+
+async function loseMajority(cluster: Installation): Promise<void> {
+  const { lab } = cluster
+  const replicated = (await cluster.audit()).revision
+  await cluster.replicated(replicated)
+  const wiped = ['balsa-0', 'balsa-1']
+  // Without a grace period, because a lost disk does not wait until the majority can spare it.
+  await deleteVolumes(cluster, wiped, '--grace-period=1')
+  await lab.until('the empty pods', async () => {
+    const running = (await cluster.pods()).filter(({ status }) => status.phase === 'Running')
+    assert.equal(running.length, 3)
+  })
+  const lastWrite = (await cluster.report()).revision
+  await lab.sleep(OBSERVATION_MS)
+  assert.equal((await cluster.report()).writes, 0, 'writes were acknowledged without a majority')
+  assert.equal((await cluster.pods()).filter(isReady).length, 0, 'a pod is ready without a majority')
+  for (const pod of wiped)
+    assert.ok(!existsSync(join(await cluster.volumeOf(pod), 'balsa', 'identity')), `${pod} is in a cluster`)
+
+  lab.print('no second cluster; recovering')
+  // From "Recover from a lost majority" in docs/deploy.md.
+  await change(cluster, '--set', 'maintenance.task=inspect')
+  const findings = await cluster.kubectl(
+    'logs',
+    '-l',
+    'app.kubernetes.io/name=balsa-maintenance',
+    '--tail=-1',
+  )
+  for (const pod of wiped) assert.match(findings, new RegExp(`${pod} has no data`))
+  assert.match(findings, /balsa-2[^]*last entry has term \d+ and index \d+/)
+  await change(cluster, '--set', 'maintenance.task=recover', '--set', 'maintenance.node=balsa-2')
+  await change(cluster, '--set', 'maintenance.task=')
+  await cluster.kubectl('rollout', 'status', 'statefulset/balsa', '--timeout=4m')
+  await cluster.settle()
+
+  // The same client must continue. As documented, it loses its lock and any writes that the survivor had not received.
+  await cluster.report()
+  await lab.sleep(2000)
+  const { writes, failures } = await cluster.report()
+  assert.deepEqual(failures, [], 'calls still fail')
+  assert.ok(writes > 0, 'the client did not resume')
+  const { lost, revision } = await cluster.audit()
+  await cluster.replicated(revision)
+  lab.print(`${lost.length} writes had not reached the survivor`)
+  assert.deepEqual(
+    lost.filter((write) => write.revision <= replicated || write.revision > lastWrite),
+    [],
+    'writes were lost',
+  )
+}
