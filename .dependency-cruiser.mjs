@@ -19,6 +19,7 @@ export const LAYERS = {
   archive: ['replica', 'storage', 'kv', 'wire', 'raft'],
   follow: ['client', 'etcd', 'replica', 'storage', 'config', 'kv', 'rpc', 'wire'],
   server: [
+    'client',
     'follow',
     'archive',
     'console',

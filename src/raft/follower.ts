@@ -69,7 +69,7 @@ export class Follower implements RoleBehavior {
         this.resetElectionTimer()
         return
       case 'timeoutNow':
-        return this.#state.quorum.isVoter(this.#state.id) ? 'successor' : undefined
+        return this.#state.quorum.isVoter(this.#state.id) && this.#state.isAdmitted ? 'successor' : undefined
       default:
         return // a late reply to a request from an earlier role
     }

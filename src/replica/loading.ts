@@ -1,14 +1,19 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../clock.ts'
-import type { NodeConfig } from '../config/config.ts'
+import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
+import { ConfigurationError } from '../errors.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../kv/limits.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { configurationOf, type Configuration, type IndexedConfiguration } from '../raft/configuration.ts'
 import type { NodeId } from '../raft/types.ts'
-import { checkAnchor, openDataDirectory, type DataDirectory } from '../storage/data-directory.ts'
+import {
+  checkAnchor,
+  openDataDirectory,
+  type DataDirectory,
+  type FindCluster,
+} from '../storage/data-directory.ts'
 import type { Disk } from '../storage/disk.ts'
-import type { ClusterToJoin } from '../storage/identity.ts'
 import { TRIM_STEP_BYTES } from '../storage/log/log-trimming.ts'
 import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
@@ -37,7 +42,7 @@ export interface LoadOptions {
   /** Picks the incarnation on first start. Default: a random one. */
   readonly pickIncarnation?: () => number
   /** Finds the cluster for a new node to join. Default: the node forms a new cluster with its configured peers. */
-  readonly join?: (() => Promise<ClusterToJoin>) | undefined
+  readonly join?: FindCluster | undefined
   /** The state machine's limits, which must be the same on every node. Default: `KV_LIMITS`. */
   readonly limits?: KvLimits
   /** Tuning for the state machine; `cacheBytes` comes from the config. Default: `KV_TUNING`. */
@@ -63,7 +68,8 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   const directory = await openDataDirectory(disk, {
     ...identity,
     clock,
-    join: options.join,
+    join: options.join ?? (config.bootstrap === false ? () => refuseToFound(disk) : undefined),
+    joinWhileUnused: options.join !== undefined && foundsOrJoins(config),
     ...(options.pickIncarnation && { pickIncarnation: options.pickIncarnation }),
   })
   try {
@@ -101,6 +107,12 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     await directory.close()
     throw error
   }
+}
+
+function refuseToFound({ path }: Disk): never {
+  throw new ConfigurationError(
+    `${path} is empty, and --bootstrap is off. Check --data, or add --join to join the running cluster.`,
+  )
 }
 
 /** Returns the state's configuration, whose entry may have been trimmed, followed by the later ones in the log. */

@@ -1,3 +1,4 @@
+import type { Clock } from '../clock.ts'
 import { Level } from '../kv/feature-level.ts'
 import {
   nextConfiguration,
@@ -25,6 +26,8 @@ import type { PeerView } from './peers/peers.ts'
 import { leadershipLost } from './refusals.ts'
 
 export interface MemberChangesDeps {
+  readonly clock: Pick<Clock, 'now'>
+  readonly electionMs: number
   readonly driver: Pick<Driver, 'reconfigure'>
   readonly levels: Pick<FeatureLevels, 'allows' | 'lacking' | 'refusalOf'>
   readonly members: Members
@@ -39,17 +42,24 @@ export interface MemberChangesDeps {
   readonly incarnationOf: (id: NodeId) => number | undefined
 }
 
+/** A learner that has not asked for its vote for this many election timeouts no longer delays a replacement. */
+const REBUILD_SILENCE_TIMEOUTS = 5
+
 interface Waiter {
   readonly index: LogIndex
   /** Called without an error once the change is committed. */
   readonly done: (error?: ErrorDetail) => void
 }
 
-/** Carries out operators' membership changes on the leader. Refuses changes that would endanger the cluster. */
+/** Carries out membership changes on the leader. Refuses changes that would endanger the cluster. */
 export class MemberChanges {
   readonly #deps: MemberChangesDeps
   #waiters: Waiter[] = []
   #last: Promise<unknown> = Promise.resolve()
+  /** When each learner was last replaced or asked for its vote. */
+  readonly #rebuilding = new Map<NodeId, number>()
+  /** The first request to replace a disk in the current term. */
+  #firstReplacement = { term: 0, at: 0 }
 
   constructor(deps: MemberChangesDeps) {
     this.#deps = deps
@@ -59,18 +69,25 @@ export class MemberChanges {
   /**
    * Makes all changes atomically. Resolves to undefined once they are committed, or to an error. Requests are
    * serialized, because only one change can be in progress at a time.
+   *
+   * @param minVoters refuse the changes if fewer voters would remain
    */
-  change(request: MembersRequest): Promise<ErrorDetail | undefined> {
-    const result = this.#last.then(() => this.#change(request))
+  change(request: MembersRequest, minVoters = 0): Promise<ErrorDetail | undefined> {
+    const result = this.#last.then(() => this.#change(request, minVoters))
     this.#last = result.catch(() => undefined)
     return result
   }
 
-  async #change({ changes, force }: MembersRequest): Promise<ErrorDetail | undefined> {
-    const { driver, members } = this.#deps
+  async #change({ changes, force }: MembersRequest, minVoters: number): Promise<ErrorDetail | undefined> {
+    const { clock, driver, members } = this.#deps
     const requested: MemberChange[] = []
     for (const change of changes) {
-      const parsed = this.#parse(change)
+      if (change.action === 'voter' && members.configuration.learners.includes(change.id))
+        this.#rebuilding.set(change.id, clock.now())
+      const resolved = change.action === 'join' ? this.#resolveJoin(change) : change
+      if (typeof resolved === 'string') return refusal('UNAVAILABLE', resolved)
+      if (resolved === undefined) continue
+      const parsed = this.#parse(resolved)
       if (typeof parsed === 'string') return invalid(parsed)
       requested.push(parsed, ...this.#removePlaceholders(parsed))
     }
@@ -80,7 +97,13 @@ export class MemberChanges {
     if (!members.isChanging && isSame(before, after)) return undefined
     const unsupported = this.#unsupportedReason(after)
     if (unsupported !== undefined) return refusal('UNAVAILABLE', unsupported)
-    const safetyError = force ? undefined : checkSafety(before, after, this.#progressOf)
+    if (after.voters.length < minVoters) return invalid(`fewer than ${minVoters} voters would be left`)
+    // A self-repairing node must not wait for somebody to repair an unrelated learner.
+    const isJoin = changes.every(({ action }) => action === 'join')
+    const safetyError = force
+      ? undefined
+      : (checkSafety(isJoin ? { ...before, learners: [] } : before, after, this.#progressOf) ??
+        this.#checkPromotions(before, after))
     if (safetyError !== undefined) return safetyError
     const index = driver.reconfigure([...requested, ...this.#recordIncarnations(after)])
     if (index instanceof Refusal) return toErrorDetail(index)
@@ -90,8 +113,62 @@ export class MemberChanges {
     })
   }
 
+  /**
+   * Decides on the request of a self-repairing node. Returns the change to make, undefined if the node is already a
+   * member, or the reason why it must wait.
+   */
+  #resolveJoin(change: MemberChangeRequest): MemberChangeRequest | string | undefined {
+    const { clock, members, incarnationOf } = this.#deps
+    const { id, incarnation } = change
+    const recorded = members.configuration.contacts.get(id)?.incarnation ?? 0
+    const isPlaceholder = recorded === 0 && members.configuration.learners.includes(id)
+    if (members.contactOf(id) === undefined || isPlaceholder) return { ...change, action: 'learner' }
+    if (incarnation === (recorded || incarnationOf(id))) return undefined
+    const obstacle = this.#replacementObstacle(id, incarnation)
+    if (obstacle !== undefined) return `${id} cannot replace its old disk yet: ${obstacle}`
+    this.#rebuilding.set(id, clock.now())
+    return { ...change, action: 'replace' }
+  }
+
+  #replacementObstacle(id: NodeId, incarnation: number): string | undefined {
+    const { clock, electionMs, members, peers, raft } = this.#deps
+    const { voters, learners } = members.configuration
+    const { term } = raft.view()
+    const now = clock.now()
+    if (this.#firstReplacement.term !== term) this.#firstReplacement = { term, at: now }
+    if (this.#progressOf(id).connected) return `another node with the id ${id} is connected to the leader`
+    // With peer TLS, only a node with the member's certificate gets this far.
+    if (peers.newIdentityOf(id)?.incarnation !== incarnation)
+      return "it has not reached the leader's peer port"
+    // A new leader first gives the other learners time to ask for their votes.
+    if (now - this.#firstReplacement.at < electionMs) return 'the leader is checking the other members'
+    if (!voters.includes(id)) return undefined
+    const healthy = voters.filter((voter) => {
+      const { connected, entriesBehind } = this.#progressOf(voter)
+      return connected && entriesBehind <= MAX_LEARNER_LAG
+    })
+    if (2 * healthy.length <= voters.length)
+      return `only ${healthy.length} of ${voters.length} voters are connected and up to date`
+    const since = now - REBUILD_SILENCE_TIMEOUTS * electionMs
+    const other = learners.find((learner) => (this.#rebuilding.get(learner) ?? -Infinity) > since)
+    return other && `${other} must regain its vote first`
+  }
+
+  /** A node does not vote until it has the entry that added it, however short the log is. */
+  #checkPromotions(before: Configuration, after: Configuration): ErrorDetail | undefined {
+    const { members, raft } = this.#deps
+    const lagging = raft
+      .view()
+      .followers.find(
+        ({ id, matchIndex }) =>
+          after.voters.includes(id) && !before.voters.includes(id) && matchIndex < members.index,
+      )
+    return lagging && refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${lagging.id} has not caught up yet`)
+  }
+
   /** Call when this node loses leadership. The next leader may complete or discard the pending changes. */
   leadershipLost(): void {
+    this.#rebuilding.clear()
     const lost = leadershipLost('this node lost leadership')
     for (const { done } of this.#waiters.splice(0)) done(lost)
   }

@@ -17,6 +17,7 @@ export class Members {
   #isChanging = false
   #configuration!: Configuration
   #committed!: Configuration
+  #committedIndex = 0
   #contacts!: ReadonlyMap<NodeId, Contact>
   #others!: ReadonlyMap<NodeId, string>
   readonly #addresses: ReadonlyMap<NodeId, string>
@@ -70,6 +71,11 @@ export class Members {
     return this.#committed.contacts.get(id)?.incarnation ?? 0
   }
 
+  /** The log index of the newest configuration known to be committed. */
+  get committedIndex(): LogIndex {
+    return this.#committedIndex
+  }
+
   /** Calls `listener` after every change. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
@@ -79,6 +85,7 @@ export class Members {
   changed(configurations: readonly IndexedConfiguration[]): void {
     const current = configurations.at(-1)!
     this.#index = current.index
+    this.#committedIndex = configurations[0]!.index
     this.#isChanging = configurations.length > 1 || isJoint(current.configuration)
     this.#update(configurations.map(({ configuration }) => configuration))
     for (const listener of this.#listeners) listener()

@@ -1,6 +1,6 @@
 import type { Clock } from '../clock.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
-import type { OlderCopyError } from '../errors.ts'
+import { DamagedDataError, type OlderCopyError } from '../errors.ts'
 import { AddressFile, type AddressStore } from './address-file.ts'
 import { PeersFile } from './peers-file.ts'
 import { readVerdict, writeVerdict } from './verdict-file.ts'
@@ -33,16 +33,23 @@ export const FIRST_STATE = `${STATE_PREFIX}1`
 /** The write buffer is large so that appends do not stall while LevelDB flushes and compacts tables. */
 export const LOG_OPTIONS = { writeBufferSize: 8 * 1024 * 1024, cacheSize: 8 * 1024 * 1024 }
 
+/**
+ * Finds the cluster for a node without data to join. Resolves to undefined if the node founds one instead.
+ *
+ * @param unused the identity from an earlier start, if there is one
+ */
+export type FindCluster = (unused?: Identity) => Promise<ClusterToJoin | undefined>
+
 export interface DataDirectoryOptions extends ExpectedIdentity {
   readonly clock: Clock
   /**
    * Generates the incarnation on the first start, and the random number that identifies each start. Default: random.
    */
   readonly pickIncarnation?: () => number
-  /**
-   * Finds the cluster for a new node to join. Only called on the first start. Default: the node founds a new cluster.
-   */
-  readonly join?: (() => Promise<ClusterToJoin>) | undefined
+  /** Called on the first start. Default: the node founds a new cluster. */
+  readonly join?: FindCluster | undefined
+  /** Also call `join` on later starts, as long as nothing has been written to the log. */
+  readonly joinWhileUnused?: boolean
 }
 
 /** A node's data directory, open and locked against other processes. */
@@ -105,8 +112,11 @@ export interface DirectoryUsage {
  * that it is an older copy. Also throws DiskError and DiskFullError.
  */
 export async function openDataDirectory(disk: Disk, options: DataDirectoryOptions): Promise<DataDirectory> {
-  const existingIdentity = await readIdentity(disk, options)
   const verdict = await readVerdict(disk)
+  const existingIdentity = await readIdentity(disk, options).catch((error: unknown) => {
+    // Damage can be repaired by discarding the data, but this may be the only copy of acknowledged writes.
+    throw error instanceof DamagedDataError ? (verdict ?? error) : error
+  })
   if (verdict !== undefined) throw verdict
   const opened: { close(): Promise<void> }[] = []
   try {
@@ -131,8 +141,15 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const draw = options.pickIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
-    const ownIdentity = identity ?? newIdentity(options, draw(), await options.join?.())
-    if (identity === undefined) await writeIdentity(disk, ownIdentity)
+    let ownIdentity = identity ?? newIdentity(options, draw(), await options.join?.())
+    // A restored directory has a state, but no entries yet.
+    const hasNoData = async () => (await isUnused(disk, database)) && (await isEmpty(states.store))
+    if (identity !== undefined && options.joinWhileUnused && (await hasNoData())) {
+      const toJoin = await options.join?.(identity)
+      // A founder's incarnation stands for a voter from the start, which a node that joins must never pass for.
+      if (toJoin) ownIdentity = newIdentity(options, identity.joined ? identity.incarnation : draw(), toJoin)
+    }
+    if (ownIdentity !== identity) await writeIdentity(disk, ownIdentity)
     return {
       path: disk.path,
       identity: ownIdentity,
@@ -178,18 +195,26 @@ async function usageOf(disk: Disk): Promise<DirectoryUsage> {
 
 /** A directory without an identity must be new, or left over from an interrupted first start. */
 async function assertUnused(disk: Disk, database: Database): Promise<void> {
+  if (!(await isUnused(disk, database)))
+    throw damaged(`The identity in ${disk.path} is missing, but the log has been written to`)
+}
+
+/** True if the log has never stored a term, a vote or an entry. */
+async function isUnused(disk: Disk, database: Database): Promise<boolean> {
   const mark = await Mark.read(disk)
   const state = readState(database, disk.path)
   const [record] = await firstRows(database, ENTRY_KEYS, 1)
-  if (record !== undefined || (state?.batchNumber ?? 0) > 1 || (mark?.batchNumber ?? 0) > 1) {
-    throw damaged(`The identity in ${disk.path} is missing, but the log has been written to`)
-  }
+  return record === undefined && (state?.batchNumber ?? 0) <= 1 && (mark?.batchNumber ?? 0) <= 1
 }
 
 async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
-  for await (const page of stateStore.scan(new Uint8Array(0))) {
-    if (page.length > 0) throw damaged(`The identity in ${disk.path} is missing, but the state is not empty`)
-  }
+  if (!(await isEmpty(stateStore)))
+    throw damaged(`The identity in ${disk.path} is missing, but the state is not empty`)
+}
+
+async function isEmpty(stateStore: StateStore): Promise<boolean> {
+  for await (const page of stateStore.scan(new Uint8Array(0))) if (page.length > 0) return false
+  return true
 }
 
 /**

@@ -28,6 +28,10 @@ export interface Greeting {
   readonly diskBytes?: number | undefined
   /** Its memory limit in bytes. Undefined if unknown. */
   readonly memoryBytes?: number | undefined
+  /** True if its data directory was created to join a running cluster. */
+  readonly joined?: boolean | undefined
+  /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
+  readonly recordedAt?: number | undefined
   /** Its view of the membership. Undefined while the cluster still has its initial members. */
   readonly members?: KnownMembers | undefined
 }

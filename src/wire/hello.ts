@@ -45,6 +45,10 @@ export interface Hello {
   readonly diskBytes?: number | undefined
   /** The sender's memory limit in bytes. Undefined if unknown or not reported. */
   readonly memoryBytes?: number | undefined
+  /** True if its data directory was created to join a running cluster. */
+  readonly joined?: boolean | undefined
+  /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
+  readonly recordedAt?: number | undefined
   /** The members as the sender knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
 }
@@ -99,6 +103,8 @@ export const hello: MessageType<Hello> = message<Hello>({
   members: [16, optional(members)],
   diskBytes: [17, unlessZero(uint)],
   memoryBytes: [18, unlessZero(uint)],
+  joined: [19, optional(bool)],
+  recordedAt: [20, unlessZero(uint)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

@@ -6,7 +6,7 @@ export type MemberAction = (typeof MEMBER_ACTIONS)[number]
 
 /** Message MemberChange of cluster.proto. */
 export interface MemberChangeRequest {
-  /** One of MEMBER_ACTIONS. */
+  /** One of MEMBER_ACTIONS, or `join`, which only nodes send. */
   readonly action: string
   readonly id: string
   /** An empty address is left unchanged. */
@@ -16,6 +16,15 @@ export interface MemberChangeRequest {
   readonly incarnation: number
   /** The highest feature level that the node supports. Ignored if the incarnation is unknown. */
   readonly featureLevel: number
+}
+
+/** A change that keeps the member's addresses and incarnation, except for those in `details`. */
+export function memberChange(
+  action: MemberAction | 'join',
+  id: string,
+  details?: Partial<MemberChangeRequest>,
+): MemberChangeRequest {
+  return { action, id, peerAddress: '', clientAddress: '', incarnation: 0, featureLevel: 0, ...details }
 }
 
 /** Message MembersRequest of cluster.proto. */

@@ -38,6 +38,7 @@ describe('node configuration', () => {
       maxMixedKeyBytes,
       responseBytes,
       maxWatches,
+      isFounder,
       ...rest
     } = config
     assert.deepEqual([id, dataDir], ['n1', 'balsa-data/n1'])
@@ -47,7 +48,8 @@ describe('node configuration', () => {
     assert.deepEqual([maxEtcdRequestBytes, maxMixedKeyBytes], [undefined, 4096])
     for (const [key, value] of Object.entries(rest))
       assert.equal(value, SETTINGS[key as SettingKey].defaultValue, key)
-    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 4)
+    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 5)
+    assert.equal(isFounder, false)
     assert.equal(responseBytes, 256 * 1024 * 1024)
     assert.equal(maxWatches, 1_000_000)
     assert.deepEqual(warnings, [])

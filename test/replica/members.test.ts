@@ -74,6 +74,8 @@ class LeaderFixture {
       featureLevel: this.old.includes(id) ? 0 : 1,
     }))
   readonly changes = new MemberChanges({
+    clock: { now: () => 0 },
+    electionMs: 1000,
     members: this.members,
     levels: new FeatureLevels(1, { machine: this.machine as StateMachine }, this.#others),
     driver: {

@@ -77,7 +77,8 @@ describe('peers', () => {
     const { members, incarnations } = fixture
     const [before, after] = [7, 8].map((incarnation, place) => {
       const contacts = new Map([['n2', { incarnation, peerAddress: 'n2:1', clientAddress: '' }]])
-      return { index: 5 + place, configuration: configurationOf(['n1', 'n2', 'n3'], [], contacts) }
+      const [voters, learners] = place === 0 ? [['n1', 'n2', 'n3'], []] : [['n1', 'n3'], ['n2']]
+      return { index: 5 + place, configuration: configurationOf(voters, learners, contacts) }
     })
     incarnations.set('n2', 7)
     members.changed([before!, after!])

@@ -1,22 +1,23 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Command, Option } from 'commander'
-import { pino } from 'pino'
+import { type Logger, pino } from 'pino'
 import { loginOf, type TlsFlags } from '../global-options.ts'
-import { ConfigurationError } from '../../errors.ts'
-import { resolveConfig, type ConfigFile, type ConfigSources } from '../../config/config.ts'
+import { ConfigurationError, DamagedDataError } from '../../errors.ts'
+import { resolveConfig, type ConfigFile, type ConfigSources, type NodeConfig } from '../../config/config.ts'
 import { describeInvisible } from '../../config/spelling.ts'
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/settings.ts'
 import { environmentName } from '../../config/variables.ts'
 import { parseJson } from '../../json.ts'
+import type { Joiner } from '../../server/joiner.ts'
 import type { RunningNode } from '../../server/node.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 import { TextError } from '../../text.ts'
 import { nodeControlFromEnv } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { escapeText } from '../escape.ts'
-import { Joiner } from '../joiner.ts'
-import { stopSignal } from '../signals.ts'
+import { openJoiner, setDamageAside } from '../joining.ts'
+import { type StopSignal, stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
 
 /** The process exits this long after `--drain-ms`, even if the node has not stopped. */
@@ -78,7 +79,40 @@ async function serve(
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
-  const joiner = config.join === undefined ? undefined : new Joiner(config.join, config, logger, loginOf(env))
+  const joining = config.join === undefined ? undefined : await openJoiner(config, loginOf(env), logger)
+  const run = { config, context, logger, stop, withParent, joiner: joining?.joiner }
+  try {
+    for (;;) {
+      const outcome = await runNode(run)
+      if (outcome === 'stopped') return 0
+      if (outcome === 'restart') continue
+      if (config.selfRepair && outcome.error instanceof DamagedDataError) {
+        const repaired = setDamageAside(outcome.error, config, joining!.joiner, logger)
+        const result = await Promise.race([repaired, stop.received])
+        if (result === true) continue
+      }
+      logger.fatal({ err: outcome.error }, outcome.message)
+      throw outcome.error
+    }
+  } finally {
+    joining?.close()
+  }
+}
+
+interface NodeRun {
+  readonly config: NodeConfig
+  readonly context: CliContext
+  readonly logger: Logger
+  readonly stop: StopSignal
+  readonly withParent: boolean | undefined
+  readonly joiner: Joiner | undefined
+}
+
+/** Starts the node, and resolves to the reason why it no longer runs. */
+async function runNode(
+  run: NodeRun,
+): Promise<'stopped' | 'restart' | { readonly error: unknown; readonly message: string }> {
+  const { config, context, joiner, logger, stop } = run
   let node: RunningNode | string
   try {
     const started = context.startNode(config, {
@@ -86,44 +120,56 @@ async function serve(
       version: context.version,
       buildCommit: context.buildCommit,
       traces: true,
-      join: joiner?.cluster,
-      controlNode: withParent ? nodeControlFromEnv(env) : undefined,
+      join: joiner?.findCluster,
+      controlNode: run.withParent ? nodeControlFromEnv(context.env) : undefined,
     })
     started.catch(() => {}) // reported below, unless the process exits first
     // Verifying large files can take minutes. It is safe to abandon the node during that time, because it has not
     // voted or acknowledged anything yet.
     node = await Promise.race([started, stop.received])
   } catch (error) {
-    logger.fatal({ err: error }, 'the node could not start')
-    throw error
+    return { error, message: 'the node could not start' }
   }
   if (typeof node === 'string') {
-    joiner?.stop()
     logger.info({ reason: node }, 'startup was interrupted')
-    return 0
+    return 'stopped'
   }
   const { clientAddress, peerAddress, healthAddress } = node
   logger.info(
     { clientAddress, peerAddress, healthAddress, dataDir: config.dataDir, pid: process.pid },
     'the node is up',
   )
-  const joined = joiner?.join(node).finally(() => joiner.stop())
-  joined?.catch((error: unknown) => logger.error({ err: error }, 'this node failed to join the cluster'))
-  const reason = await Promise.race([node.stopped.then((error) => error ?? 'stopped'), stop.received])
-  joiner?.stop()
-  if (typeof reason !== 'string') {
-    logger.fatal({ err: reason }, 'the node stopped unexpectedly')
-    throw reason
+  const restart = new Promise<undefined>((resolve) => {
+    joiner?.join(node).then(
+      (outcome) => outcome === 'restart' && resolve(undefined),
+      (error: unknown) => logger.error({ err: error }, 'this node failed to join the cluster'),
+    )
+  })
+  const reason = await Promise.race([
+    node.stopped.then((error) => error ?? 'stopped'),
+    stop.received,
+    restart,
+  ])
+  if (reason === undefined) {
+    logger.info('the cluster is already running without this node, which restarts to join it')
+    await node.kill()
+    return 'restart'
   }
-  const { drainMs } = config
+  if (typeof reason !== 'string') return { error: reason, message: 'the node stopped unexpectedly' }
+  joiner?.stop()
+  await stopNode(node, reason, run)
+  return 'stopped'
+}
+
+async function stopNode(node: RunningNode, reason: string, { config, logger, stop }: NodeRun): Promise<void> {
+  const { drainMs, stopWaitMs } = config
   logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
-  // A second signal skips the wait for load balancers to drain.
+  // A second signal skips the waits for the other nodes and for load balancers.
   stop.onRepeat(() => void node.stop())
-  await withTimeout(node.stop(), drainMs + STOP_GRACE_MS)
+  await withTimeout(node.stop(), stopWaitMs + drainMs + STOP_GRACE_MS)
   const stopError = await withTimeout(node.stopped, STOP_GRACE_MS)
   if (stopError) throw stopError
   logger.info('the node has stopped')
-  return 0
 }
 
 /** Waits for a promise with a timeout. Returns undefined if it times out. */

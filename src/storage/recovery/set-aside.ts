@@ -35,6 +35,18 @@ export async function setDirectoryAside(path: string): Promise<string> {
   return aside
 }
 
+/** Returns the copies that were set aside earlier and still exist. */
+export async function setAsideCopies(path: string): Promise<string[]> {
+  const directory = await realpath(path)
+  const copiesOf = async (stem: string): Promise<string[]> => {
+    const names = await readdir(dirname(stem)).catch(() => [])
+    const paths = names.map((name) => join(dirname(stem), name))
+    return paths.filter((each) => each.startsWith(stem) && /^\d+$/.test(each.slice(stem.length)))
+  }
+  const stems = [`${directory}.${SET_ASIDE_PREFIX}`, join(directory, SET_ASIDE_PREFIX)]
+  return (await Promise.all(stems.map(copiesOf))).flat()
+}
+
 /**
  * This is not atomic. A node refuses to start with an identity but no log, or with a used log but no identity, so one
  * of them is moved first and the other last. After an interruption, the only way forward is to repeat the move.

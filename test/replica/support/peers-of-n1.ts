@@ -4,6 +4,7 @@ import type { Message } from '../../../src/raft/messages.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { Members } from '../../../src/replica/members.ts'
 import { Peers } from '../../../src/replica/peers/peers.ts'
+import { newIdentity } from '../../../src/storage/identity.ts'
 import { StartsFile } from '../../../src/storage/starts-file.ts'
 import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
 import type { Peer, Refusal } from '../../../src/transport/transport.ts'
@@ -57,13 +58,15 @@ export class Fixture {
       servingGuard: { connected() {}, leaderChanged() {}, rejected() {} },
       clock: this.clock,
       logger: { error: this.#log, info: this.#log },
-      isNew: this.isNew,
+      isEmpty: () => this.isNew,
+      canJoin: false,
       diskBytes: () => 0,
       transport: { setPeers: (peers) => void (this.followed = [...peers.keys()]) },
       state: { machine: this.machine as StateMachine },
       featureLevel: 1,
       directory: {
         path: 'the data of n1',
+        identity: newIdentity({ nodeId: 'n1', clusterName: 'test', members: ['n1', 'n2'] }, 1),
         starts: await StartsFile.open(this.disk, () => ++this.#draws),
         peerIncarnations: () => this.incarnations,
         rememberPeer: async (id, incarnation) => {

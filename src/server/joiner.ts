@@ -1,0 +1,253 @@
+import type { Logger } from 'pino'
+import { type Member, requestMembers } from '../client/members.ts'
+import type { Connector } from '../client/runtime.ts'
+import type { Clock } from '../clock.ts'
+import { withPort } from '../config/address.ts'
+import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
+import { ConfigurationError, NotReadyError, UnavailableError } from '../errors.ts'
+import type { Standing } from '../replica/replica.ts'
+import { type ClusterToJoin, clusterToJoin, type Identity } from '../storage/identity.ts'
+import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/members.ts'
+
+/** The timeout of a request, in election timeouts. A membership change may have to wait for an earlier one. */
+const LOOKUP_TIMEOUTS = 2
+const CHANGE_TIMEOUTS = 5
+
+/** The interval between attempts, in milliseconds. */
+const RETRY_MS = 500
+
+/** How long a node with only `--join` tries to reach the cluster, which may be electing a leader, in milliseconds. */
+const DISCOVERY_TIMEOUT_MS = 30_000
+
+const LIST = Object.freeze({ changes: [], force: false })
+
+export interface JoinerDeps {
+  /** Sends requests as a user with the root role, if access control is on. */
+  readonly connector: Pick<Connector, 'askMembers' | 'status'>
+  readonly clock: Clock
+  readonly logger: Pick<Logger, 'info' | 'warn'>
+}
+
+/** A running node, as its joiner sees it. */
+export interface JoiningNode {
+  readonly clientAddress: string
+  readonly peerAddress: string
+  readonly featureLevel: number
+  standing(): Standing
+}
+
+/**
+ * Makes a node with `--join` a member: it finds the cluster, and asks to become a learner and then a voter. It only
+ * asks. The leader decides what is safe; see `MemberChanges`.
+ */
+export class Joiner {
+  readonly #config: NodeConfig
+  readonly #deps: JoinerDeps
+  /** The configured client addresses, and those that the cluster has reported. */
+  #endpoints: readonly string[]
+  #hasSeenCluster = false
+  #hasLoggedJoin = false
+  #lastLogged = ''
+  #stopped = false
+
+  constructor(config: NodeConfig, deps: JoinerDeps) {
+    this.#config = config
+    this.#deps = deps
+    this.#endpoints = config.join!.split(',')
+  }
+
+  /**
+   * Resolves to the cluster that a node without data must join, or to undefined if it must found one.
+   *
+   * @param unused the identity from an earlier start, if the directory has not been written to since
+   * @throws NotReadyError if a node with only `--join` cannot reach the cluster in time
+   * @throws ConfigurationError if, for such a node, the address does not belong to a cluster
+   */
+  readonly findCluster = async (unused?: Identity): Promise<ClusterToJoin | undefined> => {
+    const { bootstrap, isFounder } = this.#config
+    const deadline = this.#deps.clock.now() + DISCOVERY_TIMEOUT_MS
+    // A founder's directory was created while founding was allowed, and may finish the job.
+    const mayFound = unused === undefined ? bootstrap && isFounder === true : unused.joined === undefined
+    for (;;) {
+      const mayExist = mayFound && unused === undefined ? this.#findTraces() : undefined
+      const found = await this.#lookUp()
+      if (!(found instanceof Error)) return clusterToJoin(found)
+      const traces = await mayExist
+      if (mayFound && traces === undefined && !this.#hasSeenCluster && !this.#stopped) return undefined
+      const isTransient = found instanceof UnavailableError
+      const givesUp = !foundsOrJoins(this.#config) && (!isTransient || this.#deps.clock.now() >= deadline)
+      if (givesUp || this.#stopped) {
+        const message = `Cannot join the cluster: ${found.message}. Check --join, or try again later.`
+        throw new (isTransient ? NotReadyError : ConfigurationError)(message, { cause: found })
+      }
+      const refusal = traces ?? (isFounder && !bootstrap ? '--bootstrap is off' : undefined)
+      const note = refusal === undefined ? '' : `, and this node will not found a new one: ${refusal}`
+      this.#log('info', `the cluster to join is not available yet${note}`, found.message)
+      await this.#sleep()
+    }
+  }
+
+  /** Resolves to true once the cluster has a leader, and so a majority, or to false if `stop` is called first. */
+  async awaitMajority(): Promise<boolean> {
+    while (!this.#stopped) {
+      const found = await this.#lookUp()
+      if (!(found instanceof Error)) return !this.#stopped
+      const message = 'the damaged data stays in place until the other nodes have a leader: if they are lost'
+      this.#log('warn', `${message}, see "A majority is lost" in docs/recovery.md`, found.message)
+      await this.#sleep()
+    }
+    return false
+  }
+
+  /**
+   * Makes the node a member and, with self-repair, keeps it one until it stops.
+   *
+   * @returns `restart` if the node is empty and was set up for a cluster other than the one that is running
+   * @throws ConfigurationError if the node cannot join. With self-repair, it keeps trying instead.
+   */
+  async join(node: JoiningNode): Promise<'restart' | undefined> {
+    const { electionMs, removeAfterMs, selfRepair } = this.#config
+    const { clock } = this.#deps
+    const isNew = node.standing().isEmpty && node.standing().identity.joined !== undefined
+    const attempt = { mustAdd: isNew, foundElsewhere: false }
+    if (!isNew) {
+      // The configured member may be gone by now, or belong to a cluster that this node has left.
+      if (!foundsOrJoins(this.#config)) this.#endpoints = [node.clientAddress, ...this.#endpoints]
+      else await this.#sleep(electionMs)
+    }
+    // A node that an operator has just removed must not come straight back, so only a start has no grace period.
+    let outsideSince = -Infinity
+    for (; !this.#stopped && !node.standing().isStopping; await this.#sleep()) {
+      if (clock.now() - outsideSince < removeAfterMs) {
+        if (this.#isInPlace(node.standing())) outsideSince = clock.now()
+        continue
+      }
+      try {
+        const outcome = await this.#attempt(node, attempt)
+        if (outcome === 'restart') return outcome
+        if (outcome === 'waiting') continue
+        if (!selfRepair) return undefined
+        outsideSince = clock.now()
+      } catch (error) {
+        const { message } = error as Error
+        const isTransient = error instanceof UnavailableError
+        if (!isTransient && !selfRepair) throw new ConfigurationError(message, { cause: error })
+        this.#log(isTransient ? 'info' : 'warn', `this node is not a ${this.#config.joinAs} yet`, message)
+        // This node cannot know that it was removed, but another one can, so rotate the endpoints.
+        const [tried, ...others] = this.#endpoints
+        this.#endpoints = [...others, tried!]
+      }
+    }
+    return undefined
+  }
+
+  stop(): void {
+    this.#stopped = true
+  }
+
+  #isInPlace({ hasLeader, role }: Standing): boolean {
+    return hasLeader && (role === 'voter' || role === this.#config.joinAs)
+  }
+
+  async #attempt(
+    node: JoiningNode,
+    attempt: { mustAdd: boolean; foundElsewhere: boolean },
+  ): Promise<'done' | 'restart' | 'waiting'> {
+    const { advertise, id, joinAs, peerAdvertise, selfRepair } = this.#config
+    const { logger } = this.#deps
+    const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
+    const { hasLeader, identity, isEmpty } = node.standing()
+    if (cluster instanceof Error) {
+      // A node without a leader already says so, and so does a founder that waits for the others.
+      if (cluster instanceof UnavailableError) return 'waiting'
+      throw cluster
+    }
+    const isSameCluster = Buffer.compare(cluster.clusterId, identity.clusterId) === 0
+    if (isEmpty && foundsOrJoins(this.#config) && (!isSameCluster || identity.joined === undefined)) {
+      // A founder of a cluster that has only just formed has its first entry by the next attempt.
+      if (attempt.foundElsewhere) return 'restart'
+      attempt.foundElsewhere = true
+      return 'waiting'
+    }
+    if (!isSameCluster) {
+      throw new Error(
+        "this node's data belongs to a different cluster than the one at --join. If that one was recovered or " +
+          'restored, stop this node and run: balsa recover --data DIR --set-aside',
+      )
+    }
+    const ownIn = ({ members }: MembersResponse): Member | undefined => members.find((each) => each.id === id)
+    let own = ownIn(cluster)
+    if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {
+      const change = memberChange(selfRepair ? 'join' : 'learner', id, {
+        incarnation: identity.incarnation,
+        featureLevel: node.featureLevel,
+        peerAddress: withPort(peerAdvertise, node.peerAddress),
+        clientAddress: withPort(advertise, node.clientAddress),
+      })
+      own = ownIn(await this.#request([change]))
+      attempt.mustAdd = false
+      if (own?.voter === false && !own.connected) this.#logJoined()
+    }
+    if (joinAs === 'learner' || own?.voter) return 'done'
+    if (ownIn(await this.#request([memberChange('voter', id)]))?.voter)
+      logger.info('this node is now a voter')
+    this.#hasLoggedJoin = false
+    return 'done'
+  }
+
+  #logJoined(): void {
+    if (!this.#hasLoggedJoin) this.#deps.logger.info('this node has joined the cluster as a learner')
+    this.#hasLoggedJoin = true
+  }
+
+  /** Asks all endpoints concurrently, since some may be silent. Resolves to the first response, or to an error. */
+  async #lookUp(): Promise<MembersResponse | Error> {
+    const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
+    const requests = this.#endpoints.map(async (endpoint) => {
+      return { endpoint, response: await this.#deps.connector.askMembers(endpoint, LIST, timeoutMs) }
+    })
+    try {
+      const { endpoint, response } = await Promise.any(requests)
+      this.#endpoints = [endpoint, ...this.#endpoints]
+      return this.#learn(response)
+    } catch (error) {
+      const errors = (error as AggregateError).errors as Error[]
+      return errors.find((each) => !(each instanceof UnavailableError)) ?? errors[0]!
+    }
+  }
+
+  /** Describes why a cluster may exist although it has no leader. Undefined if every node is empty or silent. */
+  async #findTraces(): Promise<string | undefined> {
+    const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
+    const traces = this.#endpoints.map((endpoint) =>
+      this.#deps.connector.status(endpoint, timeoutMs).then(
+        ({ id, term }) => (term > 0 ? `${id} has data` : undefined),
+        (error: Error) => (error instanceof UnavailableError ? undefined : error.message),
+      ),
+    )
+    return (await Promise.all(traces)).find((trace) => trace !== undefined)
+  }
+
+  async #request(changes: readonly MemberChangeRequest[]): Promise<MembersResponse> {
+    const timeoutMs = Math.max(5000, CHANGE_TIMEOUTS * this.#config.electionMs)
+    const request = { changes, force: false }
+    return this.#learn(await requestMembers(this.#deps.connector, this.#endpoints, request, timeoutMs))
+  }
+
+  #learn(response: MembersResponse): MembersResponse {
+    const others = response.members.filter(({ id }) => id !== this.#config.id)
+    const known = others.map(({ clientAddress }) => clientAddress).filter((address) => address !== '')
+    this.#endpoints = [...new Set([...this.#endpoints, ...known])]
+    this.#hasSeenCluster = true
+    return response
+  }
+
+  #log(level: 'info' | 'warn', message: string, reason: string): void {
+    if (message + reason !== this.#lastLogged) this.#deps.logger[level]({ reason }, message)
+    this.#lastLogged = message + reason
+  }
+
+  #sleep(milliseconds = RETRY_MS): Promise<void> {
+    return new Promise((resolve) => this.#deps.clock.after(milliseconds, resolve))
+  }
+}
