@@ -12,8 +12,10 @@ const DEADLINE = Date.now() + 270_000
 /** Runs the CLI, which takes its endpoints and credentials from the environment. */
 function balsa(...args) {
   const { status, stdout, stderr, error } = spawnSync('balsa', ['--json', ...args], { encoding: 'utf8' })
-  if (status !== 0) throw new Error(`balsa ${args[0]}: ${error?.message ?? (stderr || stdout).trim()}`)
-  return JSON.parse(stdout)
+  if (status === 0) return JSON.parse(stdout)
+  const output = error?.message ?? (stderr + stdout).trim()
+  const code = /"code":"(\w+)"/.exec(output)?.[1]
+  throw Object.assign(new Error(`balsa ${args[0]}: ${output}`), { code })
 }
 
 async function retry(action) {
@@ -62,6 +64,15 @@ async function hasDepartingPods() {
   return results.some(({ status }) => status === 'fulfilled')
 }
 
+function requiresLogin() {
+  try {
+    return balsa('auth', 'status').enabled
+  } catch (error) {
+    if (error.code === 'UNAUTHENTICATED') return true
+    throw error
+  }
+}
+
 function enableAccessControl() {
   const { enabled, users } = balsa('user')
   if (enabled) return
@@ -82,7 +93,7 @@ const TASKS = {
   async configure() {
     await retry(members)
     if (plan.auth) await retry(enableAccessControl)
-    else if ((await retry(() => balsa('auth', 'status'))).enabled) {
+    else if (await retry(requiresLogin)) {
       console.error(
         'access control is on, so nodes cannot repair themselves without the root password: ' +
           'set auth.enabled and auth.existingSecret, or run `balsa auth disable`',
@@ -99,7 +110,8 @@ const TASKS = {
   async test() {
     const key = `helm-test/${process.env.HOSTNAME}`
     balsa('put', key, 'ok')
-    if (balsa('get', key).value !== 'ok') throw new Error(`${key} does not have the value that was written`)
+    if (balsa('get', key).entries[0].value !== 'ok')
+      throw new Error(`${key} does not have the value that was written`)
     balsa('delete', key)
     const voters = members().filter(({ voter }) => voter)
     const connected = voters.filter(({ connected }) => connected).length
