@@ -86,6 +86,11 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     return authorizationIn(this.context.headers)
   }
 
+  get remoteIp(): string {
+    // A dual-stack listener reports IPv4 addresses as IPv6.
+    return this.context.peer.replace(/^::ffff:(?=\d+\.)|:\d+$/g, '')
+  }
+
   get certified(): readonly string[] | undefined {
     return this.context.certified
   }

@@ -78,6 +78,10 @@ export class ClientStream implements MessageStream, StreamListener, MessageRecei
     return this.#connection.certified
   }
 
+  get remoteIp(): string | undefined {
+    return this.#connection.remoteIp
+  }
+
   get unsentBytes(): number {
     return this.#stream.unsentBytes
   }

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { Hosts, type HostConnection } from './hosts.ts'
+import { Hosts, type HostConnection, type HostListener } from './hosts.ts'
 import { http1StatusOf } from './http-responses.ts'
 import { Connection, type ConnectionListener } from './http2/connection.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
@@ -25,6 +25,8 @@ export interface DialOptions {
   readonly headers?: Readonly<Record<string, string>>
   /** Opens connections, and remembers which of a host name's addresses work. */
   readonly hosts?: Hosts
+  /** True if the caller finds out which server it has reached, so that unverified address hints may be tried. */
+  readonly checksIdentity?: boolean
   /** Default: no TLS. */
   readonly tls?: DialTls | undefined
 }
@@ -39,6 +41,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
   #keepalive: Keepalive | undefined
   /** The names in the server's certificate. */
   certified: readonly string[] | undefined
+  /** The server's IP address, once connected. */
+  remoteIp: string | undefined
   /** The reason for the failure, if it is known. */
   #failure: StreamStatus | undefined
 
@@ -48,11 +52,16 @@ export class DialedConnection implements ConnectionListener, Pingable {
     this.#options = options
     this.#connection = Connection.dial(this, { windowBytes: options.windowBytes })
     const { host, port } = splitAddress(address)
-    this.#host = (options.hosts ?? new Hosts()).connect(host, port, {
-      connected: (socket) => this.#connected(socket, host),
+    const listener: HostListener = {
+      connected: (socket, ip) => {
+        this.remoteIp = ip
+        this.#connected(socket, host)
+      },
       failed: (details, local) =>
         this.#fail({ code: status.UNAVAILABLE, details, unprocessed: true, ...(local && { local }) }),
-    })
+      moved: () => this.#fail({ code: status.UNAVAILABLE, details: `${host} has a new IP address` }),
+    }
+    this.#host = (options.hosts ?? new Hosts()).connect(host, port, listener, options.checksIdentity)
   }
 
   /** True if new streams can be opened. */

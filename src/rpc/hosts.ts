@@ -1,6 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../clock.ts'
+import { AddressHints, type Hint } from './address-hints.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
@@ -15,12 +16,12 @@ export interface Network {
 }
 
 /**
- * Receives the result of a connection attempt. Exactly one method is called, once, after `Hosts.connect` has
- * returned.
+ * Receives the result of a connection attempt. Either `connected` or `failed` is called, once, after
+ * `Hosts.connect` has returned.
  */
-interface HostListener {
+export interface HostListener {
   /** The socket is connected. The `HostConnection` is still responsible for closing it. */
-  connected(socket: Socket): void
+  connected(socket: Socket, address: string): void
   /**
    * No address was reachable.
    *
@@ -28,6 +29,8 @@ interface HostListener {
    * @param local true if this process or machine lacked a resource, so that no connection was attempted
    */
   failed(details: string, local: boolean): void
+  /** The server was found at another address than the connected one, which is therefore dead or someone else's. */
+  moved(): void
 }
 
 /** An attempt to connect to a host, and the resulting connection. */
@@ -44,40 +47,73 @@ export interface HostConnection {
  * next address is tried in parallel with the earlier ones, and the first to connect wins (RFC 8305).
  *
  * Results are remembered: the address that worked most recently is tried first, and the one that failed most recently
- * last.
+ * last. `hints` add addresses that DNS does not have yet.
  */
 export class Hosts {
+  readonly hints: AddressHints
   readonly #network: Network
   /** Results by name and address: negative for success, positive for failure. A larger magnitude is more recent. */
   readonly #records = new Map<string, Map<string, number>>()
   #resultCount = 0
+  /** The attempts and connections to names, until they are closed. */
+  readonly #races = new Map<ConnectionRace, { readonly target: string; readonly checksIdentity: boolean }>()
 
   constructor(network: Network = systemNetwork()) {
     this.#network = network
+    this.hints = new AddressHints(network.clock, (target, hint) => this.#applyHint(target, hint))
   }
 
-  /** @param host a name, or an IP address without brackets, which needs no lookup */
-  connect(host: string, port: number, listener: HostListener): HostConnection {
+  /**
+   * @param host a name, or an IP address without brackets, which needs no lookup
+   * @param checksIdentity true if the caller finds out which server it has reached, so that any hint may be tried
+   */
+  connect(host: string, port: number, listener: HostListener, checksIdentity = false): HostConnection {
     const race = new ConnectionRace(port, this.#network, listener, (address, worked) => {
       if (isIP(host) === 0) this.#record(host, address, worked)
     })
-    if (isIP(host) === 0) this.#lookUp(host, race)
-    else race.add([host], { last: true })
-    return race
+    if (isIP(host) !== 0) {
+      race.add([host], { last: true })
+      return race
+    }
+    const target = `${host}:${port}`
+    const hinted = (): string[] => {
+      const hint = this.hints.get(target)
+      return hint !== undefined && (checksIdentity || hint.trust === 'verified') ? [hint.ip] : []
+    }
+    this.#races.set(race, { target, checksIdentity })
+    if (this.hints.get(target)?.trust !== 'fallback') race.add(hinted(), { last: false })
+    this.#lookUp(host, race, hinted)
+    return {
+      confirm: () => race.confirm(),
+      close: () => {
+        this.#races.delete(race)
+        race.close()
+      },
+    }
   }
 
-  #lookUp(name: string, race: ConnectionRace): void {
+  /** An attempt at an address that drops packets would otherwise hang for minutes. */
+  #applyHint(hinted: string, { ip, trust }: Hint): void {
+    for (const [race, { target, checksIdentity }] of this.#races) {
+      if (target !== hinted) continue
+      if (trust === 'verified') race.moveTo(ip)
+      else if (checksIdentity) race.add([ip], { last: false })
+    }
+  }
+
+  #lookUp(name: string, race: ConnectionRace, hinted: () => string[]): void {
     // The DNS server may be slow or down even though the host itself is up.
     const timer = this.#network.clock.after(ATTEMPT_DELAY_MS, () =>
-      race.add(this.#knownGood(name), { last: false }),
+      race.add([...this.#knownGood(name), ...hinted()], { last: false }),
     )
     this.#network.lookup(name).then(
       (addresses) => {
         timer.cancel()
-        race.add(this.#sorted(name, addresses), { last: true })
+        race.add([...this.#sorted(name, addresses), ...hinted()], { last: true })
       },
       (error: Error) => {
         timer.cancel()
+        race.add(hinted(), { last: false })
         race.fail(error)
       },
     )
@@ -120,6 +156,7 @@ class ConnectionRace implements HostConnection {
   /** True once all addresses are known. */
   #complete = false
   #isDone = false
+  #winner: string | undefined
 
   constructor(
     port: number,
@@ -139,7 +176,7 @@ class ConnectionRace implements HostConnection {
    * @param last true if no more will follow
    */
   add(addresses: readonly string[], { last }: { last: boolean }): void {
-    this.#complete = last
+    this.#complete ||= last
     for (const address of addresses) {
       if (!this.#tried.has(address) && !this.#waiting.includes(address)) this.#waiting.push(address)
     }
@@ -150,6 +187,12 @@ class ConnectionRace implements HostConnection {
   fail(error: Error): void {
     this.#failures.push(error)
     this.add([], { last: true })
+  }
+
+  /** Tries this address too, or reports that the connection leads elsewhere. */
+  moveTo(address: string): void {
+    if (this.#winner === undefined) this.add([address], { last: false })
+    else if (this.#winner !== address) this.#listener.moved()
   }
 
   confirm(): void {
@@ -197,12 +240,13 @@ class ConnectionRace implements HostConnection {
   }
 
   #win(address: string, winner: Socket): void {
+    this.#winner = address
     this.#isDone = true
     for (const socket of this.#sockets.values()) if (socket !== winner) socket.destroy()
     this.#sockets.clear()
     this.#sockets.set(address, winner)
     this.#startAttemptTimer(address, () => {})
-    this.#listener.connected(winner)
+    this.#listener.connected(winner, address)
   }
 
   /** Calls `onTimeout` if the address has not responded within the delay, and lowers its priority for next time. */

@@ -10,6 +10,8 @@ export interface MessageStream {
   readonly unsentBytes: number
   /** The names in the peer's certificate; undefined if it presented none. */
   readonly certified?: readonly string[] | undefined
+  /** The IP address of the other end; undefined until connected, and on simulated networks. */
+  readonly remoteIp?: string | undefined
   /** @param message must not be modified afterward */
   send(message: Uint8Array): void
   /** Writes sent messages to the network now, instead of after the current task. */

@@ -1,4 +1,5 @@
 import type { Clock } from '../clock.ts'
+import type { AddressHints } from '../rpc/address-hints.ts'
 import type { DialOptions } from '../rpc/dialed-connection.ts'
 import { DialedStream } from '../rpc/client-stream.ts'
 import { Hosts } from '../rpc/hosts.ts'
@@ -6,6 +7,7 @@ import type { KeepaliveOptions } from '../rpc/keepalive.ts'
 import type { Dial } from '../rpc/message-stream.ts'
 import type { DialTls } from '../rpc/tls/dialer.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
+import { connectMethod } from '../wire/services.ts'
 import { NODE_HEADER, nodeHeaderOf } from './hello.ts'
 import type { PeerIdentity } from './transport.ts'
 
@@ -47,7 +49,12 @@ export function peerDialOptions(
   }
 }
 
+/** Opens streams to other nodes. Only a network with DNS has `hints`. */
+export type PeerDial = Dial & { readonly hints?: AddressHints | undefined }
+
 /** Opens streams to other nodes, each on its own connection. The transport decides when to redial. */
-export function dialPeers(options: DialOptions): Dial {
-  return (address, path, listener) => new DialedStream(address, path, options, listener)
+export function dialPeers(options: DialOptions): PeerDial {
+  const dial: Dial = (address, path, listener) =>
+    new DialedStream(address, path, { ...options, checksIdentity: path === connectMethod.path }, listener)
+  return Object.assign(dial, { hints: options.hosts?.hints })
 }

@@ -47,11 +47,13 @@ export interface PeerStreamsOptions {
   readonly maxUnsentBytes: number
   /**
    * Called when a node that this node dials reports that it is up, at `address` unless that is empty. `hasRestarted`
-   * means that the open stream to it belongs to a process that no longer exists.
+   * means that the open stream to it belongs to a process that no longer exists. `ip` is where it connected from.
    */
-  knocked(id: NodeId, hasRestarted: boolean, address: string): void
+  knocked(id: NodeId, hasRestarted: boolean, address: string, ip: string | undefined): void
+  /** Called when the dialed node turns out to be the expected one, even if it refuses this node. */
+  identified(stream: PeerStream, id: NodeId): void
   /** Called when both sides have admitted each other. `address` is the peer's address, if known. */
-  verified(id: NodeId, address: string | undefined): void
+  verified(stream: PeerStream, id: NodeId, address: string | undefined): void
   /** Called when a stream to or from a peer has ended. `opened` is true if it had been open. */
   ended(
     stream: PeerStream,
@@ -154,7 +156,7 @@ export class PeerStreams {
     this.#open.get(peer.id)?.fail(`${peer.id} reconnected`)
     this.#open.set(peer.id, stream)
     this.#reported.delete(peer.id)
-    this.options.verified(peer.id, stream.dialed ?? (peer.peerAddress || undefined))
+    this.options.verified(stream, peer.id, stream.dialed ?? (peer.peerAddress || undefined))
     this.options.logger.info({ peer: peer.id, clientAddress: peer.clientAddress }, 'peer connected')
     this.options.handler.connected(peer)
     this.#announceTo(stream)
@@ -174,10 +176,10 @@ export class PeerStreams {
   }
 
   /** A node that this node dials has reported that it is up. `address` is empty if it did not advertise one. */
-  knocked(id: NodeId, starts: readonly Start[], address: string): void {
+  knocked(id: NodeId, starts: readonly Start[], address: string, ip: string | undefined): void {
     const stream = this.#open.get(id)
     if (stream === undefined || !stream.isSameProcess(starts))
-      this.options.knocked(id, stream !== undefined, address)
+      this.options.knocked(id, stream !== undefined, address, ip)
   }
 
   /**
@@ -283,6 +285,7 @@ export class PeerStream implements IncomingListener {
   #stage: Stage = 'greeting'
   #id: NodeId | undefined
   #peer: Peer | undefined
+  #isIdentified = false
 
   constructor(streams: PeerStreams, expected: ExpectedPeer, open: OpenStream) {
     const { clock, handler, handshakeMs, self } = streams.options
@@ -303,6 +306,15 @@ export class PeerStream implements IncomingListener {
   /** The address that this node dialed; undefined if the peer dialed. */
   get dialed(): string | undefined {
     return this.#expected.role === 'dialer' ? this.#expected.address : undefined
+  }
+
+  get remoteIp(): string | undefined {
+    return this.#stream.remoteIp
+  }
+
+  /** True if this node dialed, and the expected node has responded. */
+  get isIdentified(): boolean {
+    return this.#isIdentified
   }
 
   /** True if the other side is the process with this start history. */
@@ -341,6 +353,7 @@ export class PeerStream implements IncomingListener {
       return
     }
     const { hello } = frame
+    if (hello !== undefined && this.#stage === 'greeting') this.#identify(hello)
     if (hello !== undefined && hello.refusal !== '' && this.#id !== undefined) {
       this.#onRefusal(hello)
     } else if (this.#stage === 'greeting') {
@@ -394,6 +407,13 @@ export class PeerStream implements IncomingListener {
 
   #name(): string {
     return this.#id ?? 'an unidentified peer'
+  }
+
+  #identify({ from, clusterId }: Hello): void {
+    const isCertified = allowedIds(this.#stream.certified)?.includes(from) !== false
+    this.#isIdentified =
+      from === this.#id && isCertified && Buffer.compare(clusterId, this.#self.clusterId) === 0
+    if (this.#isIdentified) this.#streams.options.identified(this, from)
   }
 
   #onHello(hello: Hello): void {
@@ -460,7 +480,7 @@ export class PeerStream implements IncomingListener {
   #knock(hello: Hello): void {
     if (this.#expected.role === 'acceptor') {
       this.#stream.send(encodeHello(helloToUntrusted(this.#self, hello.from)))
-      this.#streams.knocked(hello.from, hello.starts, hello.peerAddress)
+      this.#streams.knocked(hello.from, hello.starts, hello.peerAddress, this.remoteIp)
     }
     this.#stream.end()
     this.#end(undefined, false)

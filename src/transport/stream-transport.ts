@@ -1,9 +1,11 @@
 import type { Clock, Timer } from '../clock.ts'
 import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
-import type { Dial, IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
+import { splitAddress } from '../rpc/dialed-connection.ts'
+import type { IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import { connectMethod, snapshotMethod } from '../wire/services.ts'
+import type { PeerDial } from './dialing.ts'
 import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
 import {
   shouldDial,
@@ -25,7 +27,7 @@ import type {
 export interface TransportOptions {
   readonly self: PeerIdentity
   /** Connects to other nodes, over gRPC or a simulated network. */
-  readonly dial: Dial
+  readonly dial: PeerDial
   /** A hash of the cluster's name and its initial members. */
   readonly clusterId: Uint8Array
   /** The other nodes and their peer addresses (`host:port`). */
@@ -83,6 +85,7 @@ export class StreamTransport implements Transport {
 
   async start(handler: TransportHandler): Promise<void> {
     const { logger, maxUnsentBytes, clock, electionMs } = this.#options
+    const { hints } = this.#options.dial
     const peers = this.#addresses.latest
     const shared = {
       self: this.#self,
@@ -102,21 +105,35 @@ export class StreamTransport implements Transport {
       ...shared,
       logger,
       maxUnsentBytes: maxUnsentBytes ?? MAX_UNSENT_BYTES,
-      knocked: (id, hasRestarted, address) => {
+      knocked: (id, hasRestarted, address, ip) => {
         if (address !== '') this.#addresses.recordClaim(id, address)
+        this.#suggest(id, ip)
         // If the peer's machine lost power, the old stream was never closed.
         if (hasRestarted) this.#dialers.get(id)?.dial()
         else this.#dialers.get(id)?.wake()
       },
-      verified: (id, address) => {
+      identified: ({ dialed, remoteIp }, id) => {
+        if (remoteIp === undefined) return
+        // Calls and snapshots may use another of the node's names.
+        for (const address of this.#addresses.all(id))
+          if (splitAddress(address).port === splitAddress(dialed!).port) hints?.verify(address, remoteIp)
+      },
+      verified: ({ dialed, remoteIp }, id, address) => {
         if (address !== undefined) this.#addresses.recordVerified(id, address)
+        if (dialed !== undefined) return
+        this.#suggest(id, remoteIp)
+        // Calls and snapshots need their own connections to the peer. A knock finds out where those should go.
+        if (this.#hasUnverifiedHint(id)) this.#dial(this.#peers!, id)
       },
       ended: (stream, id, { refused, opened }) => {
         if (id === undefined) return
-        if (!opened && stream.dialed !== undefined) this.#addresses.recordFailure(id)
+        const { dialed, remoteIp, isIdentified } = stream
+        if (!opened && dialed !== undefined) this.#addresses.recordFailure(id)
+        if (dialed !== undefined && remoteIp !== undefined && !isIdentified)
+          this.#reject(id, dialed, remoteIp)
         // A refusal needs an operator to fix something. But if there is another address to try, it may have come from
         // the wrong node.
-        const needsOperator = refused && this.#addresses.next(id) === stream.dialed
+        const needsOperator = refused && this.#addresses.next(id) === dialed && !this.#hasUnverifiedHint(id)
         this.#dialers.get(id)?.ended(stream, needsOperator)
       },
     })
@@ -148,6 +165,26 @@ export class StreamTransport implements Transport {
     clock.after(electionMs, () => {
       if (!this.#addresses.latest.has(id)) this.#peers?.disconnect(id)
     })
+  }
+
+  /** A restarted peer may have a new IP address long before DNS does. */
+  #suggest(id: NodeId, ip: string | undefined): void {
+    if (ip === undefined) return
+    for (const address of this.#addresses.all(id)) this.#options.dial.hints?.suggest(address, ip)
+  }
+
+  /** The old IP address of a peer may have been reassigned, even to another node. */
+  #reject(id: NodeId, address: string, ip: string): void {
+    const { hints } = this.#options.dial
+    const before = hints?.get(address)?.trust
+    hints?.reject(address, ip)
+    // A dialer retries by itself. A knock is repeated only for a hint that it has not tried yet.
+    const isPromoted = before === 'fallback' && hints?.get(address)?.trust === 'preferred'
+    if (isPromoted && this.#peers !== undefined && !shouldDial(this.#self.id, id)) this.#dial(this.#peers, id)
+  }
+
+  #hasUnverifiedHint(id: NodeId): boolean {
+    return this.#options.dial.hints?.isUnverified(this.#addresses.next(id)) === true
   }
 
   /** Connects to a peer, or prompts it to connect. */
@@ -224,13 +261,14 @@ export class StreamTransport implements Transport {
 
   /**
    * Periodically knocks on peers that should have dialed this node but have not. A peer that was down when this node
-   * moved keeps dialing its old address.
+   * moved keeps dialing its old address. Also repeats a knock that failed to verify a hint.
    */
   #scheduleKnock(): void {
     this.#knockTimer = this.#options.clock.after(this.#refusedBackoffMs, () => {
       const peers = this.#peers!
       for (const id of this.#addresses.latest.keys())
-        if (!shouldDial(this.#self.id, id) && !peers.isOpen(id)) this.#dial(peers, id)
+        if (!shouldDial(this.#self.id, id) && (!peers.isOpen(id) || this.#hasUnverifiedHint(id)))
+          this.#dial(peers, id)
       this.#scheduleKnock()
     })
   }
@@ -359,9 +397,16 @@ export class AddressBook {
 
   /** The address for the next attempt to reach a member. */
   next(id: NodeId): string {
-    const known = [this.#claimed, this.latest, this.#recorded, this.#settings].map((from) => from.get(id))
-    const all = [...new Set(known.filter((address) => address !== undefined && address !== ''))]
+    const all = this.all(id)
     return all[(this.#failures.get(id) ?? 0) % all.length] ?? ''
+  }
+
+  /** A member's known addresses, the most likely first. */
+  all(id: NodeId): string[] {
+    const known = [this.#claimed, this.latest, this.#recorded, this.#settings].map(
+      (from) => from.get(id) ?? '',
+    )
+    return [...new Set(known.filter((address) => address !== ''))]
   }
 
   /** Records a failed attempt to reach the member. */

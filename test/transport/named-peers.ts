@@ -38,6 +38,8 @@ export class NamedPeers {
   readonly dns = new Map<string, string>()
   /** Every address that was dialed. */
   readonly dialed: string[] = []
+  /** The reasons that any node has logged. */
+  readonly warnings: string[] = []
   /** Addresses that drop packets. */
   readonly blackHoles = new Set<string>()
   readonly #listening = new Set<string>()
@@ -71,7 +73,7 @@ export class NamedPeers {
       clusterId: CLUSTER,
       electionMs: NEVER_MS,
       refusedBackoffMs: NEVER_MS,
-      logger: { info() {}, warn() {} },
+      logger: { info() {}, warn: (fields) => this.warnings.push(JSON.stringify(fields)) },
     })
     server.addStreamHandlers(
       new Map(transport.streamHandlers).set(exchangeMethod.path, (stream) => {
