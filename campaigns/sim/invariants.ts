@@ -37,7 +37,7 @@ export class Invariants {
   steps = 0
   /** The number of snapshots installed. */
   installs = 0
-  readonly shadows: ReadonlyMap<NodeId, Shadow>
+  readonly shadows: Map<NodeId, Shadow>
   /** The number of role transitions of each kind. */
   readonly transitions = new Map<string, number>()
   /** The winner of each term's election. */
@@ -50,10 +50,14 @@ export class Invariants {
   readonly #committedIn: Term[] = [0]
   readonly #applied: (Applied | undefined)[] = []
   readonly #votes = new Map<string, NodeId>()
+  readonly #founders: readonly NodeId[]
+  /** The disks that nodes have lost. What they acknowledged before counts toward a majority. */
+  readonly #lost: Shadow[] = []
 
   /** @param broken called with the violated rule and a description */
-  constructor(ids: readonly NodeId[], broken: (rule: string, what: string) => void) {
-    this.shadows = new Map(ids.map((id) => [id, new Shadow(id, configurationOf(ids))]))
+  constructor(ids: readonly NodeId[], broken: (rule: string, what: string) => void, founders = ids) {
+    this.#founders = founders
+    this.shadows = new Map(ids.map((id) => [id, new Shadow(id, configurationOf(founders))]))
     this.#broken = broken
     this.#tree = new EntryTree((what) => broken('log matching', what))
   }
@@ -98,13 +102,22 @@ export class Invariants {
     if (appliedIndex > this.committedIndex) {
       this.#fail('state machine safety', `${id} applied entry ${appliedIndex}, which no node has committed`)
     }
-    node.configuration =
-      found.configurations.at(-1)?.configuration ?? configurationOf([...this.shadows.keys()])
+    node.configuration = found.configurations.at(-1)?.configuration ?? configurationOf(this.#founders)
     node.up = true
     node.role = 'follower'
     node.leader = undefined
     node.term = currentTerm
     node.commitIndex = node.lastApplied = node.machineIndex = node.checkpointIndex = appliedIndex
+  }
+
+  /** A stopped node gets an empty disk, or one that it had before. Returns what is known about the one it loses. */
+  diskSwapped(id: NodeId, shadow = new Shadow(id, configurationOf(this.#founders))): Shadow {
+    const lost = this.shadows.get(id)!
+    this.#lost.push(lost)
+    this.shadows.set(id, shadow)
+    // Election safety still holds across disks, and is checked separately.
+    for (const name of this.#votes.keys()) if (name.startsWith(`${id} `)) this.#votes.delete(name)
+    return lost
   }
 
   stopped(id: NodeId): void {
@@ -366,6 +379,9 @@ export class Invariants {
 
   /** Election safety and leader completeness. */
   #checkNewLeader(node: Shadow, view: NodeView): void {
+    // The log of a new cluster holds nothing but its first leader's own entry.
+    if (node.log.length <= 2 && view.term <= this.#committedIn.at(-1)! && this.#lost.length > 0)
+      this.#fail('one cluster', `${node.id} leads term ${view.term} of a second cluster`)
     const known = this.leaders.get(view.term)
     if (known !== undefined && known !== node.id) {
       this.#fail('election safety', `${known} and ${node.id} both lead term ${view.term}`)
@@ -389,7 +405,10 @@ export class Invariants {
         this.#fail('state machine safety', `${node.id} committed a different entry ${index}`)
       return
     }
-    const holds = (id: NodeId): boolean => this.shadows.get(id)!.durable[index] === checksum
+    const holds = (id: NodeId): boolean =>
+      [this.shadows.get(id)!, ...this.#lost].some(
+        (disk) => disk.id === id && disk.durable[index] === checksum,
+      )
     if (!canDecide(node.configuration, holds)) {
       const holders = [...this.shadows.keys()].filter(holds).length
       this.#fail('commit', `${node.id} committed entry ${index}, which is on only ${holders} disks`)

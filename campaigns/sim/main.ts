@@ -1,5 +1,5 @@
 import { writeFileSync } from 'node:fs'
-import { Command, InvalidArgumentError } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'
 import { sequenceDiagram } from './mermaid.ts'
 import type { PlanOptions } from './plan.ts'
@@ -17,6 +17,7 @@ interface Flags {
   readonly minutes?: number
   readonly jobs: number
   readonly recovery?: boolean
+  readonly selfRepair?: boolean
   readonly nodes?: number[]
   readonly faults?: string[]
   readonly seconds?: number
@@ -74,12 +75,17 @@ const program = new Command('npm run campaign -- sim')
     'Runs whole clusters on simulated machines, injects faults, and checks invariants at every step.',
   )
   .option('--recovery', 'simulate archives, standbys, failovers and restores across several clusters')
+  .addOption(
+    new Option('--self-repair', 'run the nodes with self-repair, and also wipe and damage disks').conflicts(
+      'recovery',
+    ),
+  )
   .option('--seeds <count>', 'number of runs', parseInteger, 100)
   .option('--from <seed>', 'first seed', parseInteger, 1)
   .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', parsePositive)
   .option(
     '--nodes <sizes>',
-    'cluster sizes to choose from (default: 1,3,5,7, or 1,3 with --recovery)',
+    'cluster sizes to choose from (default: 1,3,5,7; 1,3 with --recovery; 3,5 with --self-repair)',
     parseSizes,
   )
   .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseFaultNames)
@@ -112,6 +118,7 @@ if (unknown !== undefined)
   program.error(`error: unknown fault ${unknown}. Available faults: ${known.join(', ')}.`)
 const options: PlanOptions = {
   recovery: flags.recovery,
+  selfRepair: flags.selfRepair,
   nodes: flags.nodes ?? defaults.nodes,
   faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
@@ -215,7 +222,7 @@ function replayCommand(seed: number, failing: PlanOptions): string {
 
 function flagsOf(failing: PlanOptions): string {
   const { nodes, faults, troubleMs, only, rate, leaseHolders, lockTakers, clockDrift } = failing
-  const parts = failing.recovery ? [' --recovery'] : []
+  const parts = failing.recovery ? [' --recovery'] : failing.selfRepair ? [' --self-repair'] : []
   if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
   if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)

@@ -8,7 +8,9 @@ import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import { Replica } from '../../src/replica/replica.ts'
+import { IDENTITY_FILE } from '../../src/storage/identity.ts'
 import { FEATURES, FORWARD_FEATURE, READ_INDEX_FEATURE } from '../../src/transport/hello.ts'
+import { Joiner } from '../../src/server/joiner.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { PeerChannels } from '../../src/services/peer-channels.ts'
 import type { Request } from '../../src/services/request.ts'
@@ -23,7 +25,9 @@ import { CLIENT_STALL_TIMEOUT_MS, type Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Invariants } from './invariants.ts'
 import { clockRateOf, type Plan } from './plan.ts'
+import { joinerConnector } from './self-repair/connector.ts'
 import { servicesOf } from './services.ts'
+import type { Shadow } from './shadow.ts'
 import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
 import { WatchedMachine, WatchedTransport } from './watched.ts'
@@ -63,6 +67,15 @@ const DEFAULT_SETUP: NodeSetup = Object.freeze({
   user: undefined,
 })
 
+/** A disk that was taken out of its machine. */
+export interface RemovedDisk {
+  readonly image: DiskImage
+  readonly shadow: Shadow
+  readonly isDamaged: boolean
+}
+
+const EMPTY_IMAGE: DiskImage = Object.freeze({ databases: new Map(), files: new Map(), slotFiles: new Map() })
+
 /** One machine in the cluster: its disk and the process running on it. */
 export class SimulatedNode {
   readonly id: NodeId
@@ -83,6 +96,8 @@ export class SimulatedNode {
   readonly requests = new Set<Request>()
   /** The number of times it has been started. */
   starts = 0
+  /** True while its disk has damage that a fault has caused. */
+  isDamaged = false
   /** The highest feature level that its release supports. */
   #supportedLevel: number
 
@@ -187,6 +202,25 @@ export class SimulatedNode {
     this.start()
   }
 
+  /** Gives the stopped node an empty disk, or one that it had before. Returns the one that it had. */
+  swapDisk(next?: RemovedDisk): RemovedDisk {
+    this.#world.trace.note(this.id, () => (next ? 'has an earlier disk back' : 'has an empty disk'))
+    const shadow = this.#world.invariants!.diskSwapped(this.id, next?.shadow)
+    const removed = { image: this.disk.image(), shadow, isDamaged: this.isDamaged }
+    this.disk.restore(next?.image ?? EMPTY_IMAGE)
+    this.isDamaged = next?.isDamaged ?? false
+    return removed
+  }
+
+  /** Corrupts a file of the stopped node, if its directory is complete. */
+  damage(file: string): void {
+    const image = this.disk.image()
+    if (!image.files.has(IDENTITY_FILE)) return
+    this.#world.trace.note(this.id, () => `has a damaged file ${file}`)
+    this.disk.restore({ ...image, files: new Map(image.files).set(file, Buffer.from('damaged')) })
+    this.isDamaged = true
+  }
+
   /** True while it runs on an older copy of its disk. */
   get onOlderCopy(): boolean {
     return this.#latestImage !== undefined
@@ -251,6 +285,7 @@ export class SimulatedNode {
 
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
+    const joiner = plan.selfRepair && this.#newJoiner(process)
     const loaded = await loadReplica(this.#config, {
       disk: this.disk.mount(process),
       clock: process.clock,
@@ -258,7 +293,17 @@ export class SimulatedNode {
       pickIncarnation: () => 1 + this.#rng.below(2 ** 31),
       limits: plan.limits,
       tuning: plan.tuning,
+      join: joiner?.findCluster,
+    }).catch(async (error: unknown) => {
+      if (!(this.isDamaged && error instanceof DamagedDataError)) throw error
+      await joiner!.awaitMajority()
+      if (this.#process === process && this.crash(false)) {
+        this.swapDisk()
+        this.start()
+      }
+      return undefined
     })
+    if (loaded === undefined) return
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
     const dial = this.#world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
     const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
@@ -290,9 +335,21 @@ export class SimulatedNode {
     if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
     network.listen(clientAddress(this.id), process, services.forClients)
     network.listen(peerAddress(this.id), process, services.forNodes)
+    const addresses = { clientAddress: clientAddress(this.id), peerAddress: peerAddress(this.id) }
+    void joiner
+      ?.join({ ...addresses, featureLevel: this.#supportedLevel, standing: () => replica.standing() })
+      .then((outcome) => outcome === 'restart' && replica.stop())
     const reason = await replica.stopped
     services.close()
     this.#exited(process, reason)
+  }
+
+  /** As with the Helm chart, founding is usually turned off once the cluster exists. */
+  #newJoiner(process: Process): Joiner {
+    const { invariants, plan } = this.#world
+    const bootstrap = plan.selfRepair!.keepsBootstrap || invariants!.leaders.size === 0
+    const connector = joinerConnector(this.#world, process)
+    return new Joiner({ ...this.#config, bootstrap }, { connector, clock: process.clock, logger: SILENT })
   }
 
   #assemble(process: Process, loaded: LoadedReplica, channels: PeerChannels): Replica {
@@ -408,6 +465,8 @@ export function isDiskFailure(why: unknown): boolean {
 }
 
 function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): NodeConfig {
+  const { selfRepair } = plan
+  const founders = selfRepair?.founders ?? ids
   return Object.freeze({
     ...resolveConfig({}).config,
     id,
@@ -416,7 +475,7 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     peerListen: peerAddress(id),
     advertise: clientAddress(id),
     peerAdvertise: peerAddress(id),
-    peers: new Map(ids.map((other) => [other, peerAddress(other)])),
+    peers: new Map(founders.map((other) => [other, peerAddress(other)])),
     clusterName,
     writeMode: 'nilext',
     heartbeatMs: plan.heartbeatMs,
@@ -434,6 +493,15 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     scrubIntervalMs: 1,
     scrubBytesPerSecond: 0,
     logLevel: 'silent',
+    ...(selfRepair && {
+      selfRepair: true,
+      join: ids.map(clientAddress).join(','),
+      isFounder: founders.includes(id),
+      voters: selfRepair.voters,
+      removeAfterMs: selfRepair.removeAfterMs,
+      stopWaitMs: selfRepair.stopWaitMs,
+      leaderPriority: selfRepair.priorities.get(id)!,
+    }),
   })
 }
 

@@ -4,6 +4,8 @@ import type { NodeId } from '../../src/raft/types.ts'
 import { Rng } from './engine/rng.ts'
 import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
+import { SELF_REPAIR_FAULTS } from './self-repair/faults.ts'
+import { type SelfRepairPlan, selfRepairPlanOf } from './self-repair/plan.ts'
 import type { World } from './world.ts'
 
 /** A scheduled fault. */
@@ -61,11 +63,14 @@ export interface Plan {
   readonly faults: readonly PlannedFault[]
   /** The nodes that start on an older release, with the times at which they are upgraded. */
   readonly upgrades: ReadonlyMap<NodeId, number>
+  readonly selfRepair?: SelfRepairPlan | undefined
 }
 
 export interface PlanOptions {
   /** Simulates archives, standbys and restores across several clusters. Default: one cluster and its clients. */
   readonly recovery?: boolean | undefined
+  /** Runs the nodes with self-repair, and also wipes and damages their disks. */
+  readonly selfRepair?: boolean | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from. If empty, no faults are injected. */
@@ -96,6 +101,12 @@ export interface PlanOptions {
 export const ALL_FAULTS: readonly string[] = FAULTS.map(({ name }) => name)
 
 export const DEFAULT_PLAN: PlanOptions = Object.freeze({ nodes: [1, 3, 5, 7], faults: ALL_FAULTS })
+
+export const DEFAULT_SELF_REPAIR: PlanOptions = Object.freeze({
+  selfRepair: true,
+  nodes: [3, 5],
+  faults: SELF_REPAIR_FAULTS.map(({ name }) => name),
+})
 
 const SIZE_WEIGHTS: Readonly<Record<number, number>> = Object.freeze({ 1: 4, 3: 60, 5: 28, 7: 8 })
 
@@ -134,7 +145,13 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   const { rate } = options
   const unaryClients = Math.min(nodes, 3)
   const syncMs = rng.pick([0.3, 1, 4])
-  const faults = faultsOf(FAULTS, seed, nodes, options.troubleMs ?? troubleMs, options)
+  const faults = faultsOf(
+    options.selfRepair ? SELF_REPAIR_FAULTS : FAULTS,
+    seed,
+    nodes,
+    options.troubleMs ?? troubleMs,
+    options,
+  )
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
   return {
     seed,
@@ -167,7 +184,10 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     troubleMs: options.troubleMs ?? troubleMs,
     faults: faults.filter(({ number }) => options.only?.includes(number) ?? true),
     upgrades:
-      options.faults.length === 0 ? new Map() : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
+      options.faults.length === 0 || options.selfRepair
+        ? new Map()
+        : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
+    selfRepair: options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined,
   }
 }
 
@@ -251,14 +271,15 @@ export function faultsOf<Target>(
   }
   const gap = rng.pick([600, 1200, 2500])
   const planned: PlannedFault<Target>[] = []
-  let at = WARMUP_MS
+  // Self-repair must also cope with faults while the cluster is being founded.
+  let at = options.selfRepair && rng.chance(0.3) ? -gap / 2 : WARMUP_MS
   // Use each kind once before picking at random, so that none is left out.
   for (const first = [...kinds]; ;) {
     at += rng.exponential(gap)
     if (at >= troubleMs && first.length === 0) break
     const fault = first.shift() ?? rng.pick(kinds)
     const durationMs = rng.heavyTailed(fault.durationMs / 2, 1.5, fault.durationMs * 5)
-    const when = Math.min(at, troubleMs - 1)
+    const when = Math.max(0, Math.min(at, troubleMs - 1))
     planned.push({ number: planned.length, fault, at: when, durationMs, seed: rng.below(2 ** 32) })
   }
   return planned

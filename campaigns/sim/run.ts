@@ -3,6 +3,7 @@ import type { NodeId } from '../../src/raft/types.ts'
 import { CHECK_MS } from '../../src/replica/lease-keeper.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
+import { isRepaired } from './self-repair/faults.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
@@ -50,6 +51,10 @@ const MIN_RESPONSES = 200
 const ELECTIONS = 20
 const RECOVERY_MS = 6000
 
+/** The time allowed for all nodes to replace their disks, one at a time, in milliseconds. */
+const REPAIR_MS = 60_000
+const REPAIR_POLL_MS = 250
+
 /** How long a write may take after the faults end, including delayed and retransmitted messages. */
 const WRITE_MS = 500
 /**
@@ -96,6 +101,11 @@ class Run {
     this.#schedule()
     this.#until(world.plan.troubleMs)
     this.#heal()
+    if (world.plan.selfRepair !== undefined && !this.#expectRepair()) {
+      this.#endClients()
+      this.#expectLinearizable()
+      return this.#result(performance.now() - startedAt)
+    }
     this.#expectLeader()
     this.#expectLocks()
     this.#expectService()
@@ -127,6 +137,27 @@ class Run {
     runMicrotasks()
   }
 
+  /** Every node regains its vote without an operator. Returns false if the majority is lost, which needs one. */
+  #expectRepair(): boolean {
+    const world = this.#world
+    const broken = () => world.nodes.filter((node) => !isRepaired(node, world))
+    let isDone = false
+    for (const end = world.events.now + REPAIR_MS; !isDone && world.events.now < end;) {
+      if (!this.#until(world.events.now + REPAIR_POLL_MS) && world.breach !== undefined) return false
+      isDone = broken().length === 0
+    }
+    const isLost = !isDone && world.plan.selfRepair!.isReckless && world.leader === undefined
+    world.countRequest(isLost ? 'runs that lost the majority' : 'runs that repaired themselves')
+    if (!isDone && !isLost)
+      world.broken(
+        'self-repair',
+        `${broken()
+          .map(({ id }) => id)
+          .join(' and ')} did not become a voter again`,
+      )
+    return isDone
+  }
+
   #expectLeader(): void {
     const { events, plan } = this.#world
     const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
@@ -144,18 +175,22 @@ class Run {
     return leader
   }
 
+  #endClients(): void {
+    const { events, plan } = this.#world
+    const clients = [...this.#world.clients, ...this.#world.unaryClients]
+    for (const client of clients) client.end()
+    if (!this.#until(events.now + plan.timeoutMs + 2000, () => clients.every(({ idle }) => idle)))
+      this.#world.broken('operations end', 'an operation is still in progress after its deadline')
+  }
+
   /** The workload completes enough operations, none is left hanging, and every client is served. */
   #expectService(): void {
-    const { events, plan, history } = this.#world
+    const { events, history } = this.#world
     const clients = [...this.#world.clients, ...this.#world.unaryClients]
     if (!this.#until(MAX_RUN_MS, () => this.#world.responseCount >= MIN_RESPONSES)) {
       this.#world.broken('liveness', `only ${history.length} operations in ${MAX_RUN_MS} ms`)
     }
-    for (const client of clients) client.end()
-    const limit = plan.timeoutMs + 2000
-    if (!this.#until(events.now + limit, () => clients.every(({ idle }) => idle))) {
-      this.#world.broken('operations end', 'an operation is still in progress after its deadline')
-    }
+    this.#endClients()
     const unserved = new Map(clients.map((client) => [client, 'no response']))
     for (const client of clients) {
       const probe = async (attempt = 1): Promise<void> => {

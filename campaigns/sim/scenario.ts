@@ -1,4 +1,11 @@
-import { DEFAULT_PLAN, type Plan, type PlannedFault, planOf, type PlanOptions } from './plan.ts'
+import {
+  DEFAULT_PLAN,
+  DEFAULT_SELF_REPAIR,
+  type Plan,
+  type PlannedFault,
+  planOf,
+  type PlanOptions,
+} from './plan.ts'
 import { DEFAULT_RECOVERY, recoveryPlanOf } from './recovery/plan.ts'
 import { runRecovery } from './recovery/run.ts'
 import { run, type RunResult } from './run.ts'
@@ -21,6 +28,9 @@ export function scenarioOf(seed: number, options: PlanOptions): Scenario {
 }
 
 /** The default options of a simulation. */
-export function defaultsOf({ recovery }: Pick<PlanOptions, 'recovery'>): PlanOptions {
-  return recovery ? DEFAULT_RECOVERY : DEFAULT_PLAN
+export function defaultsOf({
+  recovery,
+  selfRepair,
+}: Pick<PlanOptions, 'recovery' | 'selfRepair'>): PlanOptions {
+  return recovery ? DEFAULT_RECOVERY : selfRepair ? DEFAULT_SELF_REPAIR : DEFAULT_PLAN
 }

@@ -109,7 +109,12 @@ export function servicesOf(deps: ServiceDeps): Services {
     })
     etcd.unary.get(call.path)!(call)
   }
-  const calls = [...unaryHandlers(router, replica.applied, Object.values(KV_METHODS))]
+  const calls = [
+    ...unaryHandlers(router, replica.applied, [
+      ...Object.values(KV_METHODS),
+      membersAtLeader(replica, callers, identity),
+    ]),
+  ]
   return {
     forClients: new Map([
       [exchangeMethod.path, exchange],

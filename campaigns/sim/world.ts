@@ -53,6 +53,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly requests = new Map<string, number>()
   /** The nodes that a fault currently keeps as learners. */
   readonly readReplicas = new Set<NodeId>()
+  /** The nodes that have lost their disks, and may not have regained their votes. */
+  readonly lostDisks = new Set<SimulatedNode>()
   readonly #awaitingWrite: ((key: string) => void)[] = []
 
   constructor(plan: Plan, write?: (line: TraceLine) => void) {
@@ -64,7 +66,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
     const unary = Array.from({ length: plan.unaryClients }, (_, i) => `u${i + 1}`)
     this.clientNames = [...clients, ...takers, ...unary]
     const broken = (rule: string, what: string): void => this.broken(rule, what)
-    this.invariants = new Invariants(this.ids, broken)
+    this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders)
     this.locks = [1, 2].map((number) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${number}`, broken))
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)

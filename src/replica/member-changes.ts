@@ -35,7 +35,7 @@ export interface MemberChangesDeps {
   readonly peers: {
     view(): readonly PeerView[]
     /** The identity of the new data directory that a member tried to rejoin with, if any. */
-    newIdentityOf(id: NodeId): PeerIdentity | undefined
+    newIdentityOf(id: NodeId): (PeerIdentity & { readonly featureLevel?: number }) | undefined
   }
   readonly clientAddressOf: (id: NodeId) => string
   /** The incarnation that this node has seen for a node, or undefined if it has never seen it. */
@@ -199,9 +199,12 @@ export class MemberChanges {
    * holds the level back.
    */
   #unsupportedReason(after: Configuration): string | undefined {
-    const { levels } = this.#deps
+    const { levels, peers } = this.#deps
     if (levels.allows(Level.Members)) return undefined
-    const remaining = membersOf(after)
+    // A member that came back with a new disk cannot connect until it is replaced, but has reported its level.
+    const remaining = membersOf(after).filter(
+      (id) => (peers.newIdentityOf(id)?.featureLevel ?? 0) < Level.Members,
+    )
     const lacking = levels.lacking(Level.Members).find(({ id }) => remaining.includes(id))
     return (
       lacking &&

@@ -17,7 +17,7 @@ export class Members {
   #isChanging = false
   #configuration!: Configuration
   #committed!: Configuration
-  #committedIndex = 0
+  #live: readonly IndexedConfiguration[] = []
   #contacts!: ReadonlyMap<NodeId, Contact>
   #others!: ReadonlyMap<NodeId, string>
   readonly #addresses: ReadonlyMap<NodeId, string>
@@ -71,9 +71,14 @@ export class Members {
     return this.#committed.contacts.get(id)?.incarnation ?? 0
   }
 
-  /** The log index of the newest configuration known to be committed. */
-  get committedIndex(): LogIndex {
-    return this.#committedIndex
+  /** The index of a committed configuration that records this node's incarnation, if it knows of one. */
+  recordedAt(incarnation: number): LogIndex | undefined {
+    const first = this.#live.find(
+      ({ configuration }) => configuration.contacts.get(this.self)?.incarnation === incarnation,
+    )
+    // A disk gets its vote only after the entry that records it is committed.
+    const isCommitted = first === this.#live[0] || this.#configuration.voters.includes(this.self)
+    return isCommitted ? first?.index : undefined
   }
 
   /** Calls `listener` after every change. */
@@ -85,7 +90,7 @@ export class Members {
   changed(configurations: readonly IndexedConfiguration[]): void {
     const current = configurations.at(-1)!
     this.#index = current.index
-    this.#committedIndex = configurations[0]!.index
+    this.#live = configurations
     this.#isChanging = configurations.length > 1 || isJoint(current.configuration)
     this.#update(configurations.map(({ configuration }) => configuration))
     for (const listener of this.#listeners) listener()

@@ -1,0 +1,49 @@
+import { UnreachedError } from '../../../src/client/unary-call.ts'
+import { UnavailableError } from '../../../src/errors.ts'
+import type { JoinerDeps } from '../../../src/server/joiner.ts'
+import type { StatusResponse } from '../../../src/wire/cluster.ts'
+import { membersMethod } from '../../../src/wire/services.ts'
+import { clientAddress } from '../engine/addresses.ts'
+import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
+import type { Process } from '../engine/process.ts'
+import { callOver } from '../engine/unary.ts'
+import type { NodeHost } from '../node.ts'
+
+/** Connects a node's joiner to the simulated network. */
+export function joinerConnector(world: NodeHost, process: Process): JoinerDeps['connector'] {
+  const dial = world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+  return {
+    askMembers: (endpoint, request, timeoutMs) =>
+      new Promise((resolve, reject) => {
+        const timer = process.clock.after(timeoutMs, () => {
+          call.abort()
+          reject(new UnavailableError(`${endpoint}: no response`))
+        })
+        const call = callOver(
+          dial,
+          endpoint,
+          membersMethod.path,
+          membersMethod.requestSerialize(request),
+          [],
+          {
+            succeeded(response) {
+              timer.cancel()
+              resolve(membersMethod.responseDeserialize(Buffer.from(response)))
+            },
+            failed({ details }, trailers) {
+              timer.cancel()
+              world.trace.note(process.name, () => `asked ${endpoint} for members: ${details}`)
+              reject(new (trailers === undefined ? UnreachedError : UnavailableError)(details))
+            },
+          },
+        )
+      }),
+    // The simulated nodes have no status service, and the joiner reads only these two fields.
+    async status(endpoint) {
+      const id = world.ids.find((each) => clientAddress(each) === endpoint)!
+      const shadow = world.invariants!.shadows.get(id)!
+      if (!shadow.up || !world.network.isReachable(process.name, id)) throw new UnreachedError(endpoint)
+      return { id, term: shadow.term } as StatusResponse
+    },
+  }
+}

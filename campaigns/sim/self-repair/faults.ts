@@ -1,0 +1,100 @@
+import { IDENTITY_FILE } from '../../../src/storage/identity.ts'
+import { PEERS_FILE } from '../../../src/storage/peers-file.ts'
+import type { Rng } from '../engine/rng.ts'
+import type { Fault } from '../faults/fault.ts'
+import { MACHINE_FAULTS } from '../faults/index.ts'
+import type { SimulatedNode } from '../node.ts'
+import type { World } from '../world.ts'
+
+/** True if the cluster has committed a configuration in which the node votes with its current disk. */
+export function isRepaired(node: SimulatedNode, { plan }: World): boolean {
+  const { replica } = node
+  if (replica === undefined || node.isDamaged) return false
+  const { identity, hasLeader } = replica.standing()
+  const { configurations } = replica.core.view()
+  const isOwn = (recorded = 0): boolean =>
+    recorded === 0
+      ? identity.joined === undefined && plan.selfRepair!.founders.includes(node.id)
+      : recorded === identity.incarnation
+  return (
+    hasLeader &&
+    replica.servingGuard.refusal === undefined &&
+    configurations.every(
+      ({ configuration: { voters, contacts } }) =>
+        voters.includes(node.id) && isOwn(contacts.get(node.id)?.incarnation),
+    )
+  )
+}
+
+/** Picks a node whose disk may be lost and stops it, or returns undefined if that is not allowed now. */
+function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
+  const { founders, isReckless, keepsBootstrap, voters } = world.plan.selfRepair!
+  const node = world.node(world.leaderOrAny(rng))
+  if (keepsBootstrap && node.id === founders[0]) return undefined
+  for (const each of world.lostDisks) if (isRepaired(each, world)) world.lostDisks.delete(each)
+  const margin = voters === world.ids.length && founders.length === voters ? (voters - 1) >> 1 : 1
+  if (!isReckless && !world.lostDisks.has(node) && world.lostDisks.size >= margin) return undefined
+  world.lostDisks.add(node)
+  node.crash(rng.chance(0.5))
+  return node
+}
+
+function diskLoss(name: string, weight: number, durationMs: number, lose: Loss): Fault<World> {
+  return {
+    name,
+    weight,
+    minNodes: 3,
+    durationMs,
+    apply(world, rng) {
+      const node = takeVictim(world, rng)
+      return node && lose(node, rng, world)
+    },
+  }
+}
+
+type Loss = (node: SimulatedNode, rng: Rng, world: World) => () => void
+
+const wipe = diskLoss('wipe', 30, 600, (node) => {
+  node.swapDisk()
+  return () => node.start()
+})
+
+const damage = diskLoss('damage', 15, 600, (node, rng) => {
+  node.damage(rng.pick([IDENTITY_FILE, PEERS_FILE]))
+  return () => node.start()
+})
+
+/** The node starts without its volume, and later gets it back. */
+const unmounted = diskLoss('unmounted', 10, 4000, (node, rng, world) => {
+  const volume = node.swapDisk()
+  node.start()
+  return () => {
+    const { isReckless } = world.plan.selfRepair!
+    // Giving up the temporary disk is another loss, which the majority may not be able to afford.
+    if (!isReckless && [...world.lostDisks].some((other) => other !== node)) return
+    world.lostDisks.add(node)
+    node.crash(rng.chance(0.5))
+    node.swapDisk(volume)
+    node.start()
+  }
+})
+
+/** A node stays away for longer than the grace period. */
+const absence: Fault<World> = {
+  name: 'absence',
+  weight: 8,
+  minNodes: 3,
+  durationMs: 8000,
+  apply(world, rng) {
+    const node = world.node(world.anyNode(rng))
+    return node.crash(true) ? () => node.start() : undefined
+  },
+}
+
+export const SELF_REPAIR_FAULTS: readonly Fault<World>[] = Object.freeze([
+  ...MACHINE_FAULTS,
+  wipe,
+  damage,
+  unmounted,
+  absence,
+])
