@@ -60,6 +60,10 @@ export interface Heartbeat extends Envelope {
   readonly leaseFrom?: number
   /** The heartbeat only carries a new commit index, and needs no reply. */
   readonly isNews?: true
+  /** Not part of Raft: the leader's commitIndex, if it is beyond `leaderCommit`. */
+  readonly fullCommit?: LogIndex
+  /** Not part of Raft, for a receiver that wants to stop: why it must stay, or empty if it may go. */
+  readonly stopVerdict?: string
 }
 
 export interface HeartbeatReply extends Envelope {
@@ -73,6 +77,8 @@ export interface HeartbeatReply extends Envelope {
   readonly held?: readonly Uint8Array[]
   /** Not part of Raft: the oldest revision at which a client has read a page from the sender since the last reply. */
   readonly scannedRevision?: number
+  /** Not part of Raft: the sender has not caught up, asks for permission to stop, or is about to stop. */
+  readonly condition?: 'behind' | 'stopping' | 'leaving'
 }
 
 /** Sent by a follower or learner to find out how far it must apply the log before serving a batch of reads (§6.4). */

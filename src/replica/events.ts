@@ -30,6 +30,8 @@ export class ReplicaEvents {
   readonly mirroring = new Topic<() => void>()
   /** The role, term or leader changed, or the node is stopping. */
   readonly status = new Topic<() => void>()
+  /** The node has caught up and taken its role, or no longer has. See `ReplicaView.notReady`. */
+  readonly readiness = new Topic<() => void>()
   /** A synced log write finished, with its duration. */
   readonly synced = new Topic<(milliseconds: number) => void>()
   /** The driver ran its periodic maintenance, `lateMs` after its timer was due (negative if early). */

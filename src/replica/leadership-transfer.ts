@@ -1,3 +1,4 @@
+import type { Logger } from 'pino'
 import { waitAtMost, type Clock } from '../clock.ts'
 import { InvalidArgumentError, TimeoutError, UnavailableError } from '../errors.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
@@ -23,6 +24,15 @@ export interface LeadershipTransferDeps {
   readonly clock: Clock
   /** The election timeout, in milliseconds. */
   readonly electionMs: number
+  /** False for a peer that is known to be behind or stopping. */
+  readonly isFit: (id: NodeId) => boolean
+  /** This node's `--leader-priority`. */
+  readonly priority: number
+  readonly logger: Pick<Logger, 'warn'>
+}
+
+export function priorityOf({ leaderPriority }: PeerView): number {
+  return leaderPriority ?? 1
 }
 
 /** The result of a leadership transfer. */
@@ -45,18 +55,32 @@ export class LeadershipTransfer {
    * Transfers leadership and resolves once the new leader is known. Clients wait in the meantime, for less than an
    * election timeout.
    *
-   * @param to the target node. Default: whichever is ready first
+   * @param to the target node. Default: whichever of the fit voters with the highest priority is ready first
    * @throws InvalidArgumentError if the target is not a member
    * @throws UnavailableError if this node is not the leader, or no eligible node is connected
    * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
   async transferTo(to?: NodeId): Promise<NewLeader> {
+    const { logger, members, peers, priority } = this.#deps
+    const result = await this.#transfer(to, (successors) => this.#preferred(successors))
+    const successor = peers().find(({ id }) => id === result.leader)
+    if (successor !== undefined && priorityOf(successor) < priority)
+      logger.warn(
+        `${successor.id} has a lower --leader-priority than ${members.self}, so it will not stay the leader`,
+      )
+    return result
+  }
+
+  async #transfer(
+    to: NodeId | undefined,
+    choose: (successors: readonly PeerView[]) => readonly PeerView[],
+  ): Promise<NewLeader> {
     const { clock, driver, electionMs, members } = this.#deps
     const { role, leader: current, term } = driver.status
     if (role !== 'leader')
       throw new UnavailableError(`${members.self} is not the leader: ${current ?? 'no leader is known'}`)
     if (to === members.self) return { leader: to, term }
-    const successors = this.#successors(to)
+    const successors = choose(this.#successors(to)).map(({ id }) => id)
     const ended = new Promise<void>((resolve) => this.#waiters.push(resolve))
     driver.input({ type: 'transferLeadership', to: successors })
     // The core gives up after one election timeout, and it may take another for a new leader to become known.
@@ -85,10 +109,17 @@ export class LeadershipTransfer {
    */
   async drain(): Promise<void> {
     const { clock, driver } = this.#deps
-    const transferred = this.transferTo().then(
-      () => {},
-      () => {}, // the others will elect a leader once this node is gone
-    )
+    let hasFallback = false
+    const transferred = this.#transfer(undefined, (successors) => {
+      const preferred = this.#preferred(successors)
+      hasFallback = preferred.length < successors.length
+      return preferred
+    })
+      .catch(() => (hasFallback ? this.#transfer(undefined, (successors) => successors) : undefined))
+      .then(
+        () => {},
+        () => {}, // the others will elect a leader once this node is gone
+      )
     await waitAtMost(clock, MAX_WAIT_MS, transferred)
     for (const deadline = clock.now() + MAX_WAIT_MS; driver.waiting > 0 && clock.now() < deadline;)
       await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
@@ -98,8 +129,15 @@ export class LeadershipTransfer {
     for (const resolve of this.#waiters.splice(0)) resolve()
   }
 
+  #preferred(successors: readonly PeerView[]): readonly PeerView[] {
+    const { isFit, members } = this.#deps
+    const fit = successors.filter(({ id }) => members.configuration.voters.includes(id) && isFit(id))
+    const highest = Math.max(...fit.map(priorityOf))
+    return fit.length === 0 ? successors : fit.filter((peer) => priorityOf(peer) === highest)
+  }
+
   /** Returns the nodes that can take over, out of `to` or, by default, all peers. */
-  #successors(to: NodeId | undefined): readonly NodeId[] {
+  #successors(to: NodeId | undefined): readonly PeerView[] {
     const { members, peers } = this.#deps
     if (to !== undefined && members.contactOf(to) === undefined)
       throw new InvalidArgumentError(`unknown node ${to}: the members are ${members.ids.join(', ')}`)
@@ -107,7 +145,7 @@ export class LeadershipTransfer {
     const ready = candidates.filter(
       ({ connected, features }) => connected && features.includes(TRANSFER_FEATURE),
     )
-    if (ready.length > 0) return ready.map(({ id }) => id)
+    if (ready.length > 0) return ready
     const outdated = candidates.find(({ connected }) => connected)
     if (outdated !== undefined)
       throw new UnavailableError(

@@ -43,7 +43,7 @@ export class NodeHealth {
 
   /** The readiness checks. If one fails, clients should use another node; a restart does not help. */
   ready(): readonly HealthCheck[] {
-    const { leader, id, peers, term, toReplay, notServing } = this.#view()
+    const { leader, id, peers, term, toReplay, notReady, notServing } = this.#view()
     const isRunning = this.#stage === 'running'
     const leaderText = leader === id ? 'this node is the leader' : `${leader} is the leader`
     return [
@@ -60,6 +60,7 @@ export class NodeHealth {
         passed: toReplay === 0 && notServing === undefined,
         words: toReplay === 0 ? (notServing ?? 'loaded') : `${toReplay} log entries left to apply`,
       },
+      { name: 'replication', passed: notReady === undefined, words: notReady ?? 'caught up' },
     ]
   }
 

@@ -32,6 +32,8 @@ export interface Greeting {
   readonly joined?: boolean | undefined
   /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
   readonly recordedAt?: number | undefined
+  /** Its `--leader-priority`. Undefined for the default, 1. */
+  readonly leaderPriority?: number | undefined
   /** Its view of the membership. Undefined while the cluster still has its initial members. */
   readonly members?: KnownMembers | undefined
 }

@@ -49,6 +49,8 @@ export interface Hello {
   readonly joined?: boolean | undefined
   /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
   readonly recordedAt?: number | undefined
+  /** Its `--leader-priority`. Undefined for the default, 1. */
+  readonly leaderPriority?: number | undefined
   /** The members as the sender knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
 }
@@ -105,6 +107,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   memoryBytes: [18, unlessZero(uint)],
   joined: [19, optional(bool)],
   recordedAt: [20, unlessZero(uint)],
+  leaderPriority: [21, optional(uint)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

@@ -76,6 +76,8 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(2, message.readContext)
       writer.optionalUint(3, message.leaseFrom ?? 0)
       writer.optionalBool(4, message.isNews === true)
+      if (message.fullCommit !== undefined) writer.optionalUint(5, message.fullCommit)
+      if (message.stopVerdict !== undefined) writer.bytes(7, Buffer.from(message.stopVerdict))
       break
     case 'heartbeatReply':
       writer.optionalUint(1, message.readContext)
@@ -83,6 +85,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(3, message.leaseUntil ?? 0)
       for (const command of message.held ?? []) writer.bytes(4, command)
       writer.optionalUint(5, message.scannedRevision ?? 0)
+      if (message.condition !== undefined) writer.optionalUint(6, CONDITIONS.indexOf(message.condition))
       break
     case 'readIndex':
       writer.optionalUint(1, message.context)
@@ -97,6 +100,8 @@ function writeMessage(writer: Writer, message: Message): void {
   }
   writer.end(body)
 }
+
+const CONDITIONS = Object.freeze([undefined, 'behind', 'stopping', 'leaving'] as const)
 
 const BODY_FIELD: Readonly<Record<Message['type'], number>> = Object.freeze({
   preVote: 4,
@@ -219,10 +224,17 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
       }
     }
     case BODY_FIELD.heartbeat: {
-      const [leaderCommit, readContext, leaseFrom, isNews] = readNumbers(body)
+      const verdicts: Uint8Array[] = []
+      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit] = readNumbers(body, 0x3a, verdicts)
       if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
-      return leaseFrom === 0 ? heartbeat : { ...heartbeat, leaseFrom }
+      if (leaseFrom + fullCommit + verdicts.length === 0) return heartbeat
+      return {
+        ...heartbeat,
+        ...(leaseFrom > 0 && { leaseFrom }),
+        ...(fullCommit > 0 && { fullCommit }),
+        ...(verdicts.length > 0 && { stopVerdict: Buffer.from(verdicts.at(-1)!).toString() }),
+      }
     }
     case BODY_FIELD.timeoutNow:
       return { type: 'timeoutNow', from, to, term }
@@ -234,15 +246,17 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     default: {
       const held: Uint8Array[] = []
-      const [readContext, lowSpaceBytes, leaseUntil, , scannedRevision] = readNumbers(body, 0x22, held)
+      const [readContext, lowSpaceBytes, leaseUntil, , scannedRevision, code] = readNumbers(body, 0x22, held)
       const reply = { type: 'heartbeatReply', from, to, term, readContext } as const
-      if (lowSpaceBytes + leaseUntil + held.length + scannedRevision === 0) return reply
+      if (lowSpaceBytes + leaseUntil + held.length + scannedRevision + code === 0) return reply
+      const condition = CONDITIONS[code]
       return {
         ...reply,
         ...(lowSpaceBytes > 0 && { lowSpaceBytes }),
         ...(leaseUntil > 0 && { leaseUntil }),
         ...(held.length > 0 && { held }),
         ...(scannedRevision > 0 && { scannedRevision }),
+        ...(condition !== undefined && { condition }),
       }
     }
   }
@@ -262,21 +276,22 @@ function readVoteReply(envelope: Envelope, type: RequestVoteReply['type'], body:
 }
 
 /**
- * Reads varint fields 1 to 5 of a message. Any commands in the field with the tag `commandsTag` are copied into
+ * Reads varint fields 1 to 6 of a message. Any commands in the field with the tag `commandsTag` are copied into
  * `commands`.
  */
 function readNumbers(
   body: Reader,
   commandsTag = 0,
   commands: Uint8Array[] = [],
-): [number, number, number, number, number] {
-  const numbers: [number, number, number, number, number] = [0, 0, 0, 0, 0]
+): [number, number, number, number, number, number] {
+  const numbers: [number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0]
   for (let tag = body.tag(); tag !== 0; tag = body.tag()) {
     if (tag === 0x08) numbers[0] = body.uint()
     else if (tag === 0x10) numbers[1] = body.uint()
     else if (tag === 0x18) numbers[2] = body.uint()
     else if (tag === 0x20) numbers[3] = body.uint()
     else if (tag === 0x28) numbers[4] = body.uint()
+    else if (tag === 0x30) numbers[5] = body.uint()
     else if (tag === commandsTag) {
       assertRoom(commands.length, 'commands')
       commands.push(new Uint8Array(body.bytes()))

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { HeldWrites } from '../../src/nilext/held-writes.ts'
 import type { Pending, PendingWrite } from '../../src/replica/pending.ts'
-import { HeartbeatNotes } from '../../src/replica/heartbeat-notes.ts'
+import { HeartbeatNotes, LifecycleNotes } from '../../src/replica/heartbeat-notes.ts'
 import type { HoldListener } from '../../src/replica/writes/fast-writes.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { CommandResult } from '../../src/wire/types.ts'
@@ -81,6 +81,8 @@ describe('a follower', () => {
     await driven.clock.settle()
     await driven.clock.advance(1000)
     const notes = new HeartbeatNotes({
+      raft: { commitIndex: 0 },
+      lifecycle: new LifecycleNotes(),
       spaceGuard: driven.guard,
       fastWrites: driven.fastWrites,
       compaction: { hold() {} },

@@ -37,6 +37,9 @@ class Fixture {
       peers: () => this.#peers,
       clock: this.clock,
       electionMs: ELECTION_MS,
+      isFit: () => true,
+      priority: 1,
+      logger: { warn() {} },
     })
   }
 

@@ -19,7 +19,7 @@ describe('a node', () => {
     const grpc = async (service: string) => (await client.call('check', { service }))['status']
     try {
       assert.equal(health.isReady, false)
-      assert.equal(health.ready().at(-1)?.words, '5 log entries left to apply')
+      assert.equal(health.ready().at(2)?.words, '5 log entries left to apply')
       assert.deepEqual([await grpc(''), await grpc('balsa.v1.Kv')], ['SERVING', 'NOT_SERVING'])
       now.toReplay = 0
       assert.equal(health.isReady, true)

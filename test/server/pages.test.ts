@@ -96,7 +96,7 @@ describe("a node's HTTP endpoints", () => {
     const unknown = await fetchPage(node, '/readyz/nosuch')
     assert.deepEqual(
       [unknown.status, unknown.text],
-      [404, 'Not found. Available checks for /readyz: node, leader, state.\n'],
+      [404, 'Not found. Available checks for /readyz: node, leader, state, replication.\n'],
     )
     for (const path of ['/livez/', '/livez/leader', '/metrics/x'])
       assert.equal((await fetchPage(node, path)).status, 404, path)

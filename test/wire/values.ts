@@ -349,6 +349,8 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
       leaderCommit: uint,
       readContext: uint,
       leaseFrom: fc.integer({ min: 1 }),
+      fullCommit: fc.integer({ min: 1 }),
+      stopVerdict: text,
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'leaderCommit', 'readContext'] },
   ),

@@ -23,6 +23,7 @@ import { sealEntries } from '../../../src/wire/entry.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
+import { LifecycleNotes } from '../../../src/replica/heartbeat-notes.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import type { ReadResponse, ReadRequest } from '../../../src/wire/reads.ts'
@@ -250,6 +251,7 @@ export class DriverFixture {
         clock: this.clock,
         logWrites: new Stopwatch(this.clock),
         events,
+        lifecycle: new LifecycleNotes(),
         leaderLookup: (id) => `${id}:7001`,
         snapshots: {
           send: async () => undefined,

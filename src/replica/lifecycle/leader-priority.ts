@@ -1,0 +1,87 @@
+import type { Logger } from 'pino'
+import type { NodeConfig } from '../../config/config.ts'
+import type { NodeId } from '../../raft/types.ts'
+import { TRANSFER_FEATURE } from '../../transport/hello.ts'
+import { type LeadershipTransfer, priorityOf } from '../leadership-transfer.ts'
+import type { FollowerHealth } from './follower-health.ts'
+import type { LifecycleDeps } from './readiness.ts'
+
+/** How long a voter must be healthy before it gets the leadership, in election timeouts. */
+const STABLE_TIMEOUTS = 10
+
+/** The limit to which repeated attempts extend that time. Attempts are forgotten after twice as long. */
+const MAX_STABLE_TIMEOUTS = 600
+
+interface LeaderPriorityDeps extends LifecycleDeps {
+  readonly followers: FollowerHealth
+  readonly leadership: Pick<LeadershipTransfer, 'transferTo'>
+  readonly logger: Pick<Logger, 'info' | 'warn'>
+}
+
+/**
+ * Moves leadership to the healthy voter with the highest priority, if that is higher than the leader's. Every attempt
+ * doubles the time for which its target must be healthy before the next. That includes successful ones: if this node
+ * is the leader again soon after, the target has crashed or its disk is too slow.
+ */
+export class LeaderPriority {
+  readonly #settings: Pick<NodeConfig, 'electionMs' | 'leaderPriority'>
+  readonly #deps: LeaderPriorityDeps
+  readonly #attempts = new Map<NodeId, { readonly count: number; readonly at: number }>()
+  #isTransferring = false
+
+  constructor(settings: Pick<NodeConfig, 'electionMs' | 'leaderPriority'>, deps: LeaderPriorityDeps) {
+    this.#settings = settings
+    this.#deps = deps
+  }
+
+  /** Call it once per heartbeat. */
+  check(): void {
+    const { clock, driver, followers, members, notes, peers } = this.#deps
+    const { role, transferring } = driver.status
+    if (role !== 'leader' || transferring || this.#isTransferring || notes.departure === 'leaving') return
+    const preferred = []
+    for (const peer of peers.view())
+      if (peer.connected && priorityOf(peer) > this.#settings.leaderPriority) preferred.push(peer)
+    if (preferred.length === 0) return
+    const health = followers.observe()
+    const now = clock.now()
+    const target = preferred
+      .sort((a, b) => priorityOf(b) - priorityOf(a))
+      .find(({ id }) => {
+        const follower = health.get(id)
+        if (follower === undefined || (follower.problem ?? follower.condition) !== undefined) return false
+        const canLead = members.configuration.voters.includes(id) && peers.has(id, TRANSFER_FEATURE)
+        return canLead && now - follower.healthySince >= this.#stableMs(id, now)
+      })
+    if (target === undefined || members.isChanging) return
+    this.#attempts.set(target.id, { count: this.#recentAttempts(target.id, now) + 1, at: now })
+    this.#isTransferring = true
+    // This runs inside the driver's cycle, which must not be reentered.
+    clock.soon(() => void this.#transfer(target.id, priorityOf(target)))
+  }
+
+  async #transfer(to: NodeId, priority: number): Promise<void> {
+    const { followers, leadership, logger } = this.#deps
+    const priorities = `${priority}, and this node has ${this.#settings.leaderPriority}`
+    logger.info({ to }, `transferring leadership to ${to}, because it has --leader-priority ${priorities}`)
+    try {
+      await leadership.transferTo(to)
+    } catch (error) {
+      logger.warn({ to }, `cannot transfer leadership, and will try again later: ${(error as Error).message}`)
+    }
+    followers.forget(to)
+    this.#isTransferring = false
+  }
+
+  #stableMs(id: NodeId, now: number): number {
+    const { electionMs, leaderPriority } = this.#settings
+    const factor = 2 ** this.#recentAttempts(id, now)
+    const timeouts = leaderPriority === 0 ? factor - 1 : STABLE_TIMEOUTS * factor
+    return Math.min(timeouts, MAX_STABLE_TIMEOUTS) * electionMs
+  }
+
+  #recentAttempts(id: NodeId, now: number): number {
+    const { count = 0, at = now } = this.#attempts.get(id) ?? {}
+    return now - at > 2 * MAX_STABLE_TIMEOUTS * this.#settings.electionMs ? 0 : count
+  }
+}

@@ -1,0 +1,70 @@
+import type { Clock } from '../../clock.ts'
+import type { NodeConfig } from '../../config/config.ts'
+import type { RaftNode } from '../../raft/node.ts'
+import { LIFECYCLE_FEATURE } from '../../transport/hello.ts'
+import type { Driver } from '../driver.ts'
+import type { LifecycleNotes } from '../heartbeat-notes.ts'
+import type { Members } from '../members.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { CurrentState } from '../state/current-state.ts'
+import { Lag } from './lag.ts'
+
+/** What the parts of a node's lifecycle observe. */
+export interface LifecycleDeps {
+  readonly clock: Clock
+  readonly raft: Pick<RaftNode, 'commitIndex' | 'view'>
+  readonly driver: Pick<Driver, 'status'>
+  readonly members: Members
+  readonly peers: Pick<Peers, 'has' | 'view'>
+  readonly notes: LifecycleNotes
+  readonly state: CurrentState
+}
+
+type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
+
+/** Decides whether this node has taken its place in the cluster, so that a rollout may move on to the next one. */
+export class Readiness {
+  readonly #settings: ReadinessSettings
+  readonly #deps: LifecycleDeps
+  readonly #lag: Lag
+  #needsVote: boolean
+  #firstLeaderAt = Infinity
+
+  constructor(settings: ReadinessSettings, deps: LifecycleDeps) {
+    this.#settings = settings
+    this.#deps = deps
+    this.#lag = new Lag(settings.electionMs)
+    this.#needsVote = settings.join !== undefined && settings.joinAs === 'voter'
+  }
+
+  /** Returns why the node is not ready, or undefined if it is. Must be called about once per heartbeat. */
+  check(): string | undefined {
+    const { clock, driver, members, notes, peers, raft, state } = this.#deps
+    const { electionMs, selfRepair } = this.#settings
+    const { leader, term } = driver.status
+    const { applied } = state.machine
+    const now = clock.now()
+    const commit = Math.max(notes.leaderCommit, raft.commitIndex)
+    if (leader !== undefined && now < this.#firstLeaderAt) this.#firstLeaderAt = now
+    // A leader of an older release reveals its commit index only in appends, which follow its first heartbeats.
+    const knowsCommit =
+      leader !== undefined &&
+      (now - this.#firstLeaderAt >= electionMs ||
+        leader === members.self ||
+        peers.has(leader, LIFECYCLE_FEATURE))
+    // All nodes apply a large delete at the same time, so slow applying must not make a ready node unready.
+    if (this.#lag.isCaughtUp) this.#lag.update(now, raft.commitIndex, knowsCommit ? commit : undefined)
+    // A new leader's commit index is out of date until an entry of its term commits.
+    else this.#lag.update(now, applied.index, knowsCommit && applied.term === term ? commit : undefined)
+    notes.isBehind = !this.#lag.isCaughtUp
+    if (notes.isBehind)
+      return commit > applied.index
+        ? `catching up: ${commit - applied.index} log entries behind the leader`
+        : "waiting for the leader's commit index"
+    if (!this.#needsVote) return undefined
+    if (!members.configuration.voters.includes(members.self)) return 'caught up, but not a voter yet'
+    // Without self-repair, nothing undoes a later demotion, so the node is then a deliberate learner.
+    this.#needsVote = selfRepair
+    return undefined
+  }
+}
