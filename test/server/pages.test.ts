@@ -75,7 +75,7 @@ describe("a node's HTTP endpoints", () => {
     assert.equal(ready.status, 200)
     assert.match(
       ready.text,
-      /^\[\+\]node ok: running\n\[\+\]leader ok: this node is the leader in term \d+\n\[\+\]state ok: loaded\nreadyz check passed\n$/,
+      /^\[\+\]node ok: running\n\[\+\]leader ok: this node is the leader in term \d+\n\[\+\]state ok: loaded\n\[\+\]replication ok: caught up\nreadyz check passed\n$/,
     )
     assert.equal(await grpcHealth(node, ''), 'SERVING')
     assert.equal(await grpcHealth(node, 'balsa.v1.Kv'), 'SERVING')
@@ -85,8 +85,8 @@ describe("a node's HTTP endpoints", () => {
     for (const [path, words] of [
       ['/livez/node', '[+]node ok: running\nlivez check passed\n'],
       ['/livez/serializable_read', '[+]node ok: running\nlivez check passed\n'],
-      ['/readyz/state?verbose', '[+]state ok: loaded\nreadyz check passed\n'],
-      ['/readyz/serializable_read', '[+]state ok: loaded\nreadyz check passed\n'],
+      ['/readyz/state?verbose', '[+]state ok: loaded\n\[\+\]replication ok: caught up\nreadyz check passed\n'],
+      ['/readyz/serializable_read', '[+]state ok: loaded\n\[\+\]replication ok: caught up\nreadyz check passed\n'],
     ] as const) {
       const { status, text } = await fetchPage(node, path)
       assert.deepEqual([status, text], [200, words], path)
