@@ -44,7 +44,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const output = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines(problems, 'bad'),
-        ...lines([...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)], 'plain'),
+        ...lines([...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)], 'plain'),
         ...lines(
           replicationLines(status).filter((line) => !problems.includes(line)),
           'plain',
@@ -130,6 +130,21 @@ function remedies({ nodes }: ClusterStatus): Set<string> {
     return access ?? (node.id === '' ? ENDPOINTS_ADVICE : REMEDIES[conditionOf(node)])
   }
   return new Set(nodes.flatMap((node) => remedyFor(node) ?? []))
+}
+
+/** A line about a self-repairing cluster whose size differs from its settings, as after `kubectl scale`. */
+function voterLines({ leader, nodes }: ClusterStatus): string[] {
+  const { voters } = nodes.find(({ id }) => id === leader) ?? nodes.find((node) => node.voters) ?? {}
+  if (voters === undefined) return []
+  const { ids, configured } = voters
+  const running = nodes.filter(({ id, reachable }) => reachable && ids.includes(id)).length
+  if (ids.length === configured && running === configured) return []
+  const advice =
+    ids.length > configured
+      ? 'Raise --voters, or remove the extra nodes with `balsa members remove`.'
+      : 'Start the missing nodes, or remove them and lower --voters.'
+  const mismatch = `Size mismatch: --voters is ${configured}; the cluster has ${ids.length}, with ${running} running.`
+  return [`${mismatch} ${advice} With Helm, change \`replicas\` instead of using \`kubectl scale\`.`]
 }
 
 /** One line each for the archive and the standby, if configured. */
