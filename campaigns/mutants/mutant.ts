@@ -31,8 +31,8 @@ export type Catcher =
       /** By default, no clients hold leases. */
       readonly leaseHolders?: number
     }
-  /** The simulation of archives, standbys and restores, seed by seed. */
-  | { readonly kind: 'recovery'; readonly seeds: number; readonly faults: readonly string[] }
+  /** The simulation of archives, standbys and restores, or that of self-repair, seed by seed. */
+  | { readonly kind: 'recovery' | 'self-repair'; readonly seeds: number; readonly faults: readonly string[] }
 
 /** A seeded bug: a classic mistake, as a change to the real source. */
 export interface Mutant {
@@ -79,4 +79,9 @@ export function leaseSimulation(seeds = 50): Catcher {
 /** Caught within `seeds` runs of the recovery simulation. Without `faults`, it uses its default mix. */
 export function recovery(seeds = 200, faults: readonly string[] = []): Catcher {
   return { kind: 'recovery', seeds, faults }
+}
+
+/** Caught within `seeds` runs of the self-repair simulation. Without `faults`, it uses its default mix. */
+export function selfRepair(seeds = 200, faults: readonly string[] = []): Catcher {
+  return { kind: 'self-repair', seeds, faults }
 }

@@ -131,7 +131,8 @@ export function describe(catcher: Catcher): string {
       return `model network of ${servers}${spares > 0 ? `, and ${spares} that join` : leases ? ', with leases' : ''}`
     }
     case 'recovery':
-      return `simulation of recovery${catcher.faults.length === 0 ? '' : ` under ${catcher.faults.join(', ')}`}`
+    case 'self-repair':
+      return `simulation of ${catcher.kind}${catcher.faults.length === 0 ? '' : ` under ${catcher.faults.join(', ')}`}`
     case 'simulation':
       return `simulation of ${catcher.nodes} nodes${catcher.faults === undefined ? '' : ` under ${catcher.faults.join(', ')}`}`
   }

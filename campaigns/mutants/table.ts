@@ -11,6 +11,7 @@ import { READS } from './table/reads.ts'
 import { RECOVERY } from './table/recovery.ts'
 import { REPLICATION } from './table/replication.ts'
 import { PERMISSIONS } from './table/permissions.ts'
+import { SELF_REPAIR } from './table/self-repair.ts'
 import { SERVING } from './table/serving.ts'
 import { SESSIONS } from './table/sessions.ts'
 import { SNAPSHOTS } from './table/snapshots.ts'
@@ -24,6 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFERS,
   ...REPLICATION,
   ...MEMBERS,
+  ...SELF_REPAIR,
   ...READS,
   ...READING,
   ...LEASE_READS,

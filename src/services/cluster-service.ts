@@ -157,7 +157,8 @@ function statusOf(
     follow: description.follow(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
-    ...(config.selfRepair && config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),
+    ...(config.selfRepair &&
+      config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),
   }
 }
 

@@ -157,6 +157,22 @@ describe('balsa status', () => {
     assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
   })
 
+  it('reports when the number of voters differs from the setting', async () => {
+    const ids = led.nodes.filter(({ reachable }) => reachable).map(({ id }) => id)
+    const outputWith = async (configured: number, voters = ids): Promise<string> => {
+      const nodes = led.nodes.map((node) => ({ ...node, voters: { ids: voters, configured } }))
+      const world = fakeWorld(withStatus({ ...led, nodes }))
+      await world.run('status', '--wide')
+      return world.stdout.text
+    }
+    assert.doesNotMatch(await outputWith(ids.length), /mismatch/)
+    assert.match(await outputWith(1), /--voters is 1; .* remove the extra nodes/)
+    assert.match(
+      await outputWith(ids.length + 1, [...ids, 'n9']),
+      /Size mismatch: .* Start the missing nodes/,
+    )
+  })
+
   it('exits with 3 if there is no leader, as text and as JSON', async () => {
     const world = fakeWorld(withStatus(leaderless))
     assert.equal(await world.run('status'), 3)

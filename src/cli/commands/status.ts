@@ -44,7 +44,10 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const output = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines(problems, 'bad'),
-        ...lines([...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)], 'plain'),
+        ...lines(
+          [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
+          'plain',
+        ),
         ...lines(
           replicationLines(status).filter((line) => !problems.includes(line)),
           'plain',

@@ -37,6 +37,7 @@ export class Fixture {
   readonly failures: unknown[] = []
   readonly logged: string[] = []
   isNew = false
+  canJoin = false
   /** The nodes that n1 keeps streams to, as of the last change. */
   followed: readonly string[] = []
   /** What n1 has applied. */
@@ -59,7 +60,7 @@ export class Fixture {
       clock: this.clock,
       logger: { error: this.#log, info: this.#log },
       isEmpty: () => this.isNew,
-      canJoin: false,
+      canJoin: this.canJoin,
       diskBytes: () => 0,
       transport: { setPeers: (peers) => void (this.followed = [...peers.keys()]) },
       state: { machine: this.machine as StateMachine },

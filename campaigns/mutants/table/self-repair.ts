@@ -1,0 +1,53 @@
+import { type Mutant, selfRepair, tests } from '../mutant.ts'
+
+/** Bugs in founding a cluster and in replacing disks without an operator. */
+export const SELF_REPAIR: readonly Mutant[] = [
+  {
+    name: 'wiped-founders-found-again',
+    mistake: 'Empty founders found a second cluster although --bootstrap is off',
+    edits: [
+      {
+        file: 'src/server/joiner.ts',
+        find: 'bootstrap && isFounder === true',
+        replace: 'isFounder === true',
+      },
+    ],
+    caughtBy: selfRepair(200, ['wipe', 'absence', 'crash-all']),
+  },
+  {
+    name: 'new-disk-votes-for-the-old',
+    mistake: 'A new disk votes and campaigns while its log still lists the old disk as a voter',
+    edits: [
+      {
+        file: 'src/raft/state.ts',
+        find: 'if (joinedAs === undefined) return true',
+        replace: 'if (joinedAs !== 0) return true',
+      },
+    ],
+    caughtBy: tests('replica/self-repair'),
+  },
+  {
+    name: 'missed-replacement-refuses-the-leader',
+    mistake: 'A node that was down during a replacement refuses the new disk, even when that is the leader',
+    edits: [
+      {
+        file: 'src/replica/peers/peers.ts',
+        find: 'if (recordedAt > index) return true',
+        replace: 'if (recordedAt > index + Infinity) return true',
+      },
+    ],
+    caughtBy: selfRepair(200, ['wipe', 'absence', 'transfer']),
+  },
+  {
+    name: 'founder-trusts-one-peer',
+    mistake: 'A wiped founder participates as soon as one peer, which never saw its old disk, accepts it',
+    edits: [
+      {
+        file: 'src/replica/peers/formation.ts',
+        find: 'this.#needsAll = needsAll',
+        replace: 'this.#needsAll = needsAll && false',
+      },
+    ],
+    caughtBy: tests('replica/self-repair'),
+  },
+]
