@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import type { Message } from '../../src/raft/messages.ts'
-import { FORWARD_FEATURE, READ_INDEX_FEATURE, TRANSFER_FEATURE } from '../../src/transport/hello.ts'
+import {
+  FORWARD_FEATURE,
+  LIFECYCLE_FEATURE,
+  READ_INDEX_FEATURE,
+  TRANSFER_FEATURE,
+} from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
   bigAppend,
@@ -68,7 +73,7 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 1)])
       assert.deepEqual(n1.heard.messages, [heartbeat('n2', 'n1', 2)])
       const [atN1, atN2] = [n1.heard.admitted, n2.heard.admitted]
-      const features = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE]
+      const features = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE, LIFECYCLE_FEATURE]
       assert.deepEqual(atN1, [
         { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },
       ])

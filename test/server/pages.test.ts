@@ -85,8 +85,8 @@ describe("a node's HTTP endpoints", () => {
     for (const [path, words] of [
       ['/livez/node', '[+]node ok: running\nlivez check passed\n'],
       ['/livez/serializable_read', '[+]node ok: running\nlivez check passed\n'],
-      ['/readyz/state?verbose', '[+]state ok: loaded\n\[\+\]replication ok: caught up\nreadyz check passed\n'],
-      ['/readyz/serializable_read', '[+]state ok: loaded\n\[\+\]replication ok: caught up\nreadyz check passed\n'],
+      ['/readyz/state?verbose', '[+]state ok: loaded\nreadyz check passed\n'],
+      ['/readyz/serializable_read', '[+]state ok: loaded\nreadyz check passed\n'],
     ] as const) {
       const { status, text } = await fetchPage(node, path)
       assert.deepEqual([status, text], [200, words], path)

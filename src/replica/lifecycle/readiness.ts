@@ -37,7 +37,7 @@ export class Readiness {
     this.#needsVote = settings.join !== undefined && settings.joinAs === 'voter'
   }
 
-  /** Returns why the node is not ready, or undefined if it is. Must be called about once per heartbeat. */
+  /** Returns why the node is not ready, or undefined if it is. Must be called at least once per election timeout. */
   check(): string | undefined {
     const { clock, driver, members, notes, peers, raft, state } = this.#deps
     const { electionMs, selfRepair } = this.#settings
