@@ -118,6 +118,9 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     throw error instanceof DamagedDataError ? (verdict ?? error) : error
   })
   if (verdict !== undefined) throw verdict
+  // The wait for a cluster can be long. Meanwhile an empty directory stays empty, so that nobody takes it for damaged.
+  const isBlank = existingIdentity === undefined && !(await disk.list()).includes(LOG)
+  const firstCluster = isBlank ? await options.join?.() : undefined
   const opened: { close(): Promise<void> }[] = []
   try {
     const createIfMissing = existingIdentity === undefined
@@ -141,7 +144,8 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const draw = options.pickIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
-    let ownIdentity = identity ?? newIdentity(options, draw(), await options.join?.())
+    let ownIdentity =
+      identity ?? newIdentity(options, draw(), isBlank ? firstCluster : await options.join?.())
     // A restored directory has a state, but no entries yet.
     const hasNoData = async () => (await isUnused(disk, database)) && (await isEmpty(states.store))
     if (identity !== undefined && options.joinWhileUnused && (await hasNoData())) {

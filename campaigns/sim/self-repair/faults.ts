@@ -59,8 +59,9 @@ const wipe = diskLoss('wipe', 30, 600, (node) => {
   return () => node.start()
 })
 
-const damage = diskLoss('damage', 15, 600, (node, rng) => {
-  node.damage(rng.pick([IDENTITY_FILE, PEERS_FILE]))
+const damage = diskLoss('damage', 15, 600, (node, rng, world) => {
+  // Damaged data stays in place until there is a leader, which there never is without all founders.
+  if (world.invariants.leaders.size > 0) node.damage(rng.pick([IDENTITY_FILE, PEERS_FILE]))
   return () => node.start()
 })
 
