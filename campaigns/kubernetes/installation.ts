@@ -175,6 +175,18 @@ export class Installation {
     assert.ok(writes > 0, 'the client wrote nothing')
   }
 
+  /** After a failure: whether the cluster and its client are intact enough for more steps. */
+  async isUsable(): Promise<boolean> {
+    try {
+      const { lost, holdsLock } = await this.audit()
+      const pods = await this.pods()
+      await this.report()
+      return holdsLock && lost.length === 0 && pods.length === 3 && pods.every(isReady)
+    } catch {
+      return false
+    }
+  }
+
   /** Deletes the namespace without waiting for graceful shutdowns. */
   async remove(): Promise<void> {
     await this.kubectl('delete', 'statefulsets,jobs', '--all', '--cascade=orphan')

@@ -51,7 +51,7 @@ function fail(what: string, error: unknown): void {
   console.log(`failed: kubernetes, ${what}: ${(error as Error).message}`)
 }
 
-/** Returns whether the step passed or was skipped. */
+/** Returns whether later steps can use the shared installation. */
 async function runStep(step: Step, tag: string): Promise<boolean> {
   const obstacle = await step.obstacle?.(lab, flags)
   if (obstacle) {
@@ -70,7 +70,7 @@ async function runStep(step: Step, tag: string): Promise<boolean> {
     counts.passed++
     print(`passed: ${step.name}`)
   }
-  return !error
+  return !error || step.separate !== undefined || (await cluster.isUsable())
 }
 
 async function runSteps(): Promise<void> {
@@ -84,7 +84,7 @@ async function runSteps(): Promise<void> {
   let broken: string | undefined
   for (const step of chosen) {
     if (broken && !step.separate) skip(step.name, `it needs the cluster that failed in ${broken}`)
-    else if (!(await runStep(step, tag)) && !step.separate) broken = step.name
+    else if (!(await runStep(step, tag))) broken = step.name
   }
 }
 
