@@ -241,8 +241,7 @@ async function loseMajority(cluster: Installation): Promise<void> {
     'app.kubernetes.io/name=balsa-maintenance',
     '--tail=-1',
   )
-  for (const pod of wiped) assert.match(findings, new RegExp(`${pod} has no data`))
-  assert.match(findings, /balsa-2[^]*last entry has term \d+ and index \d+/)
+  assert.equal(mostAdvanced(findings), 'balsa-2')
   await change(cluster, '--set', 'maintenance.task=recover', '--set', 'maintenance.node=balsa-2')
   await change(cluster, '--set', 'maintenance.task=')
   await cluster.kubectl('rollout', 'status', 'statefulset/balsa', '--timeout=4m')
@@ -262,4 +261,12 @@ async function loseMajority(cluster: Installation): Promise<void> {
     [],
     'writes were lost',
   )
+  assert.ok(!findings.includes('Damaged'), 'the inspection reported an empty volume as damaged')
+}
+
+/** The node whose last entry has the highest term, then the highest index. Scaling down leaves outdated volumes. */
+function mostAdvanced(findings: string): string | undefined {
+  const found = findings.matchAll(/node (balsa-\d+)\n.*last entry has term (\d+) and index (\d+)/g)
+  const nodes = Array.from(found, ([, id, term, index]) => ({ id, term: Number(term), index: Number(index) }))
+  return nodes.sort((a, b) => b.term - a.term || b.index - a.index)[0]?.id
 }
