@@ -4,14 +4,14 @@ metadata:
   name: balsa
 spec:
   serviceName: balsa-peers
-  # Must match BALSA_PEERS. Membership is set at the first start; scaling does not add members.
+  # Must match BALSA_PEERS. To change the number of nodes, use the Helm chart.
   replicas: 3
   # Start all pods together, because the first would never become ready alone. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   # Gives a restarted node time to catch up before the next one is stopped.
   minReadySeconds: 10
   updateStrategy: { type: RollingUpdate }
-  # Deleting a volume loses the node's votes and acknowledged writes, and the cluster then refuses to let it rejoin.
+  # A node replaces a lost volume by itself, but only while the others still have theirs.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
     matchLabels: { app.kubernetes.io/name: balsa }
@@ -23,8 +23,8 @@ spec:
       automountServiceAccountToken: false
       # Otherwise the `balsa` service would inject variables such as BALSA_PORT, which clash with Balsa's settings.
       enableServiceLinks: false
-      # After SIGTERM, a node serves for BALSA_DRAIN_MS, then transfers leadership, finishes requests, and writes a checkpoint.
-      terminationGracePeriodSeconds: 60
+      # After SIGTERM, a node waits up to five minutes until the majority can spare it, drains, and writes a checkpoint.
+      terminationGracePeriodSeconds: 360
       affinity:
         podAntiAffinity:
           # Two nodes on one machine would fail together.
@@ -63,6 +63,15 @@ spec:
               value: kubernetes
             - name: BALSA_PEERS
               value: balsa-0=balsa-0.balsa-peers:8001,balsa-1=balsa-1.balsa-peers:8001,balsa-2=balsa-2.balsa-peers:8001
+            - name: BALSA_JOIN
+              value: balsa-0.balsa-peers:7001,balsa-1.balsa-peers:7001,balsa-2.balsa-peers:7001
+            # With access control on, this also needs BALSA_USER=root:password, from a Secret.
+            - name: BALSA_SELF_REPAIR
+              value: 'on'
+            # Until this ConfigMap exists, three empty volumes become a new cluster. See kustomization.yaml.
+            - name: BALSA_BOOTSTRAP
+              valueFrom:
+                configMapKeyRef: { name: balsa-bootstrap-off, key: BALSA_BOOTSTRAP, optional: true }
             # Includes the namespace, for clients in other namespaces.
             - name: BALSA_ADVERTISE
               value: $(BALSA_ID).balsa-peers.$(POD_NAMESPACE).svc:7001

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { Container, PodSpec, Service, Volume } from 'kubernetes-types/core/v1.js'
@@ -8,6 +8,7 @@ import type { NetworkPolicy } from 'kubernetes-types/networking/v1.js'
 import type { PodDisruptionBudget } from 'kubernetes-types/policy/v1.js'
 import { resolveConfig } from '../../src/config/config.ts'
 import {
+  podEnvironment,
   readManifests,
   readYaml,
   schemaProblems,
@@ -30,30 +31,8 @@ const pod = nodes.template.spec as PodSpec
 const container = pod.containers[0] as Container
 const labels = nodes.template.metadata?.labels
 
-/** The environment of the pod with this ordinal, with variables expanded as the kubelet does. */
-function environmentOf(ordinal: number): Record<string, string> {
-  const name = `balsa-${ordinal}`
-  const fields: Record<string, string> = {
-    'metadata.name': name,
-    'metadata.namespace': kustomization.namespace,
-  }
-  const env: Record<string, string> = {}
-  for (const { name, value, valueFrom } of container.env ?? []) {
-    const text = value ?? fields[valueFrom?.fieldRef?.fieldPath ?? '']
-    assert.ok(text !== undefined, `${name} has no value`)
-    // Only variables defined earlier are expanded.
-    env[name] = text.replaceAll(/\$\((\w+)\)/g, (whole, key: string) => env[key] ?? whole)
-  }
-  return env
-}
-
-/** The variables that the image itself sets. */
-function imageEnvironment(): Record<string, string> {
-  const dockerfile = readFileSync(fileURLToPath(new URL('../../Dockerfile', import.meta.url)), 'utf8')
-  return Object.fromEntries(
-    Array.from(dockerfile.matchAll(/\b(BALSA_\w+)=(\S+)/g), ([, name, value]) => [name, value] as const),
-  ) as Record<string, string>
-}
+const environmentOf = (ordinal: number) =>
+  podEnvironment(container, `balsa-${ordinal}`, kustomization.namespace)
 
 describe('deploy/kubernetes', () => {
   it('lists every file', () => {
@@ -83,9 +62,7 @@ describe('deploy/kubernetes', () => {
   it('starts nodes that know each other and are reachable', () => {
     const ids = Array.from({ length: nodes.replicas! }, (_, ordinal) => `balsa-${ordinal}`)
     for (const [ordinal, id] of ids.entries()) {
-      const { config, warnings } = resolveConfig({
-        env: { ...imageEnvironment(), ...environmentOf(ordinal) },
-      })
+      const { config, warnings } = resolveConfig({ env: environmentOf(ordinal) })
       assert.deepEqual(warnings, [])
       assert.equal(config.id, id)
       assert.deepEqual([...config.peers.keys()], ids)
@@ -102,6 +79,15 @@ describe('deploy/kubernetes', () => {
       endpoints,
       ids.map((id) => `${id}.${nodes.serviceName}:7001`),
     )
+  })
+
+  it('repairs itself, and creates a cluster only until a ConfigMap forbids it', () => {
+    const { config } = resolveConfig({ env: environmentOf(0) })
+    assert.deepEqual([config.selfRepair, config.bootstrap, config.clusterName], [true, true, 'kubernetes'])
+    const env = podEnvironment(container, 'balsa-0', 'balsa', {
+      'balsa-bootstrap-off': { BALSA_BOOTSTRAP: 'off' },
+    })
+    assert.equal(resolveConfig({ env }).config.bootstrap, false)
   })
 
   it('selects the same pods everywhere', () => {
@@ -139,17 +125,17 @@ describe('deploy/kubernetes', () => {
       probes.map((probe) => [probe?.path, probe?.port, probe?.scheme]),
       ['/livez', '/livez', '/readyz'].map((path) => [path, 'health', undefined]),
     )
-    const { config } = resolveConfig({ env: { ...imageEnvironment(), ...environmentOf(0) } })
+    const { config } = resolveConfig({ env: environmentOf(0) })
     const port = ports?.find(({ name }) => name === 'health')?.containerPort
     assert.equal(config.healthListen, `0.0.0.0:${port}`)
   })
 
   it('gives a node time to drain and stop before it is killed', () => {
-    const { config } = resolveConfig({ env: { ...imageEnvironment(), ...environmentOf(0) } })
+    const { config } = resolveConfig({ env: environmentOf(0) })
     const { periodSeconds = 10, failureThreshold = 3 } = container.readinessProbe!
     assert.ok(config.drainMs > 1000 * periodSeconds * failureThreshold)
     // Twice the program's own ten-second limit.
-    assert.ok(pod.terminationGracePeriodSeconds! * 1000 >= config.drainMs + 20_000)
+    assert.ok(pod.terminationGracePeriodSeconds! * 1000 >= config.stopWaitMs + config.drainMs + 20_000)
   })
 
   it('writes only to its volumes, as an unprivileged user', () => {

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { Container } from 'kubernetes-types/core/v1.js'
 import ts from 'typescript'
 import { parse, parseAllDocuments } from 'yaml'
 
@@ -10,6 +11,10 @@ const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 const SCHEMAS: Readonly<Record<string, string>> = Object.freeze({
   'v1 Namespace': 'core/v1',
   'v1 Service': 'core/v1',
+  'v1 ConfigMap': 'core/v1',
+  'v1 Secret': 'core/v1',
+  'v1 Pod': 'core/v1',
+  'batch/v1 Job': 'batch/v1',
   'apps/v1 StatefulSet': 'apps/v1',
   'policy/v1 PodDisruptionBudget': 'policy/v1',
   'networking.k8s.io/v1 NetworkPolicy': 'networking/v1',
@@ -19,7 +24,11 @@ const SCHEMAS: Readonly<Record<string, string>> = Object.freeze({
 export interface Manifest {
   readonly apiVersion: string
   readonly kind: string
-  readonly metadata: { readonly name: string; readonly labels?: Readonly<Record<string, string>> }
+  readonly metadata: {
+    readonly name: string
+    readonly labels?: Readonly<Record<string, string>>
+    readonly annotations?: Readonly<Record<string, string>>
+  }
 }
 
 /** The parts of a kustomization that we use. */
@@ -46,6 +55,32 @@ export function readManifests(path: string): Manifest[] {
     if (document.errors.length > 0) throw new Error(`${path}: ${document.errors.join('; ')}`)
     return document.toJS() as Manifest
   })
+}
+
+/**
+ * The variables of a container in the pod `name`: those of the image, then its own, expanded as the kubelet does.
+ * @param sources the data of ConfigMaps and Secrets, by name
+ */
+export function podEnvironment(
+  container: Container,
+  name: string,
+  namespace: string,
+  sources: Readonly<Record<string, Readonly<Record<string, string>> | undefined>> = {},
+): Record<string, string> {
+  const fields: Record<string, string> = { 'metadata.name': name, 'metadata.namespace': namespace }
+  const env: Record<string, string> = {}
+  for (const [, key, value] of readText('Dockerfile').matchAll(/\b(BALSA_\w+)=(\S+)/g)) env[key!] = value!
+  for (const { configMapRef, secretRef } of container.envFrom ?? [])
+    Object.assign(env, sources[(configMapRef ?? secretRef)!.name!])
+  for (const { name, value, valueFrom } of container.env ?? []) {
+    const ref = valueFrom?.configMapKeyRef ?? valueFrom?.secretKeyRef
+    const text = value ?? (ref ? sources[ref.name!]?.[ref.key] : fields[valueFrom?.fieldRef?.fieldPath ?? ''])
+    if (text === undefined && ref?.optional) continue
+    if (text === undefined) throw new Error(`${name} has no value`)
+    // Only variables defined earlier are expanded.
+    env[name] = text.replaceAll(/\$\((\w+)\)/g, (whole, key: string) => env[key] ?? whole)
+  }
+  return env
 }
 
 /**

@@ -1,0 +1,191 @@
+// Renders the chart offline. What depends on a live cluster, such as scaling and upgrades, is in campaigns/kubernetes.
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
+import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import type { StatefulSet } from 'kubernetes-types/apps/v1.js'
+import type { Job } from 'kubernetes-types/batch/v1.js'
+import type { ConfigMap, Secret } from 'kubernetes-types/core/v1.js'
+import { parseAllDocuments } from 'yaml'
+import { resolveConfig } from '../../src/config/config.ts'
+import { flagOf, SETTING_KEYS } from '../../src/config/settings.ts'
+import { environmentName } from '../../src/config/variables.ts'
+import {
+  type Manifest,
+  podEnvironment,
+  readManifests,
+  readYaml,
+  schemaProblems,
+} from './support/manifests.ts'
+
+const CHART = fileURLToPath(new URL('../../deploy/helm/balsa', import.meta.url))
+const skip =
+  spawnSync('helm', ['version']).status !== 0 && 'helm is not on the PATH, so the chart is untested'
+
+const EVERYTHING = {
+  readReplicas: 2,
+  tls: { enabled: true, clientAuth: true },
+  auth: { enabled: true },
+  archive: { target: '/archive', existingClaim: 'archive', existingSecret: 'aws' },
+  monitoring: { dashboard: true },
+}
+
+function render(values: object = {}, ...flags: string[]): Manifest[] {
+  const args = ['template', 'balsa', CHART, '-n', 'prod', '-f', '-', ...flags]
+  const { status, stdout, stderr } = spawnSync('helm', args, {
+    input: JSON.stringify(values),
+    encoding: 'utf8',
+  })
+  if (status !== 0) throw new Error(stderr)
+  return parseAllDocuments(stdout).flatMap((document) => (document.toJS() as Manifest | null) ?? [])
+}
+
+function find<T>(manifests: readonly Manifest[], kind: string, name: string): T {
+  const found = manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name)
+  assert.ok(found, `there is no ${kind} ${name}`)
+  return found as T
+}
+
+const eventsOf = ({ metadata }: Manifest) => metadata.annotations?.['helm.sh/hook']?.split(',') ?? []
+
+/** The hooks of an event, in the order in which Helm runs them. */
+function hooks(manifests: readonly Manifest[], event: string): Manifest[] {
+  const weight = ({ metadata }: Manifest) => Number(metadata.annotations?.['helm.sh/hook-weight'] ?? 0)
+  return manifests.filter((it) => eventsOf(it).includes(event)).sort((a, b) => weight(a) - weight(b))
+}
+
+/** A pod's configuration, if it starts after the hooks of `event`. */
+function configOf(manifests: readonly Manifest[], pod: string, event = '') {
+  const set = find<StatefulSet>(manifests, 'StatefulSet', pod.replace(/-\d+$/, ''))
+  const present = [...manifests.filter((it) => eventsOf(it).length === 0), ...hooks(manifests, event)]
+  const sources = Object.fromEntries(present.map((it) => [it.metadata.name, (it as ConfigMap).data]))
+  const env = podEnvironment(set.spec!.template.spec!.containers[0]!, pod, 'prod', sources)
+  const { config, warnings } = resolveConfig({ env })
+  assert.deepEqual(warnings, [])
+  return config
+}
+
+describe('the Helm chart', { skip }, () => {
+  it('matches the API schemas', () => {
+    const maintenance = { task: 'restore', source: '/archive', restoreArgs: ['--revision', 12345678] }
+    assert.deepEqual(schemaProblems([...render(EVERYTHING), ...render({ ...EVERYTHING, maintenance })]), [])
+  })
+
+  it('has three founders, or one in a smaller cluster, and lets the other pods join', () => {
+    for (const [values, founders] of [
+      [{ replicas: 1 }, 1],
+      [{ replicas: 5 }, 3],
+      [{ replicas: 1, founders: 3, bootstrap: false }, 3],
+    ] as const) {
+      const id = `balsa-${values.replicas - 1}`
+      const config = configOf(render(values), id)
+      assert.deepEqual([...config.peers.keys()], ['balsa-0', 'balsa-1', 'balsa-2'].slice(0, founders))
+      assert.deepEqual(
+        [config.voters, config.selfRepair, config.peerAdvertise],
+        [values.replicas, true, `${id}.balsa-peers:8001`],
+      )
+    }
+  })
+
+  it('allows creating a cluster only during the first installation', () => {
+    const install = render()
+    assert.equal(configOf(install, 'balsa-0', 'pre-install').bootstrap, true)
+    assert.equal(configOf(install, 'balsa-0', 'post-install').bootstrap, false)
+    assert.equal(configOf(install, 'balsa-0').bootstrap, false)
+    assert.deepEqual(
+      hooks(install, 'post-install').map(({ metadata }) => metadata.name),
+      ['balsa-wait', 'balsa-bootstrap', 'balsa-configure'],
+    )
+    for (const manifests of [render({}, '--is-upgrade'), render({ bootstrap: false })])
+      assert.ok(manifests.every(({ metadata }) => metadata.name !== 'balsa-bootstrap'))
+    assert.equal(configOf(render({ bootstrap: true }), 'balsa-0').bootstrap, true)
+  })
+
+  it('can take over the StatefulSet in deploy/kubernetes', () => {
+    const immutable = (manifests: readonly Manifest[]) => {
+      const { selector, serviceName, podManagementPolicy, volumeClaimTemplates } = find<StatefulSet>(
+        manifests,
+        'StatefulSet',
+        'balsa',
+      ).spec!
+      return { selector, serviceName, podManagementPolicy, volumeClaimTemplates }
+    }
+    assert.deepEqual(immutable(render()), immutable(readManifests('deploy/kubernetes/stateful-set.yaml')))
+  })
+
+  it('generates a certificate for every pod that scaling can add', () => {
+    const { data } = find<Secret>(render({ replicas: 1, tls: { enabled: true } }), 'Secret', 'balsa-tls')
+    const certificate = new X509Certificate(Buffer.from(data!['tls.crt']!, 'base64'))
+    const scaled = render({ ...EVERYTHING, replicas: 9 })
+    const nodes = [configOf(scaled, 'balsa-8'), configOf(scaled, 'balsa-read-1')]
+    assert.deepEqual(
+      nodes.map(({ joinAs }) => joinAs),
+      ['voter', 'learner'],
+    )
+    const addresses = nodes.flatMap((it) => [it.advertise, it.peerAdvertise, ...it.join!.split(',')])
+    for (const address of [...addresses, 'balsa', 'balsa.prod.svc', 'balsa-read.prod.svc'])
+      assert.ok(certificate.checkHost(address.split(':')[0]!), address)
+  })
+
+  it('asks cert-manager for the certificate instead, or uses an existing one', () => {
+    const kinds = (tls: object) =>
+      render({ tls: { enabled: true, ...tls } }).flatMap(({ kind }) =>
+        /Secret|Certificate/.test(kind) ? kind : [],
+      )
+    assert.deepEqual(kinds({ certManager: { issuerRef: { name: 'ca' } } }), ['Certificate'])
+    assert.deepEqual(kinds({ existingSecret: 'mine' }), [])
+  })
+
+  it('passes settings to the nodes, and gives them time to stop', () => {
+    const manifests = render({ settings: { stopWaitMs: 3_600_000, drainMs: 2000, audit: true } })
+    const { stopWaitMs, drainMs, audit } = configOf(manifests, 'balsa-0')
+    assert.deepEqual([stopWaitMs, drainMs, audit], [3_600_000, 2000, true])
+    const pod = find<StatefulSet>(manifests, 'StatefulSet', 'balsa').spec!.template.spec!
+    assert.ok(pod.terminationGracePeriodSeconds! * 1000 >= stopWaitMs + drainMs + 20_000)
+  })
+
+  it('knows the variable of every setting', () => {
+    const settings = Object.fromEntries(SETTING_KEYS.map((key) => [key, 1]))
+    const set = find<StatefulSet>(render({ settings }, '--skip-schema-validation'), 'StatefulSet', 'balsa')
+    const names = set.spec!.template.spec!.containers[0]!.env!.map(({ name }) => name)
+    for (const key of SETTING_KEYS) assert.ok(names.includes(environmentName(flagOf(key))), key)
+  })
+
+  it('stops all nodes for a recovery, and clears the other volumes only afterward', () => {
+    const manifests = render(
+      { readReplicas: 1, maintenance: { task: 'recover', node: 'balsa-1' } },
+      '--is-upgrade',
+    )
+    for (const name of ['balsa', 'balsa-read'])
+      assert.equal(find<StatefulSet>(manifests, 'StatefulSet', name).spec!.replicas, 0)
+    const [first, ...rest] = hooks(manifests, 'post-upgrade').map((job) => {
+      const { containers, volumes } = (job as Job).spec!.template.spec!
+      return `${containers[0]!.args![0]} ${volumes![0]!.persistentVolumeClaim!.claimName}`
+    })
+    assert.equal(first, 'recover data-balsa-1')
+    assert.deepEqual(rest.sort(), ['clear data-balsa-0', 'clear data-balsa-2', 'clear data-balsa-read-0'])
+  })
+
+  it('installs the alert rules unchanged', () => {
+    const manifests = render({ monitoring: { alerts: true, serviceMonitor: true } })
+    assert.deepEqual(
+      find<{ spec: unknown }>(manifests, 'PrometheusRule', 'balsa').spec,
+      readYaml('deploy/monitoring/alerts.yaml'),
+    )
+  })
+
+  it('rejects values that cannot work', () => {
+    for (const [values, message] of [
+      [{ replicas: 0 }, /replicas/],
+      [{ replica: 3 }, /replica/],
+      [{ settings: { peers: 'a=b:1' } }, /peers/],
+      [{ replicas: 1, founders: 3 }, /needs all of its 3 founders/],
+      [{ tls: { existingSecret: 'mine' } }, /require tls.enabled/],
+      [{ archive: { target: 's3://bucket' } }, /requires auth.enabled/],
+      [{ maintenance: { task: 'recover' } }, /maintenance.node must be one of/],
+      [{ maintenance: { task: 'restore' } }, /maintenance.source is missing/],
+    ] as const)
+      assert.throws(() => render(values), message)
+  })
+})
