@@ -37,7 +37,8 @@ tls:
   # A Secret with ca.crt, tls.crt and tls.key to use instead.
   existingSecret: ''
   certManager:
-    # An issuer to use instead, such as { kind: ClusterIssuer, name: internal-ca }. It must provide ca.crt.
+    # An issuer to use instead, such as { kind: Issuer, name: balsa-ca }. It must provide ca.crt, and serve only this
+    # cluster: any of its server certificates can act as a node.
     issuerRef: {}
   # Require a client certificate from the same CA.
   clientAuth: false

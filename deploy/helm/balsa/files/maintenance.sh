@@ -5,6 +5,9 @@ shift
 
 has_data() { [ -n "`ls -A "$BALSA_DATA" 2>/dev/null`" ]; }
 
+# A node that was waiting to join has files, but no identity.
+has_identity() { [ -e "$BALSA_DATA/identity" ]; }
+
 set_aside() {
   aside=$BALSA_DATA.before-`date -u +%Y%m%dT%H%M%SZ`
   mv "$BALSA_DATA" "$aside"
@@ -15,19 +18,25 @@ set_aside() {
 case $step in
 inspect)
   # Damage is a finding, and must not keep the other volumes from being inspected.
-  if has_data; then balsa recover --data "$BALSA_DATA" --force-new-cluster || true; else echo "$BALSA_ID has no data"; fi
+  if has_identity; then
+    echo "$BALSA_ID:"
+    balsa recover --data "$BALSA_DATA" --force-new-cluster || true
+  else
+    echo "$BALSA_ID has no data to recover from"
+  fi
   ;;
 recover)
-  has_data || { echo "$BALSA_ID has no data: choose another node" >&2; exit 1; }
+  has_identity || { echo "$BALSA_ID has no data to recover from: choose another node" >&2; exit 1; }
   balsa recover --data "$BALSA_DATA" --force-new-cluster --yes
   ;;
 restore)
   # The old data stays in place until the restore has succeeded.
   new=$BALSA_DATA.restoring
   rm -rf "$new"
-  balsa restore "$@" --node "$BALSA_ID" --members "$BALSA_ID" --data "$new" --cluster-name "$RESTORED_NAME"
+  # The text output would advise starting the node by hand.
+  balsa restore "$@" --json --node "$BALSA_ID" --members "$BALSA_ID" --data "$new" --cluster-name "$RESTORED_NAME"
   # This gives the cluster a random id and frees it from the founders in BALSA_PEERS.
-  balsa recover --data "$new" --force-new-cluster --yes
+  balsa recover --data "$new" --force-new-cluster --yes >/dev/null
   if has_data; then set_aside; fi
   mv -T "$new" "$BALSA_DATA"
   sync

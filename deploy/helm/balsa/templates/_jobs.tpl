@@ -36,6 +36,7 @@ metadata:
   annotations:
     helm.sh/hook: {{ .events }}
     helm.sh/hook-weight: {{ quote .weight }}
+    helm.sh/hook-output-log-policy: hook-failed
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0

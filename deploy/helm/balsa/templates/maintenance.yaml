@@ -31,9 +31,12 @@ metadata:
   annotations:
     helm.sh/hook: post-upgrade
     helm.sh/hook-weight: {{ eq $step "clear" | ternary "2" "1" | quote }}
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+    helm.sh/hook-delete-policy: before-hook-creation{{ if ne $step "inspect" }},hook-succeeded{{ end }}
 spec:
   backoffLimit: 0
-  ttlSecondsAfterFinished: 86400
+  # Even a finished pod keeps its claim from being deleted.
+  ttlSecondsAfterFinished: 600
   template:
     metadata:
       labels: { app.kubernetes.io/name: {{ $name }}-maintenance }
@@ -54,7 +57,7 @@ spec:
           args:
             - {{ $step }}
             {{- if eq $step "restore" }}
-            {{- range prepend $.Values.maintenance.restoreArgs $.Values.maintenance.source }}
+            {{- range prepend ($.Values.maintenance.restoreArgs | default list) $.Values.maintenance.source }}
             - {{ include "balsa.text" . | quote }}
             {{- end }}
             {{- end }}
