@@ -23,6 +23,9 @@ const SILENT_GREETING: Greeting = {
   members: undefined,
   diskBytes: undefined,
   memoryBytes: undefined,
+  joined: undefined,
+  recordedAt: undefined,
+  leaderPriority: undefined,
 }
 
 /** What every transport must do. `makeLab` creates a separate network for each test. */
