@@ -68,7 +68,7 @@ function configOf(manifests: readonly Manifest[], pod: string, event = '') {
 
 describe('the Helm chart', { skip }, () => {
   it('matches the API schemas', () => {
-    const maintenance = { task: 'restore', source: '/archive', restoreArgs: ['--revision', 12345678] }
+    const maintenance = { task: 'restore', source: '/archive', options: '--revision 811' }
     assert.deepEqual(schemaProblems([...render(EVERYTHING), ...render({ ...EVERYTHING, maintenance })]), [])
   })
 

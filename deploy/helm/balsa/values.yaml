@@ -110,8 +110,8 @@ maintenance:
   node: ''
   # A backup file on that pod's volume (/data/…), or an archive (s3://bucket/path or /archive).
   source: ''
-  # More options for `balsa restore`, such as [--at, '2026-12-24T10:31:00Z'].
-  restoreArgs: []
+  # More options for `balsa restore`, separated by spaces, such as --at 2026-12-24T10:31:00Z.
+  options: ''
 
 # Helm works out the last three from the cluster. Set them if you render the chart offline, as Argo CD does.
 

@@ -57,8 +57,8 @@ spec:
           args:
             - {{ $step }}
             {{- if eq $step "restore" }}
-            {{- range prepend ($.Values.maintenance.restoreArgs | default list) $.Values.maintenance.source }}
-            - {{ include "balsa.text" . | quote }}
+            {{- range prepend (splitList " " $.Values.maintenance.options | compact) $.Values.maintenance.source }}
+            - {{ quote . }}
             {{- end }}
             {{- end }}
           env:
