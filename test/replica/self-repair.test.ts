@@ -16,7 +16,7 @@ import { sealEntries } from '../../src/wire/entry.ts'
 import { memberChange } from '../../src/wire/members.ts'
 import { Lone } from '../raft/support/lone.ts'
 import { append, preVote, timeoutNow } from '../raft/support/messages.ts'
-import { ELECTION_MS, Fixture, n2, PROMISE } from './support/peers-of-n1.ts'
+import { ELECTION_MS, Fixture, n2, PROMISE, starts } from './support/peers-of-n1.ts'
 
 const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5']
 
@@ -147,6 +147,16 @@ describe('the peers of a replaced node', () => {
     members.changed([{ index: 5, configuration: recorded(['n1', 'n2', 'n3']) }])
     assert.notEqual(await peers.admit({ ...n2(2), recordedAt: 4 }), undefined)
     assert.equal(await peers.admit({ ...n2(2), recordedAt: 6 }), undefined)
+  })
+
+  it('count a disk that was replaced while connected as a newcomer, not as the member', async () => {
+    const fixture = await Fixture.create()
+    const { members, peers } = fixture
+    await fixture.clock.advance(ELECTION_MS)
+    await fixture.meet(starts(1))
+    members.changed([{ index: 5, configuration: recorded(['n1', 'n3'], ['n2'], { n2: 2 }) }])
+    assert.equal(peers.view().find(({ id }) => id === 'n2')?.connected, false)
+    assert.equal(peers.newIdentityOf('n2')?.incarnation, 7)
   })
 
   it('never take a directory that was made to join for a founder they have not seen', async () => {
