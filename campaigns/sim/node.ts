@@ -9,7 +9,12 @@ import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import { FEATURES, FORWARD_FEATURE, READ_INDEX_FEATURE } from '../../src/transport/hello.ts'
+import {
+  FEATURES,
+  FORWARD_FEATURE,
+  LIFECYCLE_FEATURE,
+  READ_INDEX_FEATURE,
+} from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { PeerChannels } from '../../src/services/peer-channels.ts'
@@ -37,7 +42,9 @@ export const SILENT = pino({ level: 'silent' })
 
 const MiB = 1024 * 1024
 
-const OLD_FEATURES = FEATURES.filter((name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE)
+const OLD_FEATURES = FEATURES.filter(
+  (name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE && name !== LIFECYCLE_FEATURE,
+)
 
 /** The cluster that a node belongs to, including its checkers. */
 export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
@@ -230,7 +237,7 @@ export class SimulatedNode {
   stop(): void {
     const { replica } = this
     this.#world.trace.note(this.id, () => 'receives a stop request')
-    void replica?.leadership.drain().then(() => replica.stop())
+    void replica?.prepareStop().then(() => replica.stop())
   }
 
   /** Requests a leadership transfer to `to`, or to the first node that is ready. */
