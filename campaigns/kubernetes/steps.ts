@@ -58,7 +58,7 @@ function values(tag: string): string[] {
 }
 
 function change(cluster: Installation, ...flags: string[]): Promise<string> {
-  return cluster.helm('upgrade', 'balsa', CHART, '--reuse-values', ...flags)
+  return cluster.helm('upgrade', 'balsa', CHART, '--reuse-values', '--force-conflicts', ...flags)
 }
 
 async function install(cluster: Installation, tag: string): Promise<void> {
