@@ -1,4 +1,7 @@
 // The chart's hooks, which run in the node's image: node -e SCRIPT TASK PLAN. PLAN is JSON, from _jobs.tpl.
+/* eslint-disable no-console, @typescript-eslint/no-unsafe-argument, @typescript-eslint/no-unsafe-assignment,
+   @typescript-eslint/no-unsafe-call, @typescript-eslint/no-unsafe-member-access, @typescript-eslint/no-unsafe-return
+   -- Plain JavaScript that parses untyped JSON. */
 import { spawnSync } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -46,8 +49,8 @@ function isDeparting({ id }) {
 function removeDeparting() {
   for (;;) {
     const all = members()
-    // The leader goes last, so that leadership moves only once.
-    const [next] = all.filter(isDeparting).sort((a, b) => a.leader - b.leader)
+    // Disconnected members go first, or they could block a majority. The leader goes last, so that it moves only once.
+    const [next] = all.filter(isDeparting).sort((a, b) => a.connected - b.connected || a.leader - b.leader)
     if (next === undefined) return
     const staying = Array.from({ length: plan.sizes[plan.name] }, (_, ordinal) => `${plan.name}-${ordinal}`)
     const missing = staying.filter((id) => !all.some((it) => it.id === id && it.voter && it.connected))
