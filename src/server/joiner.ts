@@ -13,8 +13,14 @@ import { memberChange, type MemberChangeRequest, type MembersResponse } from '..
 const LOOKUP_TIMEOUTS = 2
 const CHANGE_TIMEOUTS = 5
 
+/** How long an empty founder that is connected to the leader waits for the other founders, in election timeouts. */
+const FORMATION_TIMEOUTS = 5
+
 /** The interval between attempts, in milliseconds. */
 const RETRY_MS = 500
+
+/** The interval after a refusal that needs an operator, in milliseconds. A wrong password costs the leader a hash. */
+const SLOW_RETRY_MS = 5000
 
 /** How long a node with only `--join` tries to reach the cluster, which may be electing a leader, in milliseconds. */
 const DISCOVERY_TIMEOUT_MS = 30_000
@@ -36,6 +42,14 @@ export interface JoiningNode {
   standing(): Standing
 }
 
+/** What one attempt to join passes on to the next. */
+interface JoinProgress {
+  mustAdd: boolean
+  awaitsVote: boolean
+  /** When this empty node first saw that the cluster runs without it. */
+  leftOutSince?: number
+}
+
 /**
  * Makes a node with `--join` a member: it finds the cluster, and asks to become a learner and then a voter. It only
  * asks. The leader decides what is safe; see `MemberChanges`.
@@ -46,8 +60,8 @@ export class Joiner {
   /** The configured client addresses, and those that the cluster has reported. */
   #endpoints: readonly string[]
   #hasSeenCluster = false
-  #hasLoggedJoin = false
-  #lastLogged = ''
+  /** What has been logged since the last success, so that a long wait does not fill the log. */
+  readonly #logged = new Set<string>()
   #stopped = false
 
   constructor(config: NodeConfig, deps: JoinerDeps) {
@@ -87,13 +101,15 @@ export class Joiner {
     }
   }
 
-  /** Resolves to true once the cluster has a leader, and so a majority, or to false if `stop` is called first. */
+  /** Resolves to true once the other nodes are a majority with a leader, or to false if `stop` is called first. */
   async awaitMajority(): Promise<boolean> {
     while (!this.#stopped) {
       const found = await this.#lookUp()
-      if (!(found instanceof Error)) return !this.#stopped
+      // A leader that has just lost its majority with this node responds until its election timeout.
+      if (!(found instanceof Error) && hasMajorityWithout(this.#config.id, found)) return !this.#stopped
+      const reason = found instanceof Error ? found.message : 'too few voters are connected to the leader'
       const message = 'the damaged data stays in place until the other nodes have a leader: if they are lost'
-      this.#log('warn', `${message}, see "A majority is lost" in docs/recovery.md`, found.message)
+      this.#log('warn', `${message}, see "A majority is lost" in docs/recovery.md`, reason)
       await this.#sleep()
     }
     return false
@@ -109,7 +125,7 @@ export class Joiner {
     const { electionMs, removeAfterMs, selfRepair } = this.#config
     const { clock } = this.#deps
     const isNew = node.standing().isEmpty && node.standing().identity.joined !== undefined
-    const attempt = { mustAdd: isNew, foundElsewhere: false }
+    const attempt: JoinProgress = { mustAdd: isNew, awaitsVote: false }
     if (!isNew) {
       // The configured member may be gone by now, or belong to a cluster that this node has left.
       if (!foundsOrJoins(this.#config)) this.#endpoints = [node.clientAddress, ...this.#endpoints]
@@ -127,12 +143,14 @@ export class Joiner {
         if (outcome === 'restart') return outcome
         if (outcome === 'waiting') continue
         if (!selfRepair) return undefined
+        this.#logged.clear()
         outsideSince = clock.now()
       } catch (error) {
         const { message } = error as Error
         const isTransient = error instanceof UnavailableError
         if (!isTransient && !selfRepair) throw new ConfigurationError(message, { cause: error })
         this.#log(isTransient ? 'info' : 'warn', `this node is not a ${this.#config.joinAs} yet`, message)
+        if (!isTransient) await this.#sleep(SLOW_RETRY_MS)
         // This node cannot know that it was removed, but another one can, so rotate the endpoints.
         const [tried, ...others] = this.#endpoints
         this.#endpoints = [...others, tried!]
@@ -149,12 +167,9 @@ export class Joiner {
     return hasLeader && (role === 'voter' || role === this.#config.joinAs)
   }
 
-  async #attempt(
-    node: JoiningNode,
-    attempt: { mustAdd: boolean; foundElsewhere: boolean },
-  ): Promise<'done' | 'restart' | 'waiting'> {
-    const { advertise, id, joinAs, peerAdvertise, selfRepair } = this.#config
-    const { logger } = this.#deps
+  async #attempt(node: JoiningNode, attempt: JoinProgress): Promise<'done' | 'restart' | 'waiting'> {
+    const { advertise, electionMs, id, joinAs, peerAdvertise, selfRepair } = this.#config
+    const { clock, logger } = this.#deps
     const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
     const { hasLeader, identity, isEmpty } = node.standing()
     if (cluster instanceof Error) {
@@ -162,12 +177,14 @@ export class Joiner {
       if (cluster instanceof UnavailableError) return 'waiting'
       throw cluster
     }
+    const ownIn = ({ members }: MembersResponse): Member | undefined => members.find((each) => each.id === id)
+    let own = ownIn(cluster)
     const isSameCluster = Buffer.compare(cluster.clusterId, identity.clusterId) === 0
     if (isEmpty && foundsOrJoins(this.#config) && (!isSameCluster || identity.joined === undefined)) {
-      // A founder of a cluster that has only just formed has its first entry by the next attempt.
-      if (attempt.foundElsewhere) return 'restart'
-      attempt.foundElsewhere = true
-      return 'waiting'
+      // The cluster may have only just formed. A founder that restarts to join it gives up its place as a voter.
+      const graceMs = isSameCluster && own?.connected ? FORMATION_TIMEOUTS * electionMs : 0
+      attempt.leftOutSince ??= clock.now()
+      return clock.now() - attempt.leftOutSince > graceMs ? 'restart' : 'waiting'
     }
     if (!isSameCluster) {
       throw new Error(
@@ -175,8 +192,6 @@ export class Joiner {
           'restored, stop this node and run: balsa recover --data DIR --set-aside',
       )
     }
-    const ownIn = ({ members }: MembersResponse): Member | undefined => members.find((each) => each.id === id)
-    let own = ownIn(cluster)
     if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {
       const change = memberChange(selfRepair ? 'join' : 'learner', id, {
         incarnation: identity.incarnation,
@@ -184,20 +199,19 @@ export class Joiner {
         peerAddress: withPort(peerAdvertise, node.peerAddress),
         clientAddress: withPort(advertise, node.clientAddress),
       })
-      own = ownIn(await this.#request([change]))
+      own = ownIn(await this.#request([change]).catch(explainRefusal(id)))
       attempt.mustAdd = false
-      if (own?.voter === false && !own.connected) this.#logJoined()
+      if (own?.voter === false && !own.connected)
+        this.#log('info', 'this node has joined the cluster as a learner')
     }
-    if (joinAs === 'learner' || own?.voter) return 'done'
-    if (ownIn(await this.#request([memberChange('voter', id)]))?.voter)
-      logger.info('this node is now a voter')
-    this.#hasLoggedJoin = false
+    if (joinAs === 'voter' && !own?.voter) {
+      // The promotion may succeed although its response is lost, and then the next attempt reports it.
+      attempt.awaitsVote = true
+      own = ownIn(await this.#request([memberChange('voter', id)]))
+    }
+    if (attempt.awaitsVote && own?.voter) logger.info('this node is now a voter')
+    attempt.awaitsVote = false
     return 'done'
-  }
-
-  #logJoined(): void {
-    if (!this.#hasLoggedJoin) this.#deps.logger.info('this node has joined the cluster as a learner')
-    this.#hasLoggedJoin = true
   }
 
   /** Asks all endpoints concurrently, since some may be silent. Resolves to the first response, or to an error. */
@@ -242,12 +256,29 @@ export class Joiner {
     return response
   }
 
-  #log(level: 'info' | 'warn', message: string, reason: string): void {
-    if (message + reason !== this.#lastLogged) this.#deps.logger[level]({ reason }, message)
-    this.#lastLogged = message + reason
+  #log(level: 'info' | 'warn', message: string, reason?: string): void {
+    // Each endpoint gives the same reason under its own address, and terms and entry counts keep changing.
+    const key = message + (reason ?? '').replace(/\S+:\d+|\b\d+/g, '')
+    if (!this.#logged.has(key)) this.#deps.logger[level]({ reason }, message)
+    this.#logged.add(key)
   }
 
   #sleep(milliseconds = RETRY_MS): Promise<void> {
     return new Promise((resolve) => this.#deps.clock.after(milliseconds, resolve))
+  }
+}
+
+function hasMajorityWithout(self: string, { members }: MembersResponse): boolean {
+  const voters = members.filter(({ voter }) => voter)
+  return 2 * voters.filter(({ id, connected }) => connected && id !== self).length > voters.length
+}
+
+/** Rethrows the leader's refusal to add a node, with the remedy if that takes an operator. */
+function explainRefusal(id: string): (error: Error) => never {
+  return (error) => {
+    // The wording of releases without self-repair.
+    if (!error.message.includes('"join" is not a change of members')) throw error
+    const remedy = `transfer leadership to an upgraded node or, for a new disk, run: balsa members replace ${id}`
+    throw new Error(`the leader's release does not support self-repair: ${remedy}`, { cause: error })
   }
 }

@@ -1,0 +1,128 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { resolveConfig } from '../../src/config/config.ts'
+import { InvalidArgumentError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
+import { Joiner, type JoinerDeps } from '../../src/server/joiner.ts'
+import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
+import type { MembersResponse } from '../../src/wire/members.ts'
+import { ManualClock, Outcome } from '../support/manual-clock.ts'
+
+const IDS = ['n1', 'n2', 'n3']
+const EXPECTED = { nodeId: 'n1', clusterName: 'balsa', members: IDS }
+const FOUNDER = newIdentity(EXPECTED, 1)
+
+/** The joiner of n1, in a cluster that n2 leads. */
+class Fixture {
+  readonly clock = new ManualClock()
+  readonly logged: string[] = []
+  readonly joiner: Joiner
+  voters = IDS
+  connected = ['n2', 'n3']
+  /** Handles a request to change the members. */
+  change: (action: string, endpoint: string) => void = () => {}
+
+  constructor() {
+    const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
+    const join = 'n2:7001,n3:7001'
+    const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair: 'on' } })
+    const log = (fields: { reason?: string } | string, message?: string): void =>
+      void this.logged.push(typeof fields === 'string' ? fields : `${message}: ${fields.reason}`)
+    const connector: JoinerDeps['connector'] = {
+      askMembers: async (endpoint, { changes }) => {
+        for (const { action } of changes) this.change(action, endpoint)
+        return this.#members()
+      },
+      status: () => Promise.reject(new UnavailableError('down')),
+    }
+    this.joiner = new Joiner(config, { connector, clock: this.clock, logger: { info: log, warn: log } })
+  }
+
+  /** Runs an empty node, by default on a directory that was made to join. */
+  join(identity = newIdentity(EXPECTED, 2, clusterToJoin(this.#members()))): Outcome<'restart' | undefined> {
+    const standing = () => ({ identity, isEmpty: true, isStopping: false, hasLeader: false, role: undefined })
+    const node = { clientAddress: 'n1:7001', peerAddress: 'n1:8001', featureLevel: 1, standing }
+    return new Outcome(this.joiner.join(node))
+  }
+
+  #members(): MembersResponse {
+    const members = IDS.map((id) => ({
+      id,
+      peerAddress: `${id}:8001`,
+      clientAddress: `${id}:7001`,
+      voter: this.voters.includes(id),
+      leader: id === 'n2',
+      connected: this.connected.includes(id),
+      entriesBehind: 0,
+    }))
+    return { clusterId: FOUNDER.clusterId, clusterName: 'balsa', members }
+  }
+}
+
+describe('Joiner', () => {
+  it('keeps damaged data in place while the leader has no majority without this node', async () => {
+    const fixture = new Fixture()
+    fixture.connected = ['n1', 'n2']
+    const majority = new Outcome(fixture.joiner.awaitMajority())
+    await fixture.clock.advance(2000)
+    assert.equal(majority.settled, false)
+    fixture.connected = ['n2', 'n3']
+    await fixture.clock.advance(500)
+    assert.equal(majority.value, true)
+  })
+
+  it('logs a reason once, whichever endpoint gives it and whatever the count', async () => {
+    const fixture = new Fixture()
+    let missing = 9000
+    fixture.change = (_action, endpoint) => {
+      throw new UnavailableError(`${endpoint}: n1 still lacks ${missing--} entries`)
+    }
+    fixture.join()
+    await fixture.clock.advance(5000)
+    assert.equal(fixture.logged.length, 1)
+  })
+
+  it('retries slowly with a wrong password', async () => {
+    const fixture = new Fixture()
+    let requests = 0
+    fixture.change = () => {
+      requests++
+      throw new UnauthenticatedError('wrong password')
+    }
+    fixture.join()
+    await fixture.clock.advance(10_000)
+    assert.equal(requests, 2)
+  })
+
+  it('explains what to do if the leader predates self-repair', async () => {
+    const fixture = new Fixture()
+    fixture.change = (_action, endpoint) => {
+      throw new InvalidArgumentError(`${endpoint}: "join" is not a change of members`)
+    }
+    fixture.join()
+    await fixture.clock.settle()
+    assert.match(fixture.logged[0]!, /does not support self-repair.*balsa members replace n1/)
+  })
+
+  it('reports its vote although the response to the promotion was lost', async () => {
+    const fixture = new Fixture()
+    fixture.voters = ['n2', 'n3']
+    fixture.change = (action) => {
+      if (action !== 'voter') return
+      fixture.voters = IDS
+      throw new UnavailableError('no response')
+    }
+    fixture.join()
+    await fixture.clock.advance(1000)
+    assert.equal(fixture.logged.at(-1), 'this node is now a voter')
+  })
+
+  it('restarts an empty founder to join, but not hastily if the leader has accepted it', async () => {
+    const [refused, accepted] = [new Fixture(), new Fixture()]
+    accepted.connected = IDS
+    const [first, second] = [refused.join(FOUNDER), accepted.join(FOUNDER)]
+    await Promise.all([refused.clock.advance(3000), accepted.clock.advance(3000)])
+    assert.deepEqual([first.value, second.value], ['restart', undefined])
+    await accepted.clock.advance(10_000)
+    assert.equal(second.value, 'restart')
+  })
+})
