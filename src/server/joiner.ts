@@ -4,7 +4,13 @@ import type { Connector } from '../client/runtime.ts'
 import type { Clock } from '../clock.ts'
 import { withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
-import { ConfigurationError, NotReadyError, UnavailableError } from '../errors.ts'
+import {
+  ConfigurationError,
+  NotReadyError,
+  PermissionDeniedError,
+  UnauthenticatedError,
+  UnavailableError,
+} from '../errors.ts'
 import type { Standing } from '../replica/replica.ts'
 import { type ClusterToJoin, clusterToJoin, type Identity } from '../storage/identity.ts'
 import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/members.ts'
@@ -199,7 +205,7 @@ export class Joiner {
         peerAddress: withPort(peerAdvertise, node.peerAddress),
         clientAddress: withPort(advertise, node.clientAddress),
       })
-      own = ownIn(await this.#request([change]).catch(explainRefusal(id)))
+      own = ownIn(await this.#request([change]))
       attempt.mustAdd = false
       if (own?.voter === false && !own.connected)
         this.#log('info', 'this node has joined the cluster as a learner')
@@ -245,7 +251,11 @@ export class Joiner {
   async #request(changes: readonly MemberChangeRequest[]): Promise<MembersResponse> {
     const timeoutMs = Math.max(5000, CHANGE_TIMEOUTS * this.#config.electionMs)
     const request = { changes, force: false }
-    return this.#learn(await requestMembers(this.#deps.connector, this.#endpoints, request, timeoutMs))
+    try {
+      return this.#learn(await requestMembers(this.#deps.connector, this.#endpoints, request, timeoutMs))
+    } catch (error) {
+      throw withRemedy(error as Error, this.#config.id)
+    }
   }
 
   #learn(response: MembersResponse): MembersResponse {
@@ -273,12 +283,14 @@ function hasMajorityWithout(self: string, { members }: MembersResponse): boolean
   return 2 * voters.filter(({ id, connected }) => connected && id !== self).length > voters.length
 }
 
-/** Rethrows the leader's refusal to add a node, with the remedy if that takes an operator. */
-function explainRefusal(id: string): (error: Error) => never {
-  return (error) => {
-    // The wording of releases without self-repair.
-    if (!error.message.includes('"join" is not a change of members')) throw error
-    const remedy = `transfer leadership to an upgraded node or, for a new disk, run: balsa members replace ${id}`
-    throw new Error(`the leader's release does not support self-repair: ${remedy}`, { cause: error })
+/** Adds the remedy to a refusal that needs an operator. */
+function withRemedy(error: Error, id: string): Error {
+  if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) {
+    const remedy = 'Restart this node with BALSA_USER or BALSA_TOKEN for a user with the root role'
+    return new Error(`${error.message}. ${remedy}`, { cause: error })
   }
+  // The wording of releases without self-repair.
+  if (!error.message.includes('"join" is not a change of members')) return error
+  const remedy = `transfer leadership to an upgraded node or, for a new disk, run: balsa members replace ${id}`
+  return new Error(`the leader's release does not support self-repair: ${remedy}`, { cause: error })
 }

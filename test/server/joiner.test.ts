@@ -81,7 +81,7 @@ describe('Joiner', () => {
     assert.equal(fixture.logged.length, 1)
   })
 
-  it('retries slowly with a wrong password', async () => {
+  it('retries slowly with a wrong password, and says where it comes from', async () => {
     const fixture = new Fixture()
     let requests = 0
     fixture.change = () => {
@@ -91,6 +91,7 @@ describe('Joiner', () => {
     fixture.join()
     await fixture.clock.advance(10_000)
     assert.equal(requests, 2)
+    assert.match(fixture.logged[0]!, /wrong password.*BALSA_USER/)
   })
 
   it('explains what to do if the leader predates self-repair', async () => {
