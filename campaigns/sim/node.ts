@@ -345,7 +345,7 @@ export class SimulatedNode {
     const addresses = { clientAddress: clientAddress(this.id), peerAddress: peerAddress(this.id) }
     void joiner
       ?.join({ ...addresses, featureLevel: this.#supportedLevel, standing: () => replica.standing() })
-      .then((outcome) => outcome === 'restart' && replica.stop())
+      .then((outcome) => (outcome === 'restart' ? replica.stop() : undefined))
     const reason = await replica.stopped
     services.close()
     this.#exited(process, reason)
