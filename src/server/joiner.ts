@@ -115,7 +115,7 @@ export class Joiner {
       if (!(found instanceof Error) && hasMajorityWithout(this.#config.id, found)) return !this.#stopped
       const reason = found instanceof Error ? found.message : 'too few voters are connected to the leader'
       const message = 'the damaged data stays in place until the other nodes have a leader: if they are lost'
-      this.#log('warn', `${message}, see "A majority is lost" in docs/recovery.md`, reason)
+      this.#log('warn', `${message}, restore a backup or see \`balsa help recover\``, reason)
       await this.#sleep()
     }
     return false
@@ -195,7 +195,7 @@ export class Joiner {
     if (!isSameCluster) {
       throw new Error(
         "this node's data belongs to a different cluster than the one at --join. If that one was recovered or " +
-          'restored, stop this node and run: balsa recover --data DIR --set-aside',
+          'restored, stop this node, move its data directory away, and start it again',
       )
     }
     if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {

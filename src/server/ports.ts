@@ -180,7 +180,7 @@ function rulesForPeers(peerGuard: PeerGuard): ConnectionRules {
     max: 0,
     spare: MAX_UNIDENTIFIED,
     alwaysAdmitted: (connection) => peerGuard.isPeer(connection),
-    refusal: 'this is the peer port, and it has too many connections that are not from peers',
+    refusal: 'this is the peer port, which keeps connections only from peers that this node has accepted',
   }
 }
 
