@@ -82,6 +82,8 @@ export interface Caller {
    * connection.
    */
   readonly connection?: number | string | undefined
+  /** The client's `ip:port`, or `[ip]:port` for IPv6. Undefined for a node's own requests. */
+  readonly address?: string | undefined
   /** True if another node forwarded the request. It must not be forwarded again. */
   readonly forwarded?: boolean
   /** In milliseconds since the epoch. Default: none. */
