@@ -12,7 +12,7 @@ import { explainWait } from './progress.ts'
  */
 export async function requestBackup(
   context: CliContext,
-  { endpoints, timeoutMs, tls, login, isTimeoutGiven }: GlobalOptions,
+  { endpoints, timeoutMs, tls, login, name, isTimeoutGiven }: GlobalOptions,
   signal?: AbortSignal,
 ): Promise<BackupStream> {
   let waitMessage = 'Waiting for a node to respond'
@@ -23,6 +23,7 @@ export async function requestBackup(
       signal,
       tls,
       login,
+      name,
       onAccepted: (endpoint) =>
         (waitMessage = `${endpoint} is preparing the backup by writing its state to disk`),
     })

@@ -25,10 +25,10 @@ export async function withClient(
 ): Promise<void> {
   const { context } = invocation
   const options = globalOptions(command, context.env)
-  const { endpoints, timeoutMs, tls, login } = options
+  const { endpoints, timeoutMs, tls, login, name } = options
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
   if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
-  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
+  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name }))
   const finished = new AbortController()
   const noMajority = new AbortController()
   let problem: string | undefined

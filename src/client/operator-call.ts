@@ -2,7 +2,7 @@ import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { followMethod, setArchiveMethod, type UnaryMethod } from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
-import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
+import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
@@ -13,6 +13,7 @@ interface OperatorOptions {
   readonly timeoutMs: number
   readonly tls?: TlsOptions | undefined
   readonly login?: Login | undefined
+  readonly name?: string | undefined
 }
 
 /** Starts, reconfigures or stops the archive. Rejects like `unaryCall`. */
@@ -32,9 +33,9 @@ export function callFollow(request: FollowRequest, options: OperatorOptions): Pr
 async function callAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
-  { endpoints, timeoutMs, tls, login }: OperatorOptions,
+  { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
 ): Promise<Response> {
-  const dial = { tls: tls && dialTls(tls), headers: loginHeaders(login), isWrite: true }
+  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), isWrite: true }
   let failure: unknown
   for (const endpoint of endpoints) {
     try {

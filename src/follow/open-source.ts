@@ -28,7 +28,7 @@ export async function openSource(
   }
   const { BalsaSource } = await import('./balsa-source.ts')
   const { BalsaClient } = await import('../client/client.ts')
-  return new BalsaSource(new BalsaClient(access), prefix, clock)
+  return new BalsaSource(new BalsaClient({ ...access, name: 'balsa standby' }), prefix, clock)
 }
 
 function etcdAddressOf(endpoint: string): string {

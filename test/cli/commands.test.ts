@@ -290,7 +290,7 @@ describe('global options', () => {
       const world = fakeWorld(reading(entry('k', 'v')))
       assert.equal(await world.run(...args), 0)
       assert.deepEqual(world.connections, [
-        { endpoints: ['a:1', 'b:2'], timeoutMs: 250, tls: undefined, login: undefined },
+        { endpoints: ['a:1', 'b:2'], timeoutMs: 250, tls: undefined, login: undefined, name: 'balsa get' },
       ])
       assert.deepEqual(world.calls[0]![2], { timeoutMs: 250, consistency: 'stale' })
       assert.equal((JSON.parse(world.stdout.text) as { revision: number }).revision, 9)

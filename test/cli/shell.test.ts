@@ -104,7 +104,7 @@ describe('balsa shell', () => {
       ],
     )
     assert.deepEqual(world.connections, [
-      { endpoints: ['h:1'], timeoutMs: 2000, tls: undefined, login: undefined },
+      { endpoints: ['h:1'], timeoutMs: 2000, tls: undefined, login: undefined, name: 'balsa shell' },
     ])
     assert.equal(world.stdout.text, '{"revision":0,"entries":[null]}\n'.repeat(2))
   })

@@ -12,15 +12,16 @@ describe('the certificate options', () => {
       assert.equal(await world.run('get', 'k', ...args), 0, world.stderr.text)
       return world.connections[0]
     }
-    const [timeoutMs, login] = [5000, undefined]
+    const [timeoutMs, login, name] = [5000, undefined, 'balsa get']
     assert.deepEqual(await connected({}, '--endpoints', 'https://a:1,https://b:2'), {
-      ...{ endpoints: ['a:1', 'b:2'], timeoutMs, login },
+      ...{ endpoints: ['a:1', 'b:2'], timeoutMs, login, name },
       tls: {},
     })
     const expected = {
       endpoints: ['a:1'],
       timeoutMs,
       login,
+      name,
       tls: { ca: file, cert: undefined, key: undefined },
     }
     assert.deepEqual(await connected({}, '--endpoints', 'a:1', '--tls-ca', file), expected)

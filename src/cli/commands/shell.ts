@@ -153,7 +153,7 @@ class Shell {
 
   async #lineContext(): Promise<CliContext> {
     const { endpoints, timeoutMs, tls, login } = this.#options
-    this.#client ??= this.#context.connect({ endpoints, timeoutMs, tls, login })
+    this.#client ??= this.#context.connect({ endpoints, timeoutMs, tls, login, name: 'balsa shell' })
     const client = this.#client
     const { stderr } = this.#context
     const isInterrupted = () => this.#client !== client

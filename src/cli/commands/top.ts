@@ -67,7 +67,7 @@ export function addTop(program: Command, invocation: Invocation): void {
  * last reported.
  */
 function statusPoller({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
-  const { tls, login, isTimeoutGiven } = options
+  const { tls, login, name, isTimeoutGiven } = options
   const timeoutMs = isTimeoutGiven ? options.timeoutMs : REFRESH_MS
   let members: string[] = []
   return async () => {
@@ -82,6 +82,7 @@ function statusPoller({ client, options, invocation }: Call): () => Promise<Clus
       timeoutMs,
       tls,
       login,
+      name,
     })
     return await fallbackClient.status({ timeoutMs })
   }

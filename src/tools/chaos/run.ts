@@ -116,7 +116,8 @@ export class ChaosRun {
   async run(): Promise<ChaosRecords> {
     const { target, seed, tls, login, clients: count = DEFAULT_CLIENTS, fast = false } = this.#options
     const endpoints = [...target.endpoints.values()]
-    const newClient = () => new BalsaClient({ endpoints, timeoutMs: OPERATION_TIMEOUT_MS, tls, login })
+    const newClient = () =>
+      new BalsaClient({ endpoints, timeoutMs: OPERATION_TIMEOUT_MS, tls, login, name: 'balsa chaos' })
     const clients = Array.from({ length: count }, newClient)
     const controlClient = newClient()
     try {
