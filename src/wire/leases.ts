@@ -6,6 +6,7 @@ import {
   message,
   type MessageType,
   packed,
+  string,
   uint,
   unlessZero,
 } from './codec.ts'
@@ -85,6 +86,25 @@ export const leaseIds: FieldType<readonly bigint[]> = packed(
   { size: (id) => leaseId.size(1, id, true) - 1, write: writeLeaseId, read: readLease },
   'leases',
 )
+
+/** The maximum length of `LeaseOwner.host`. */
+export const MAX_HOST_LENGTH = 255
+
+/** The process that took a lease for a lock or election, in its own words. Only for display. */
+export interface LeaseOwner {
+  readonly host: string
+  readonly pid: number
+  /** When it joined the queue, in milliseconds since the Unix epoch, by its own clock. */
+  readonly sinceMs: number
+  readonly isElection: boolean
+}
+
+export const leaseOwner: MessageType<LeaseOwner> = message<LeaseOwner>({
+  host: [1, string],
+  pid: [2, uint],
+  sinceMs: [3, uint],
+  isElection: [4, bool],
+})
 
 /** A query about leases, which only the leader can serve. */
 export interface LeaseQuery {
