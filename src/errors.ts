@@ -47,6 +47,8 @@ export const REASONS = Object.freeze({
   CLUSTER_AT_RISK: 'UNAVAILABLE',
   READ_ONLY: 'PERMISSION_DENIED',
   NOT_ARCHIVED: 'RESOURCE_EXHAUSTED',
+  QUOTA_EXCEEDED: 'RESOURCE_EXHAUSTED',
+  RATE_LIMITED: 'RESOURCE_EXHAUSTED',
 } as const satisfies Readonly<Record<string, ErrorCode>>)
 
 export type ErrorReason = keyof typeof REASONS
@@ -161,7 +163,8 @@ export class InvalidArgumentError extends BalsaError {
 /** A limit was reached, such as on pending writes, sessions or bytes. */
 export class ResourceExhaustedError extends BalsaError {
   readonly code = 'RESOURCE_EXHAUSTED'
-  readonly retryable = true
+  /** False for an exceeded quota, which lasts until keys are deleted or the quota is raised. */
+  readonly retryable: boolean = this.reason !== 'QUOTA_EXCEEDED'
 }
 
 /** The session is unknown or has expired, so there is no way to know whether an earlier attempt was applied. */

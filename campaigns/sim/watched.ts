@@ -69,6 +69,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.rights
   }
 
+  get quotas() {
+    return this.#machine.quotas
+  }
+
   get events() {
     return this.#machine.events
   }

@@ -1,6 +1,14 @@
 import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
-import { followMethod, setArchiveMethod, type UnaryMethod } from '../wire/services.ts'
+import { toRightsChange } from '../wire/access-control.ts'
+import type { LimitChange, LimitsResponse } from '../wire/limits.ts'
+import {
+  followMethod,
+  limitsMethod,
+  setArchiveMethod,
+  setLimitMethod,
+  type UnaryMethod,
+} from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
 import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
@@ -24,6 +32,16 @@ export function setArchive(request: SetArchiveRequest, options: OperatorOptions)
 /** Makes a cluster a standby of another one, or promotes it. Rejects like `unaryCall`. */
 export function callFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
   return callAsOperator(followMethod, request, options)
+}
+
+/** Sets or removes a quota or a rate limit. Rejects like `unaryCall`. */
+export async function setLimit(change: LimitChange, options: OperatorOptions): Promise<void> {
+  await callAsOperator(setLimitMethod, toRightsChange(change), options)
+}
+
+/** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
+export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
+  return callAsOperator(limitsMethod, {}, options)
 }
 
 /**

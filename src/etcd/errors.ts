@@ -90,6 +90,9 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   LEARNER_NOT_READY: errors.learnerNotReady,
   CLUSTER_AT_RISK: errors.unhealthy,
   READ_ONLY: error(FAILED_PRECONDITION, 'this cluster follows another one and is read-only'),
+  // Keep Balsa's message, which names the prefix and its limit.
+  QUOTA_EXCEEDED: undefined,
+  RATE_LIMITED: errors.tooManyRequests,
   NOT_ARCHIVED: error(
     FAILED_PRECONDITION,
     'the archive still needs this history: see `balsa archive status`',
@@ -113,6 +116,7 @@ export function errorOf(
     case 'COMPACTED':
       return errors.compacted
     case 'RESOURCE_EXHAUSTED':
+      if (reason === 'QUOTA_EXCEEDED') return new EtcdError(status.RESOURCE_EXHAUSTED, message)
       return lasting ? errors.noSpace : errors.tooManyRequests
     case 'UNAUTHENTICATED':
       return hasCredentials ? errors.invalidAuthToken : errors.userEmpty

@@ -10,6 +10,8 @@ import {
   type RightsChange,
   isPasswordHash,
 } from '../wire/access-control.ts'
+import { isLimitAction, type Limits } from '../wire/limits.ts'
+import { limitsAfter, NO_LIMITS } from './limit-changes.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { Step, Transaction, Operation } from '../wire/types.ts'
@@ -94,6 +96,11 @@ export class AccessControl {
     return this.table.enabled
   }
 
+  /** The quotas and rate limits. They apply whether or not access control is on. */
+  get limits(): Limits {
+    return this.table.limits ?? NO_LIMITS
+  }
+
   user(name: string): User | undefined {
     return this.#find(this.table.users, name)
   }
@@ -145,7 +152,7 @@ export class AccessControl {
     const found = user === undefined ? undefined : this.user(user)
     const users = found === undefined ? [] : [{ ...found, password: NO_BYTES }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
-    return { ...this.table, users, roles }
+    return { ...this.table, users, roles, limits: undefined }
   }
 
   #permissionsOf(name: string): UserPermissions | undefined {
@@ -420,7 +427,9 @@ export function applyAccessChange(
       accessControl,
     )
     if (next.size > MAX_ACCESS_CONTROL_BYTES)
-      return invalid(`the total size of all users and roles cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
+      return invalid(
+        `the total size of all ${next.table.limits ? 'users, roles and limits' : 'users and roles'} cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`,
+      )
     return next
   } catch (error) {
     if (error instanceof RefusedChangeError) return refusalFor(error.reason, error.message)
@@ -433,6 +442,11 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
   const { action, user, role, password } = change
   if (password.length > 0 && !isPasswordHash(password))
     throw new RefusedChangeError('the password is not hashed in a scrypt format that this version supports')
+  if (featureLevel >= Level.Limits && isLimitAction(action)) {
+    const limits = limitsAfter(accessControl.limits, change, NAME)
+    if ('code' in limits) throw new RefusedChangeError(limits.message)
+    return { ...table, limits: limits.quotas.length + limits.rateLimits.length > 0 ? limits : undefined }
+  }
   switch (action) {
     case 'enable':
       if (accessControl.user(ROOT)?.roles.includes(ROOT) !== true)

@@ -7,7 +7,7 @@ import {
   ANY_USER,
   AccessControl,
 } from './access-control.ts'
-import { isUnfinished, type LongWork } from './long-work.ts'
+import { isUnfinished, runStep, type LongWork } from './long-work.ts'
 import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
 import type { WriteContext, Outcome, Writes } from './writes.ts'
@@ -181,11 +181,17 @@ export class Commands {
     if (operation.type === 'rights') {
       const next = applyAccessChange(this.rights, operation, context.featureLevel)
       if (!(next instanceof AccessControl)) return next
-      this.rights = next
-      return { revision: this.revision, succeeded: true, current: undefined }
+      return runStep(this.#replaceRights(next))
     }
     if (operation.type === 'transaction') return this.#writes.transact(operation, this.revision, context)
     return this.#writes.revoke(operation, this.revision)
+  }
+
+  *#replaceRights(next: AccessControl): LongWork<Outcome> {
+    const { quotas } = next.limits
+    if (quotas !== this.rights.limits.quotas) yield* this.#writes.trackQuotas(quotas)
+    this.rights = next
+    return { revision: this.revision, succeeded: true, current: undefined }
   }
 }
 

@@ -104,6 +104,7 @@ export class Replay {
       const recorded = record.rights && AccessControl.decode(record.rights)
       if (recorded && recorded.table.changes >= rights.table.changes) rights = recorded
     }
+    if (rights !== store.rights) yield* keys.trackQuotas(rights.limits.quotas)
     store.revision = revision
     store.rights = rights
     if (store.mirroring.following !== undefined) this.#set({ sparseUpTo: revision })

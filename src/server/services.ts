@@ -14,6 +14,7 @@ import { Callers } from '../services/callers.ts'
 import { ExchangeService } from '../services/exchange-service.ts'
 import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
+import { limitMethods } from '../services/limit-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
 import { operatorMethod } from '../services/operator-method.ts'
 import type { RequestObserver } from '../services/observer.ts'
@@ -100,6 +101,7 @@ export function addServices(deps: ServicesDeps): {
   }
   const calls = new Map([
     ...unaryHandlers(router, replica.applied, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
+    ...unaryHandlers(router, replica.applied, limitMethods(replica, callers)),
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
   clients.addUnaryHandlers(calls)

@@ -3,6 +3,7 @@ import type { Codec } from '../wire/codec.ts'
 import { refusal, refusalFor } from '../wire/error-detail.ts'
 import { encodedRead, futureRevision, type ReadResponse, type ReadRequest } from '../wire/reads.ts'
 import { rightsTable } from '../wire/access-control.ts'
+import { isLimitAction } from '../wire/limits.ts'
 import { kvMethods } from '../wire/services.ts'
 import type { Command, CommandResult, KeyEntry, Operation, SessionChange } from '../wire/types.ts'
 import * as leases from '../wire/unary/leases.ts'
@@ -124,6 +125,11 @@ export const KV_METHODS = withPaths({
     ...write(rights.changeRightsRequest, rights.changeRightsResponse),
     execute(request, { callers, store }) {
       const { body, bytes, caller, user } = request
+      // A forwarded write no longer shows whether its caller was on a node's machine, which SetLimit checks.
+      if (body.operation.type === 'rights' && isLimitAction(body.operation.action))
+        return request.fail(
+          refusal('PERMISSION_DENIED', 'use Cluster.SetLimit to change quotas and rate limits'),
+        )
       // Otherwise a stolen token could be turned into permanent access.
       if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
         return store.write(body, request, bytes)

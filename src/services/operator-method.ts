@@ -7,7 +7,7 @@ import type { Caller } from '../rpc/message-stream.ts'
 import type { Method } from './request.ts'
 
 /**
- * Creates a leader method that makes nodes write files or contact other machines. It requires the root role or, with
+ * Creates a leader method that makes nodes write files, contact other machines or limit clients. It requires the root role or, with
  * access control off, a caller on the same machine as the node that received the request.
  *
  * @param run called on the leader. If it throws a BalsaError, the caller receives that error's code.
@@ -16,7 +16,7 @@ export function operatorMethod<Request, Result extends object>(
   replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
   method: Pick<Method<Request, Result>, 'path' | 'request' | 'response'>,
-  run: (request: Request) => Promise<Result | ErrorDetail>,
+  run: (request: Request, caller: Caller) => Promise<Result | ErrorDetail>,
 ): Method<Request, Result> {
   async function handle(request: Request, caller: Caller): Promise<Result | ErrorDetail> {
     // A follower checks before forwarding, because only it knows where the call came from.
@@ -30,7 +30,7 @@ export function operatorMethod<Request, Result extends object>(
     }
     if (replica.status.role !== 'leader')
       return notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? '')
-    return run(request)
+    return run(request, caller)
   }
   return {
     ...method,

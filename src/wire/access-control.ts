@@ -1,7 +1,27 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
-import { bool, bytes, converted, list, message, type MessageType, nullable, string, uint } from './codec.ts'
+import {
+  bool,
+  bytes,
+  converted,
+  list,
+  message,
+  type MessageType,
+  nullable,
+  optional,
+  string,
+  uint,
+} from './codec.ts'
 import { Level } from './feature-level.ts'
 import { leveled, type LeveledFields } from './leveled.ts'
+import {
+  type LimitChange,
+  type Limits,
+  limits,
+  type Quota,
+  quota,
+  type RateLimit,
+  rateLimit,
+} from './limits.ts'
 
 const { First } = Level
 
@@ -26,7 +46,7 @@ export interface User {
   readonly roles: readonly string[]
 }
 
-/** All users and roles of a cluster (message RightsTable of kv.proto). */
+/** All users, roles and limits of a cluster (message RightsTable of kv.proto). */
 export interface RightsTable {
   /** Whether access control is on. If not, callers are not authenticated. */
   readonly enabled: boolean
@@ -34,9 +54,11 @@ export interface RightsTable {
   readonly roles: readonly Role[]
   /** The number of changes so far. */
   readonly changes: number
+  /** Undefined if there are none, so that the table is encoded as it was below feature level `Limits`. */
+  readonly limits?: Limits | undefined
 }
 
-/** A change to users and roles (message RightsChange of kv.proto). */
+/** A change to users, roles or limits (message RightsChange of kv.proto). */
 export interface RightsChange {
   /** The kind of change, such as `addUser`: see RightsChange in kv.proto. */
   readonly action: string
@@ -45,6 +67,13 @@ export interface RightsChange {
   /** See `hashPassword`. */
   readonly password: Uint8Array
   readonly permission: Permission | null
+  readonly quota?: Quota | undefined
+  readonly rateLimit?: RateLimit | undefined
+}
+
+/** A change to a limit, in the form that the log and Cluster.SetLimit take. */
+export function toRightsChange(change: LimitChange): RightsChange {
+  return { user: '', role: '', password: new Uint8Array(), permission: null, ...change }
 }
 
 const permission = leveled<Permission>({
@@ -71,6 +100,7 @@ export const rightsTable: MessageType<RightsTable> = message<RightsTable>({
   users: [2, list(user, 'users')],
   roles: [3, list(role, 'roles')],
   changes: [4, uint],
+  limits: [5, optional(limits)],
 })
 
 /** The fields of a change. */
@@ -80,6 +110,8 @@ export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
   role: [3, string, First],
   password: [4, bytes, First],
   permission: [5, nullable(permission, 'permission'), First],
+  quota: [6, optional(quota, 'quota'), Level.Limits],
+  rateLimit: [7, optional(rateLimit, 'rate limit'), Level.Limits],
 }
 
 /** The codec for a change. */

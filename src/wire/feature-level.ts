@@ -41,9 +41,11 @@ export const Level = Object.freeze({
    * still be replaced at the limit.
    */
   Identity: 7,
+  /** Quotas and rate limits, which are stored with the users and roles. */
+  Limits: 8,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Identity
+export const NEWEST_LEVEL = Level.Limits

@@ -22,7 +22,13 @@ type Expected = readonly [code: number, message: string]
 
 /** The etcd 3.7 error for each Balsa reason. */
 const EXPECTED: Readonly<
-  Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY'>, Expected>
+  Record<
+    Exclude<
+      ErrorReason,
+      'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY' | 'QUOTA_EXCEEDED' | 'RATE_LIMITED'
+    >,
+    Expected
+  >
 > = {
   REQUEST_TOO_LARGE: [3, 'etcdserver: request is too large'],
   FUTURE_REVISION: [11, 'etcdserver: mvcc: required revision is a future revision'],
