@@ -1,6 +1,6 @@
 // The console's requests and responses. The browser also imports this file, so it contains only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
-import type { ClusterOverview, ClusterRequest } from './cluster/messages.ts'
+import type { ClusterRequest, ClusterResponse } from './cluster/messages.ts'
 import type { KeysApi } from './keys/types.ts'
 import type { NodeAction, RaftResponse } from './raft/types.ts'
 
@@ -8,7 +8,9 @@ import type { NodeAction, RaftResponse } from './raft/types.ts'
 export interface Api extends KeysApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
-  cluster(request: ClusterRequest): ClusterOverview
+  cluster(request: ClusterRequest): ClusterResponse
+  /** With an empty `to`, whichever node is ready first becomes the leader. */
+  transferLeader(request: { readonly to: string }): { readonly leader: string; readonly term: number }
   raft(request: object): RaftResponse
   /** If the serving node is about to stop, `moveTo` is the address of another node. */
   controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }

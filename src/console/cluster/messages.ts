@@ -1,4 +1,6 @@
 import { ACTIVITY_RETENTION_MS, type NodeActivity, type Problem } from '../../overview.ts'
+import type { ArchiveStatus } from '../../wire/archive.ts'
+import type { FollowStatus } from '../../wire/follow.ts'
 
 /** The request sent by the Cluster page. */
 export interface ClusterRequest {
@@ -15,6 +17,28 @@ export interface ClusterOverview {
   /** Sorted by id. */
   readonly nodes: readonly NodeOverview[]
   readonly problems: readonly Problem[]
+  /** Undefined if the archive is off. */
+  readonly archive: ArchiveStatus | undefined
+  /** Undefined unless the cluster is a standby and has a leader. */
+  readonly standby: FollowStatus | undefined
+}
+
+/** The overview, plus what comes from the serving node's own state or depends on the caller. */
+export interface ClusterResponse extends ClusterOverview {
+  readonly totals: ClusterTotals
+  readonly hasAccessControl: boolean
+  /** True even while the progress is unknown because there is no leader. */
+  readonly isStandby: boolean
+  readonly mayTransfer: boolean
+}
+
+export interface ClusterTotals {
+  /** Undefined unless the caller may read all keys. */
+  readonly keys: number | undefined
+  readonly liveBytes: number
+  readonly historyBytes: number
+  readonly leases: number
+  readonly sessions: number
 }
 
 /** A cluster member. The fields have the same meaning as in `balsa status`. */

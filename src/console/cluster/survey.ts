@@ -1,5 +1,12 @@
 import { waitAtMost, type Clock } from '../../clock.ts'
-import { ACTIVITY_RETENTION_MS, lagOf, leaderOf, problemsOf } from '../../overview.ts'
+import {
+  ACTIVITY_RETENTION_MS,
+  archiveOf,
+  followStatusOf,
+  lagOf,
+  leaderOf,
+  problemsOf,
+} from '../../overview.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
 import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
 import {
@@ -93,8 +100,17 @@ export class ClusterSurvey {
       }
     })
     nodes.sort((a, b) => (a.id < b.id ? -1 : 1))
-    const problems = problemsOf({ leader, nodes: nodes.map((node) => ({ ...responseOf(node.id), ...node })) })
-    return { self, leader, term, nodes, problems }
+    const health = { leader, nodes: nodes.map((node) => ({ ...responseOf(node.id), ...node })) }
+    const problems = problemsOf(health)
+    return {
+      self,
+      leader,
+      term,
+      nodes,
+      problems,
+      archive: archiveOf(health),
+      standby: followStatusOf(health),
+    }
   }
 
   async #pollAll(members: readonly Peer[]): Promise<void> {

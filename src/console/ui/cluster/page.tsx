@@ -1,4 +1,5 @@
 import './cluster.css'
+import { useState } from 'preact/hooks'
 import {
   conditionOf,
   REMEDIES,
@@ -11,16 +12,31 @@ import {
 } from '../../../overview.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
 import { ErrorNotice } from '../components.tsx'
+import { Facts } from './facts.tsx'
 import { Plots, Swatch } from './plots.tsx'
+import { TransferLeadership } from './transfer.tsx'
 import { type ClusterState, useCluster } from './use-cluster.ts'
 
 /** The Cluster page: the nodes, their health and their load. */
 export function ClusterPage() {
   const { overview, error } = useCluster()
   const isDisconnected = overview !== undefined && error?.code === 'DISCONNECTED'
+  const [isTransferring, setTransferring] = useState(false)
+  const [message, setMessage] = useState('')
   return (
     <div class="cluster">
-      <h1>Cluster</h1>
+      <header class="page-head">
+        <h1>Cluster</h1>
+        <span class="page-done" aria-live="polite">
+          {message}
+        </span>
+        {overview?.mayTransfer && overview.nodes.length > 1 && (
+          <button onClick={() => setTransferring(true)}>Transfer leadership…</button>
+        )}
+      </header>
+      {overview && isTransferring && (
+        <TransferLeadership overview={overview} onDone={setMessage} onClose={() => setTransferring(false)} />
+      )}
       {isDisconnected ? <DisconnectedNotice overview={overview} /> : <ErrorNotice error={error} />}
       {overview && !error && <Summary overview={overview} />}
       {overview && (
@@ -30,6 +46,7 @@ export function ClusterPage() {
               <NodeCard key={node.id} {...{ node, index, overview }} />
             ))}
           </div>
+          <Facts overview={overview} />
           <Plots overview={overview} />
         </div>
       )}

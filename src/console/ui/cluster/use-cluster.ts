@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import { type ClusterOverview, type Sample, withActivity } from '../../cluster/messages.ts'
+import { type ClusterResponse, type Sample, withActivity } from '../../cluster/messages.ts'
 import { call, type CallError, nextPoll } from '../calls.ts'
 
 /** The polling interval: short enough to show a failed node within a second. */
@@ -12,7 +12,7 @@ const TIMEOUT_MS = 3000
 const OVERLAP_MS = 300
 
 /** The latest response, with the activity accumulated from all responses. */
-export interface ClusterState extends ClusterOverview {
+export interface ClusterState extends ClusterResponse {
   /** In milliseconds since the Unix epoch. */
   readonly at: number
   readonly samples: ReadonlyMap<string, readonly Sample[]>
@@ -52,7 +52,7 @@ export function useCluster(): { readonly overview?: ClusterState; readonly error
 
 function mergeResponse(
   overview: ClusterState | undefined,
-  response: ClusterOverview,
+  response: ClusterResponse,
   at: number,
 ): ClusterState {
   const samples = new Map(
