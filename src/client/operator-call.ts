@@ -16,7 +16,7 @@ import { unaryCall, UnreachedError } from './unary-call.ts'
 export type { ArchiveStatus }
 
 /** The cluster to call, and how to connect to it. */
-interface OperatorOptions {
+export interface OperatorOptions {
   readonly endpoints: readonly string[]
   readonly timeoutMs: number
   readonly tls?: TlsOptions | undefined
@@ -48,7 +48,7 @@ export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
  * Calls an operator method. Tries every endpoint, because the local node may be the only one that allows it. Rejects
  * like `unaryCall`.
  */
-async function callAsOperator<Request, Response>(
+export async function callAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
   { endpoints, timeoutMs, tls, login, name }: OperatorOptions,

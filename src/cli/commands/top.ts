@@ -1,12 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
+import { fetchClientsReport } from '../../client/client-report.ts'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
+import { BalsaError, TimeoutError, UnavailableError } from '../../errors.ts'
 import { type ActivityMetric, metricOf, formatBytes, formatMetric, summaryOf } from '../../overview.ts'
+import { clientsView, hotKeysView, type View } from '../client-views.ts'
+import { fitColumns } from '../columns.ts'
 import { type CliContext, writeRaw, type Invocation, print } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../node-table.ts'
+import { withoutErrno } from '../plain-errors.ts'
 import { stopSignal } from '../signals.ts'
-import { type Cell, createColors, type Colors, wrap } from '../terminal.ts'
+import { createColors, type Colors, wrap } from '../terminal.ts'
 import { type Call, withClient } from '../with-client.ts'
 
 const REFRESH_MS = 1000
@@ -21,45 +26,122 @@ const QUIT_KEYS = ['q', '\u0003', '\u0004'] as const
 /** Seconds of history kept for the plots: enough for a wide terminal. */
 const HISTORY_SECONDS = 300
 
-/** `balsa top`: shows the nodes and their load, refreshed every second. */
+/** What `--by` accepts, and the key that switches to each. */
+const VIEW_KEYS = Object.freeze({ node: 'n', client: 'c', key: 'k', prefix: 'p' })
+
+type ViewName = keyof typeof VIEW_KEYS
+
+const VIEW_NAMES = Object.keys(VIEW_KEYS) as readonly ViewName[]
+
+/** The number of clients, keys or prefixes shown if there is no screen to fill. */
+const DEFAULT_ROWS = 20
+
+/** The rows of the screen that a table's summary and titles, and the hint, take up. */
+const FRAME_ROWS = 5
+
+/** `balsa top`: shows the load by node, client, key or prefix, refreshed every second. */
 export function addTop(program: Command, invocation: Invocation): void {
   const command = program
     .command('top')
-    .description('show live load for each node; refreshes every second until you press q or Ctrl-C')
-    .option('--once', 'print once and exit; exits with 3 if there is no leader')
-  command.action(async ({ once }: { once?: true }) => {
-    const { context } = invocation
-    const { stdout } = context
-    await withClient(command, invocation, async (call) => {
-      const { options } = call
-      const pollStatus = statusPoller(call)
-      const controller = new AbortController()
-      using stop = stopSignal(context.signals)
-      void stop.received.then(() => controller.abort())
-      const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
-      // The interactive shell keeps the keyboard for its next line, and turns Ctrl-C into a signal.
-      const quit = context.shellClient ? undefined : () => controller.abort()
-      using screen = isLive ? openScreen(context, quit) : undefined
-      const hint = `Press ${quit ? 'q' : 'Ctrl-C'} to quit.`
-      const paint = createColors(context)
-      const history: ClusterStatus[] = []
-      while (!controller.signal.aborted && !stdout.destroyed) {
-        const next = performance.now() + REFRESH_MS
-        const status = await pollStatus()
-        if (history.push(status) > HISTORY_SECONDS) history.shift()
-        const width = stdout.columns || (isLive ? 80 : Infinity)
-        const lines = overview(status, width, paint)
-        if (screen) await screen.show([...lines, '', ...plots(history, width, paint), '', hint])
-        else if (options.json) await print(stdout, `${JSON.stringify(status)}\n`)
-        else await (stdout.isTTY ? writeRaw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
-        if (once) return status.leader ? ExitCode.Ok : ExitCode.Unavailable
-        await sleep(Math.max(0, next - performance.now()), undefined, { signal: controller.signal }).catch(
-          () => {},
-        )
-      }
-      return ExitCode.Ok
-    })
-  })
+    .description('show live load by node, client or key; refreshes every second until you press q or Ctrl-C')
+    .addOption(
+      new Option('--by <view>', 'what to list; press its first letter to switch')
+        .choices(VIEW_NAMES)
+        .default('node'),
+    )
+    .option('--once', 'print once and exit; by node, exits with 3 if there is no leader')
+  command.action(({ by, once }: { by: ViewName; once?: true }) =>
+    withClient(command, invocation, (call) => top(call, by, once === true)),
+  )
+}
+
+async function top(call: Call, firstView: ViewName, once: boolean): Promise<number> {
+  const { options } = call
+  const { context } = call.invocation
+  const { stdout } = context
+  const pollStatus = statusPoller(call)
+  let by = firstView
+  let isStopped = false
+  let pause = new AbortController()
+  const quit = (): void => {
+    isStopped = true
+    pause.abort()
+  }
+  const onKeys = (keys: Buffer): void => {
+    if (QUIT_KEYS.some((key) => keys.includes(key))) quit()
+    const selected = VIEW_NAMES.find((name) => keys.includes(VIEW_KEYS[name])) ?? by
+    if (selected !== by) pause.abort()
+    by = selected
+  }
+  using stop = stopSignal(context.signals)
+  void stop.received.then(quit)
+  const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
+  // The interactive shell keeps the keyboard for its next line, and turns Ctrl-C into a signal.
+  const hasKeyboard = !context.shellClient
+  using screen = isLive ? openScreen(context, hasKeyboard ? onKeys : undefined) : undefined
+  const hint = hasKeyboard
+    ? 'Press n for nodes, c for clients, k for keys, p for prefixes, q to quit.'
+    : 'Press Ctrl-C to quit.'
+  const paint = createColors(context)
+  const history: ClusterStatus[] = []
+  let sampledAt = -Infinity
+  while (!isStopped && !stdout.destroyed) {
+    pause = new AbortController()
+    const startedAt = performance.now()
+    // The plots have one sample per second, even if a key refreshes the screen early.
+    const isDue = startedAt >= sampledAt + REFRESH_MS / 2
+    if (isDue) sampledAt = startedAt
+    const rows = screen && stdout.rows ? Math.max(1, stdout.rows - FRAME_ROWS) : DEFAULT_ROWS
+    const [status, usage] = await Promise.all([
+      pollStatus(),
+      by === 'node'
+        ? undefined
+        : pollUsage(call, by, rows, history.at(-1), pause.signal).catch((error: unknown) => {
+            if (pause.signal.aborted && !once) return undefined
+            if (once || !(error instanceof BalsaError)) throw error
+            // An outage may pass, and on a screen the other views may still work.
+            if (screen || error instanceof UnavailableError || error instanceof TimeoutError)
+              return errorView(error)
+            throw error
+          }),
+    ])
+    if (isDue && history.push(status) > HISTORY_SECONDS) history.shift()
+    if (pause.signal.aborted && !once) continue
+    const width = stdout.columns || (isLive ? 80 : Infinity)
+    const lines = usage ? usage.lines(width, paint) : overview(status, width, paint)
+    if (screen) {
+      const body = usage
+        ? lines.slice(0, rows + FRAME_ROWS - 2)
+        : [...lines, '', ...plots(history, width, paint)]
+      await screen.show([...body, '', hint])
+    } else if (options.json) await print(stdout, `${JSON.stringify(usage ? usage.json : status)}\n`)
+    else await (stdout.isTTY ? writeRaw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
+    if (once) return usage || status.leader ? ExitCode.Ok : ExitCode.Unavailable
+    const leftMs = Math.max(0, startedAt + REFRESH_MS - performance.now())
+    await sleep(leftMs, undefined, { signal: pause.signal }).catch(() => {})
+  }
+  return ExitCode.Ok
+}
+
+/** @param status the last one, whose members are tried if the endpoints are down */
+async function pollUsage(
+  { options }: Call,
+  by: Exclude<ViewName, 'node'>,
+  rows: number,
+  status: ClusterStatus | undefined,
+  signal: AbortSignal,
+): Promise<View> {
+  const members = status?.nodes.flatMap(({ clientAddress }) => clientAddress || []) ?? []
+  const endpoints = [...new Set([...options.endpoints, ...members])]
+  const report = await fetchClientsReport(by === 'client' ? 0 : 1, { ...options, endpoints }, signal)
+  return by === 'client' ? clientsView(report, 'load', rows) : hotKeysView(report, by, rows)
+}
+
+function errorView({ code, message }: BalsaError): View {
+  return {
+    json: { error: { code, message } },
+    lines: (width, paint) => wrap(paint.plain(withoutErrno(message)), width).map((line) => paint.bad(line)),
+  }
 }
 
 /**
@@ -88,12 +170,10 @@ function statusPoller({ client, options, invocation }: Call): () => Promise<Clus
   }
 }
 
-/** Takes over the terminal, and the keyboard too if `quit` is given. Restores both when disposed. */
-function openScreen({ stdin, stdout }: CliContext, quit: (() => void) | undefined) {
-  const onKeypress = (keys: Buffer): void => {
-    if (QUIT_KEYS.some((key) => keys.includes(key))) quit?.()
-  }
-  const keyboard = quit && stdin.isTTY ? stdin : undefined
+/** Takes over the terminal, and the keyboard too if `onKeys` is given. Restores both when disposed. */
+function openScreen({ stdin, stdout }: CliContext, onKeys: ((keys: Buffer) => void) | undefined) {
+  const onKeypress = (keys: Buffer): void => onKeys?.(keys)
+  const keyboard = onKeys && stdin.isTTY ? stdin : undefined
   keyboard?.setRawMode?.(true)
   keyboard?.on('data', onKeypress)
   stdout.write(ENTER_SCREEN)
@@ -117,7 +197,11 @@ function overview(status: ClusterStatus, width: number, paint: Colors): string[]
   return [
     ...lines(summaryOf(status), status.leader ? 'strong' : 'bad'),
     '',
-    ...rowsOf(columnsThatFit(columns(status), width), paint),
+    ...fitColumns(
+      columns(status).map((column) => ({ ...column, isNumeric: isNumeric(column.title) })),
+      width,
+      paint,
+    ),
     ...problemLines(status).flatMap((note) => lines(note, 'bad')),
   ]
 }
@@ -146,27 +230,6 @@ function columns({ nodes }: ClusterStatus): Column[] {
 }
 
 const GAP = '  '
-
-function widthOf({ title, cells }: Column): number {
-  return Math.max(title.length, ...cells.map((cell) => (typeof cell === 'string' ? cell : cell.text).length))
-}
-
-function columnsThatFit(all: readonly Column[], width: number): Column[] {
-  let used = -GAP.length
-  return all.filter((column, i) => (used += GAP.length + widthOf(column)) <= width || i === 0)
-}
-
-/** Draws a borderless table, because borders would take up the space of two columns. */
-function rowsOf(shown: readonly Column[], paint: Colors): string[] {
-  const painted = shown.map((column) => {
-    const cells: Cell[] = [{ text: column.title, color: 'strong' }, ...column.cells]
-    return cells.map((cell) => {
-      const { text, color } = typeof cell === 'string' ? ({ text: cell, color: 'plain' } as const) : cell
-      return paint[color](text[isNumeric(column.title) ? 'padStart' : 'padEnd'](widthOf(column)))
-    })
-  })
-  return painted[0]!.map((_, row) => painted.map((cells) => cells[row]).join(GAP))
-}
 
 const PLOTTED = [
   ['reads/s', 'readsPerSecond'],
