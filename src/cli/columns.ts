@@ -6,7 +6,7 @@ export interface FittedColumn {
   readonly title: string
   readonly cells: readonly Cell[]
   readonly isNumeric?: boolean
-  /** The width to which its cells may be shortened. Default: they are never shortened. */
+  /** How far its cells may be shortened in 80 columns, and in proportion in more. Default: not at all. */
   readonly minWidth?: number
   /** Columns with a higher rank are dropped first, and of equal ones the last. Default: 0. */
   readonly rank?: number
@@ -25,7 +25,8 @@ export function fitColumns(columns: readonly FittedColumn[], width: number, pain
       return { text: escapeField(text, { isTTY: true }), color }
     })
     const fullWidth = escaped.reduce((max, { text }) => Math.max(max, widthOf(text)), 0)
-    return { cells: escaped, isNumeric, rank, fullWidth, width: Math.min(minWidth, fullWidth) }
+    const shortWidth = Math.floor(minWidth * Math.max(1, width / 80))
+    return { cells: escaped, isNumeric, rank, fullWidth, width: Math.min(shortWidth, fullWidth) }
   })
   let free = width + GAP.length
   const kept = new Set<(typeof all)[number]>()
