@@ -5,6 +5,7 @@ import { SetHash, ElementKind } from './set-hash.ts'
 import { SortedIds } from './sorted-ids.ts'
 import type { StateChange, StateReader, HeldLease, LeaseListener } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
+import { type LeaseOwner, leaseOwner } from '../wire/leases.ts'
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
 import type { RecordedLease } from '../wire/revision-record.ts'
 
@@ -29,7 +30,8 @@ export interface LeasePut {
 }
 
 /** The stored fields of a lease. */
-type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'>
+type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'> &
+  Partial<Pick<Lease, 'owner'>>
 
 /**
  * All leases, and the keys attached to them. The leader decides when a lease expires: here, it lives until a log
@@ -116,10 +118,10 @@ export class Leases {
    * @param index the entry's index
    * @param isOwn true if the lease is for a single key, and is removed along with it
    */
-  grant(id: bigint, ttlMs: number, index: number, isOwn = false): Lease | ErrorDetail {
+  grant(id: bigint, ttlMs: number, index: number, isOwn = false, owner?: LeaseOwner): Lease | ErrorDetail {
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
     if (ttlMs < 1) return invalid('the TTL of a lease must be at least 1 ms')
-    return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn)
+    return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn, owner)
   }
 
   /**
@@ -177,17 +179,17 @@ export class Leases {
   }
 
   /** Grants a lease with the first free id at or above `id`. */
-  #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean): Lease {
+  #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean, owner?: LeaseOwner): Lease {
     let free = id
     while (this.#leases.has(free)) free++
-    const lease = new Lease(free, ttlMs, index, isOwn)
+    const lease = new Lease(free, ttlMs, index, isOwn, owner)
     this.#add(lease)
     this.#markDirty(lease)
     return lease
   }
 
-  #markDirty({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: Lease): void {
-    this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs })
+  #markDirty({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner }: Lease): void {
+    this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs, owner })
   }
 
   /** Sets the cluster time from which a lease's TTL counts. 0 clears it. */
@@ -366,6 +368,8 @@ export class Lease implements HeldLease {
   readonly grantedBy: number
   /** True if it was granted with a key, and is removed once it has no keys left. */
   readonly isOwn: boolean
+  /** Affects no entry and is not hashed, because nodes of older releases drop it. */
+  readonly owner: LeaseOwner | undefined
   /** The size of its keys, as counted against the limit. */
   size = 0
   /** The most recently attached key. */
@@ -374,11 +378,12 @@ export class Lease implements HeldLease {
   endsAt = 0
   queuePosition = 0
 
-  constructor(id: bigint, ttlMs: number, grantedBy: number, isOwn: boolean) {
+  constructor(id: bigint, ttlMs: number, grantedBy: number, isOwn: boolean, owner?: LeaseOwner) {
     this.id = id
     this.ttlMs = ttlMs
     this.grantedBy = grantedBy
     this.isOwn = isOwn
+    this.owner = owner
   }
 
   /** Adds the lease to a hash. Its keys are covered by the hash of the keys. */
@@ -414,17 +419,18 @@ export function leaseKey(id: bigint): Buffer {
  * Encodes a lease for the store. Its keys are recorded in the rows.
  *
  *     message Lease {
- *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3; uint64 renewed_at_ms = 4;
+ *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3; uint64 renewed_at_ms = 4; LeaseOwner owner = 5;
  *       fixed32 checksum = 15;  // see seal() in layout.ts
  *     }
  */
-export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: StoredLease): StateChange {
+export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner }: StoredLease): StateChange {
   const storeKey = leaseKey(id)
   const writer = new Writer(3 * bytesFieldSize(8))
   writer.uint(1, ttlMs)
   writer.uint(2, grantedBy)
   writer.optionalBool(3, isOwn)
   writer.optionalUint(4, renewedAtMs)
+  if (owner !== undefined) writer.bytes(5, leaseOwner.encode(owner))
   return [storeKey, sealedRecord(storeKey, writer.finish())]
 }
 
@@ -438,15 +444,17 @@ function readLeaseRecord(storeKey: Uint8Array, reader: Reader): Lease {
   let grantedBy = 0
   let isOwn = false
   let renewedAtMs = 0
+  let owner: LeaseOwner | undefined
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) ttlMs = reader.uint()
     else if (tag === 0x10) grantedBy = reader.uint()
     else if (tag === 0x18) isOwn = reader.bool()
     else if (tag === 0x20) renewedAtMs = reader.uint()
+    else if (tag === 0x2a) owner = leaseOwner.decode(reader.bytes())
     else reader.skip(tag)
   }
   if (ttlMs === 0 || storeKey.length !== 9) throw damaged(storeKey, 'it is not a valid lease')
-  const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn)
+  const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn, owner)
   lease.renewedAtMs = renewedAtMs
   return lease
 }

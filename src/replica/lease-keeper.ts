@@ -164,7 +164,9 @@ export class LeaseKeeper {
       if (query.renew && this.#needsStamp(lease)) longLeases.push(lease)
       const leftMs = query.renew ? ttlMs : Math.max(0, Math.floor(lease.endsAt - now))
       if (isList) return { id, ttlMs, leftMs, keys: [] }
-      return { ttlMs, leftMs, keys: query.keys ? machine.keysOf(lease) : [] }
+      if (!query.keys) return { ttlMs, leftMs, keys: [] }
+      const keys = machine.keysOf(lease)
+      return { ttlMs, leftMs, keys, ...(keys.length > 0 && lease.owner && { owner: lease.owner }) }
     })
     const rest = { more, count: 0, leases }
     if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxResponseBytes)

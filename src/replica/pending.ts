@@ -1,4 +1,4 @@
-import type { CommandResult, Operation } from '../kv/types.ts'
+import type { CommandResult, Operation, PastRead, StateMachine } from '../kv/types.ts'
 import type { FastWrite } from '../nilext/fast-write.ts'
 import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
@@ -37,6 +37,8 @@ export interface PendingRead extends Pending<ReadResponse> {
 export interface LocalRead extends ReadRequest {
   /** Limits a range page to this many bytes, below the maximum response size. */
   readonly pageBytes?: number
+  /** Starts a long read that replaces the lookup of keys or leases. It must keep to the user's permissions. */
+  readonly scan?: (machine: StateMachine) => PastRead
 }
 
 /** The session for entries that the leader itself proposes. It is never assigned to a client. */

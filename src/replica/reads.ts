@@ -259,9 +259,10 @@ export class WaitingReads {
       const rest = { ...NO_REST, rights: body.own ? rights.redactedFor(user) : rights.redacted }
       return request.succeed({ revision: machine.revision, entries: [], rest })
     }
-    if (leases !== undefined) return this.#deps.leases.serveQuery(request, leases)
+    if (leases !== undefined && body.scan === undefined) return this.#deps.leases.serveQuery(request, leases)
     const incomplete = copyRefusal(machine.mirroring)
     if (incomplete !== undefined) return request.fail(incomplete)
+    if (body.scan !== undefined) return this.#longReads.submit(body.scan(machine), request)
     if (range !== undefined) {
       const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)
       return this.#longReads.submit(machine.readRange(range, revision, pageBytes), request)

@@ -5,6 +5,7 @@ import {
   list,
   message,
   type MessageType,
+  optional,
   packed,
   string,
   uint,
@@ -135,6 +136,8 @@ export interface LeaseStatus {
   readonly keys: readonly Uint8Array[]
   /** Set only when listing all leases. */
   readonly id?: bigint | undefined
+  /** Set only along with the keys, which require read permission. */
+  readonly owner?: LeaseOwner | undefined
 }
 
 /** The leases in a response, and whether more follow. */
@@ -171,4 +174,5 @@ export const leaseStatus: MessageType<LeaseStatus> = message<LeaseStatus>({
   leftMs: [2, uint],
   keys: [3, list(bytes, 'keys')],
   id: [4, unlessZero(leaseId)],
+  owner: [5, optional(leaseOwner)],
 })

@@ -15,7 +15,7 @@ import {
   unlessZero,
 } from './codec.ts'
 import { Level } from './feature-level.ts'
-import { leaseId } from './leases.ts'
+import { type LeaseOwner, leaseOwner, leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from './leveled.ts'
 import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
@@ -144,12 +144,15 @@ interface GrantLeaseOperation {
   /** 0n: the store chooses an id. */
   readonly lease: bigint
   readonly ttlMs: number
+  readonly owner?: LeaseOwner | undefined
 }
 
 export const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
   type: 'grantLease',
   lease: [1, leaseId, First],
   ttlMs: [2, uint, First],
+  // Only for display, so a node that skips it does not diverge, and locks work during an upgrade.
+  owner: [3, optional(leaseOwner), First],
 }
 
 /** Revokes a lease and deletes its keys. */

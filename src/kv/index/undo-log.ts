@@ -138,6 +138,11 @@ export class UndoLog {
     return number % WRAP === ref
   }
 
+  /** True if the record has not been removed. */
+  has(ref: number): boolean {
+    return this.#numberOf(ref) >= this.#head
+  }
+
   /** Removes the oldest record. */
   shift(): void {
     this.#head++

@@ -125,6 +125,11 @@ export class RowDirectory {
     return (this.#deletions[location >>> 4]! & (1 << (location & 15))) !== 0
   }
 
+  /** The stored size of the change at a location, in bytes. Large sizes are rounded down to KiB. */
+  sizeOf(location: number): number {
+    return this.#changeSizes.of(location)
+  }
+
   /** The number under which a row is stored. */
   number(slot: number): number {
     return this.#numbers[slot]!
