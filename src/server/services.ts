@@ -13,6 +13,7 @@ import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
 import { ExchangeService } from '../services/exchange-service.ts'
 import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
+import { INSPECTION_METHODS } from '../services/inspection.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
 import { limitMethods } from '../services/limit-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
@@ -102,6 +103,7 @@ export function addServices(deps: ServicesDeps): {
   const calls = new Map([
     ...unaryHandlers(router, replica.applied, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
     ...unaryHandlers(router, replica.applied, limitMethods(replica, callers)),
+    ...unaryHandlers(router, replica.applied, INSPECTION_METHODS),
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
   clients.addUnaryHandlers(calls)
