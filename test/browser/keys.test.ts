@@ -6,6 +6,7 @@ import type { Browser, Page } from 'playwright-core'
 import { CLI } from '../../bench/local-cluster.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { kubernetesPod } from '../support/kubernetes-object.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
 const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
@@ -97,6 +98,55 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     await press(page, 'Save')
     await see(page, 'Saved at revision')
     assert.equal((await client.get('pool'))?.text(), '{"size":1,"idle":5}')
+  })
+
+  it('edits minified JSON indented, and saves it minified unless told otherwise', async () => {
+    await client.put('limits', '{"id":12345678901234567890,"on":true}')
+    await using tab = await open('key=limits')
+    const { page } = tab
+    await press(page, 'Edit')
+    const indented = '{\n  "id": 12345678901234567890,\n  "on": false\n}'
+    assert.equal(await page.getByLabel('New value').inputValue(), indented.replace('false', 'true'))
+    await page.getByLabel('New value').fill(indented)
+    await press(page, 'Save')
+    await see(page, 'Version 2')
+    assert.equal((await client.get('limits'))?.text(), '{"id":12345678901234567890,"on":false}')
+    await press(page, 'Edit')
+    await page.getByLabel('Save minified').uncheck()
+    await press(page, 'Save')
+    await see(page, 'Version 3')
+    assert.equal((await client.get('limits'))?.text(), indented)
+  })
+
+  it('creates a key with a TTL, and copies its value over plain HTTP', async () => {
+    await using tab = await open('prefix=session:')
+    const { page } = tab
+    // As on any origin that is neither HTTPS nor loopback.
+    await page.evaluate('delete Navigator.prototype.clipboard')
+    await press(page, 'New key')
+    await page.getByLabel('Name').fill('session:1')
+    await page.getByLabel('New value').fill('{"é":1}')
+    await page.getByLabel('TTL').fill('2')
+    await see(page, 'Enter the TTL as a number with a unit')
+    await page.getByLabel('TTL').fill('2h')
+    assert.equal(await region(page, 'command'), `balsa cas --absent --ttl 2h session:1 '{"é":1}'`)
+    await press(page, 'Save')
+    await see(page, /1h 59m left/)
+    await press(page, 'Copy')
+    await see(page, 'Copied')
+    await page.getByLabel('Contains').press('ControlOrMeta+v')
+    assert.equal(await page.getByLabel('Contains').inputValue(), '{"é":1}')
+  })
+
+  it('shows a Kubernetes object, under a path that breaks only between its parts', async () => {
+    const prefix = '/registry/apiextensions.k8s.io/customresourcedefinitions/system:controller:'
+    await client.put(`${prefix}web-0`, Buffer.from(kubernetesPod(), 'latin1'))
+    await using tab = await open(`prefix=${prefix}&key=${prefix}web-0`)
+    const { page } = tab
+    assert.match((await region(page, 'Value'))!, /^kind: Pod\n.*name: web-0\n.*nginx:1\.27/s)
+    const parts = await page.getByRole('navigation', { name: 'Path' }).getByRole('link').all()
+    const heights = await Promise.all(parts.map(async (part) => (await part.boundingBox())!.height))
+    assert.deepEqual([parts.length, new Set(heights).size], [7, 1])
   })
 
   it('shows markup as text, and a large value in chunks', async () => {

@@ -41,6 +41,30 @@ describe("the console's key methods, on a follower", () => {
     assert.deepEqual([rows[0]?.key, rows.length, next, total], ['many/1050', 50, 'many/1100', 2600])
   })
 
+  it('makes a folder at a colon that groups several keys', async () => {
+    const names = [
+      '10.0.0.1:80',
+      'a/b:1',
+      'a/b:2',
+      'https://a',
+      'https://b',
+      'user:',
+      'user:1:mail',
+      'user:1/x',
+      'user:2',
+    ]
+    await cluster.client.putMany(names.map((name) => [`c/${name}`, ''] as const))
+    await cluster.client.putMany(
+      Array.from({ length: 120 }, (_, i) => [`d:${100 + (i >> 1)}:${i}`, ''] as const),
+    )
+    await save('c/z', '')
+    assert.deepEqual(await list('c/'), ['c/10.0.0.1:80', 'c/a/ 2', 'c/https:/ 2', 'c/user: 4', 'c/z'])
+    assert.deepEqual(await list('c/user:'), ['c/user:', 'c/user:1/ 1', 'c/user:1:mail', 'c/user:2'])
+    const { rows, next } = (await call('listKeys', { prefix: 'd:', from: '' })).page!
+    assert.deepEqual([rows.length, next], [50, 'd:150:'])
+    assert.equal((await call('listKeys', { prefix: 'd:', from: next! })).page!.rows.length, 10)
+  })
+
   it('lists again only if the node has applied something since', async () => {
     const request = { prefix: 'many/', from: '' }
     let applied: number | undefined
@@ -90,6 +114,17 @@ describe("the console's key methods, on a follower", () => {
     const [now, old] = (await call('keyHistory', { key: 'leased', until: 0 })).changes
     assert.equal(now!.lease, old!.lease)
     assert.ok((await call('leaseTimes', { leases: [now!.lease!] }))[now!.lease!]! > 0)
+  })
+
+  it('creates a key with a TTL, unless it exists', async () => {
+    const request = { key: 'brief', base64: btoa('one'), seen: 0, ttlMs: 3600_000 }
+    assert.ok((await call('saveKey', request)).succeeded)
+    const { succeeded, current } = await call('saveKey', { ...request, base64: '' })
+    assert.deepEqual([succeeded, current?.base64], [false, btoa('one')])
+    const lease = current!.lease!
+    assert.ok((await call('leaseTimes', { leases: [lease] }))[lease]! > 3500_000)
+    for (const ttlMs of [0, 1.5, 1e15])
+      await assert.rejects(call('saveKey', { ...request, ttlMs }), { code: 'INVALID_ARGUMENT' })
   })
 
   it('copies a subtree as of when it was counted, and overwrites nothing', async () => {

@@ -2,7 +2,7 @@ import { InvalidArgumentError } from '../../errors.ts'
 import { MAX_LEASE_ID } from '../../wire/leases.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import type { KeyState, KeyValue } from './types.ts'
+import { type KeyState, type KeyValue, MAX_TTL_MS } from './types.ts'
 
 // Converts between the console's JSON fields and the store's types. An invalid field throws InvalidArgumentError.
 
@@ -30,6 +30,12 @@ export function parseValue({ base64 }: { readonly base64?: unknown }): Buffer {
   const value = Buffer.from(typeof base64 === 'string' ? base64 : '', 'base64')
   if (value.toString('base64') !== base64) throw new InvalidArgumentError('"base64" must be padded base64')
   return value
+}
+
+export function parseTtl({ ttlMs }: { readonly ttlMs?: unknown }): number | undefined {
+  if (ttlMs === undefined) return undefined
+  if (typeof ttlMs === 'number' && Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= MAX_TTL_MS) return ttlMs
+  throw new InvalidArgumentError(`"ttlMs" must be an integer from 1 to ${MAX_TTL_MS}`)
 }
 
 export function parseLeaseIds({ leases }: { readonly leases?: unknown }): bigint[] {

@@ -1,14 +1,18 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../errors.ts'
 import { ANY_USER, rangeOf } from '../../kv/access-control.ts'
+import { visibleLimits } from '../../services/limit-methods.ts'
 import { toError } from '../../wire/error-detail.ts'
+import { usageRatio } from '../../wire/limits.ts'
 import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import { parseBytes, parseKey, keyValueOf, parseLeaseIds, parseRevision, stateOf } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
-import { type Folder, type KeyState, PAGE_ROWS } from './types.ts'
+import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
+
+const [SLASH, COLON] = [0x2f, 0x3a]
 
 /** The number of keys that a search reads before yielding to the event loop. */
 const SEARCH_BATCH_KEYS = 500
@@ -26,6 +30,7 @@ export function keyReadMethods({
   router,
   replica,
   clock,
+  config,
 }: ConsoleDeps): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
   const store = new ConsoleStore(router, 'stale')
 
@@ -39,16 +44,23 @@ export function keyReadMethods({
     return replica.rights.permittedKeys(caller.user, 'read')?.within(range) ?? []
   }
 
+  /**
+   * Reads keys, without values, from a range that the caller may read. Queries the index directly if possible.
+   * Otherwise, an open tab would show up in the metrics as one read per second for each folder.
+   */
+  async function readIndex(caller: ConsoleCaller, fields: KeyRange & Partial<RangeQuery>) {
+    const query = { ...WHOLE_RANGE, ...fields, keysOnly: true }
+    const { machine } = replica
+    const found = machine.isBusy ? undefined : machine.readRange(query, 0, config.maxRequestBytes).advance(0)
+    if (found === undefined) return store.range(caller, query)
+    if ('code' in found) throw toError(found, { write: false })
+    return { entries: [...found.entries] as KeyEntry[], more: false, count: 0, ...found.rest }
+  }
+
   async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
     let sum = 0
-    for (const range of readable(caller, prefixRange(prefix))) {
-      // Query the index directly if possible. Otherwise, an open tab would show up in the metrics as one read per
-      // second for each folder.
-      const query = { ...WHOLE_RANGE, ...range, countOnly: true }
-      const found = replica.machine.isBusy ? undefined : replica.machine.readRange(query, 0, 1024).advance(0)
-      if (found !== undefined && 'code' in found) throw toError(found, { write: false })
-      sum += (found?.rest ?? (await store.range(caller, query))).count
-    }
+    for (const range of readable(caller, prefixRange(prefix)))
+      sum += (await readIndex(caller, { ...range, countOnly: true })).count
     return sum
   }
 
@@ -58,7 +70,31 @@ export function keyReadMethods({
       total: await count(caller, prefix),
       isRestricted: !isAllowed(caller, 'read', tree),
       mayWrite: isAllowed(caller, 'write', tree),
+      quotas: quotasOf(caller, keyString(prefix)),
     }
+  }
+
+  function quotasOf({ user }: ConsoleCaller, folder: string): QuotaState[] {
+    return visibleLimits(replica.machine, user)
+      .quotas.map((usage) => {
+        const {
+          quota: { prefix, maxBytes, maxKeys, mode },
+          bytes,
+          keys,
+        } = usage
+        const isEnforced = mode === 'enforce'
+        return {
+          prefix: keyString(prefix),
+          bytes,
+          maxBytes,
+          keys,
+          maxKeys,
+          ratio: usageRatio(usage),
+          isEnforced,
+        }
+      })
+      .filter(({ prefix }) => prefix.startsWith(folder) || folder.startsWith(prefix))
+      .sort((a, b) => b.ratio - a.ratio)
   }
 
   /** Yields the readable keys under a prefix, starting at `start`, one batch per event loop turn. */
@@ -66,22 +102,56 @@ export function keyReadMethods({
     caller: ConsoleCaller,
     prefix: Uint8Array,
     start: Uint8Array,
-    query: Partial<RangeQuery>,
   ): AsyncGenerator<KeyEntry[]> {
     let from = start
     for (const range of readable(caller, prefixRange(prefix))) {
       if (Buffer.compare(from, range.from) < 0) from = range.from
       while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
-        const { entries, more } = await store.range(caller, { ...query, from, to: range.to, keysOnly: true })
+        const query = { from, to: range.to, limit: SEARCH_BATCH_KEYS, keysOnly: true }
+        const { entries, more } = await store.range(caller, query)
         const last = entries.at(-1)
         if (last === undefined) break
         yield entries
-        // A folder may continue in the next range, but is listed only once.
-        from = last.version === 0 ? prefixEnd(last.key)! : keyAfter(last.key)
+        from = keyAfter(last.key)
         await new Promise<void>((resolve) => clock.soon(resolve))
         if (!more) break
       }
     }
+  }
+
+  /** Yields the readable keys and folders directly under a prefix, starting at `start`. */
+  async function* children(
+    caller: ConsoleCaller,
+    prefix: Uint8Array,
+    start: Uint8Array,
+  ): AsyncGenerator<KeyState | Folder> {
+    let from = start
+    for (const range of readable(caller, prefixRange(prefix))) {
+      if (Buffer.compare(from, range.from) < 0) from = range.from
+      while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
+        const [entry] = (await readIndex(caller, { from, to: range.to, limit: 1 })).entries
+        if (entry === undefined) break
+        const folder = await folderOf(caller, entry.key, prefix.length)
+        yield folder ?? stateOf(entry)
+        // A folder may continue in the next range, but is listed only once.
+        from = folder ? prefixEnd(Buffer.from(folder.key, 'latin1'))! : keyAfter(entry.key)
+      }
+    }
+  }
+
+  /**
+   * The outermost folder of a key after its first `skip` bytes. A colon ends a folder only if that groups more keys
+   * than the next slash would, so that a lone address or timestamp stays in one piece.
+   */
+  async function folderOf(caller: ConsoleCaller, key: Uint8Array, skip: number): Promise<Folder | undefined> {
+    const endingAt = async (at: number): Promise<Folder> => {
+      const prefix = key.subarray(0, at + 1)
+      return { key: keyString(prefix), count: await count(caller, prefix) }
+    }
+    const [slash, colon] = [key.indexOf(SLASH, skip), key.indexOf(COLON, skip)]
+    const bySlash = slash < 0 ? undefined : await endingAt(slash)
+    const byColon = colon < 0 || (bySlash && slash < colon) ? undefined : await endingAt(colon)
+    return byColon && byColon.count > (bySlash?.count ?? 1) ? byColon : bySlash
   }
 
   /** The changes to a key up to a revision. The oldest retained change may predate the compaction. */
@@ -95,22 +165,11 @@ export function keyReadMethods({
       const applied = replica.machine.applied.index
       if (request.applied === applied) return { applied }
       const prefix = parseBytes(request, 'prefix')
-      const query = { limit: PAGE_ROWS + 1, delimiter: Buffer.from('/'), foldAfter: prefix.length }
-      const entries: KeyEntry[] = []
-      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), query))
-        if (entries.push(...batch) > PAGE_ROWS) break
       const rows: (KeyState | Folder)[] = []
-      for (const entry of entries.slice(0, PAGE_ROWS))
-        rows.push(
-          entry.version > 0
-            ? stateOf(entry)
-            : { key: keyString(entry.key), count: await count(caller, entry.key) },
-        )
-      const next = entries[PAGE_ROWS]
-      return {
-        applied,
-        page: { rows, next: next && keyString(next.key), ...(await summary(caller, prefix)) },
-      }
+      for await (const row of children(caller, prefix, parseBytes(request, 'from')))
+        if (rows.push(row) > PAGE_ROWS) break
+      const page = { rows: rows.slice(0, PAGE_ROWS), next: rows[PAGE_ROWS]?.key }
+      return { applied, page: { ...page, ...(await summary(caller, prefix)) } }
     },
 
     async searchKeys(request, caller) {
@@ -118,9 +177,7 @@ export function keyReadMethods({
       const matches = matcher(parseKey(request, 'part'))
       const found = { rows: [] as KeyState[], searched: 0, ...(await summary(caller, prefix)) }
       let batchCount = 0
-      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'), {
-        limit: SEARCH_BATCH_KEYS,
-      })) {
+      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'))) {
         const shouldStop = ++batchCount > MAX_SEARCH_BATCHES || caller.signal.aborted
         for (const entry of batch) {
           const isMatch = matches(entry.key)

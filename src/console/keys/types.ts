@@ -16,14 +16,29 @@ export interface KeyValue extends KeyState {
   readonly base64: string
 }
 
-/** A group of keys that share a prefix ending in a slash. */
+/** A group of keys that share a prefix ending in a slash or a colon. */
 export interface Folder {
   readonly key: Bytes
   readonly count: number
 }
 
+/** A quota and its usage. A limit of 0 is no limit. */
+export interface QuotaState {
+  readonly prefix: Bytes
+  readonly bytes: number
+  readonly maxBytes: number
+  readonly keys: number
+  readonly maxKeys: number
+  /** The used fraction of the closer limit. */
+  readonly ratio: number
+  readonly isEnforced: boolean
+}
+
 /** The number of rows on a page of keys or changes. */
 export const PAGE_ROWS = 50
+
+/** The maximum TTL of a new key: 100 years, as on the command line. */
+export const MAX_TTL_MS = 36_500 * 86_400_000
 
 /** A page of keys, in order. */
 export interface KeyPage {
@@ -36,6 +51,8 @@ export interface KeyPage {
   readonly isRestricted: boolean
   /** True if the caller may write to the whole range. */
   readonly mayWrite: boolean
+  /** The quotas that apply to any key with the prefix, fullest first. */
+  readonly quotas: readonly QuotaState[]
 }
 
 /**
@@ -75,7 +92,8 @@ export interface KeysApi {
   }
   /** Returns the remaining time of each lease, in milliseconds. */
   leaseTimes(request: { leases: string[] }): Record<string, number>
-  saveKey(request: { key: Bytes; base64: string; seen: number }): WriteResult
+  /** The key keeps its lease, unless `ttlMs` gives it a new one. */
+  saveKey(request: { key: Bytes; base64: string; seen: number; ttlMs?: number | undefined }): WriteResult
   deleteKey(request: { key: Bytes; seen: number }): WriteResult
   countTree(request: { prefix: Bytes }): { count: number; revision: number }
   /** Deletes nothing if keys were added since they were counted at `revision`. */

@@ -5,8 +5,9 @@ import { keyAfter } from '../../wire/range.ts'
 import { keyString, stepResultsOf } from '../../wire/transaction.ts'
 import type { Condition, Put, Step } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
-import { parseBytes, parseKey, keyValueOf, parseRevision, parseValue } from './fields.ts'
+import { parseBytes, parseKey, keyValueOf, parseRevision, parseTtl, parseValue } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
+import type { WriteResult } from './types.ts'
 
 /** The maximum number of keys that a copy writes per batch. */
 const COPY_BATCH_KEYS = 2500
@@ -31,6 +32,19 @@ export function keyWriteMethods({
     })
   }
 
+  async function ifUnchanged(
+    caller: ConsoleCaller,
+    key: Uint8Array,
+    seen: number,
+    step: Step,
+  ): Promise<WriteResult> {
+    const range = rangeOf(key)
+    const isUnchanged: Condition = { ...range, subject: 'modRevision', comparison: 'equal', with: seen }
+    const { succeeded, revision } = await transact(caller, [isUnchanged], [step])
+    if (succeeded) return { succeeded, revision }
+    return { succeeded, revision, current: keyValueOf((await store.range(caller, range)).entries[0]) }
+  }
+
   return {
     async saveKey(request, caller) {
       const [key, newValue, seen] = [
@@ -38,6 +52,9 @@ export function keyWriteMethods({
         parseValue(request),
         parseRevision(request, 'seen'),
       ]
+      const ttlMs = parseTtl(request)
+      if (ttlMs !== undefined)
+        return ifUnchanged(caller, key, seen, { type: 'put', key, value: newValue, previous: false, ttlMs })
       // Writing without the lease would make the key permanent. If the lease changes in the meantime, so does the
       // revision.
       const { entries } = await store.range(caller, { ...rangeOf(key), keysOnly: true })
@@ -52,14 +69,9 @@ export function keyWriteMethods({
     },
 
     async deleteKey(request, caller) {
-      const range = rangeOf(parseKey(request, 'key'))
-      const { succeeded, revision } = await transact(
-        caller,
-        [{ ...range, subject: 'modRevision', comparison: 'equal', with: parseRevision(request, 'seen', 1) }],
-        [{ type: 'delete', ...range, previous: false }],
-      )
-      if (succeeded) return { succeeded, revision }
-      return { succeeded, revision, current: keyValueOf((await store.range(caller, range)).entries[0]) }
+      const key = parseKey(request, 'key')
+      const step: Step = { type: 'delete', ...rangeOf(key), previous: false }
+      return ifUnchanged(caller, key, parseRevision(request, 'seen', 1), step)
     },
 
     async countTree(request, caller) {

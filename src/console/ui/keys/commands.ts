@@ -12,13 +12,19 @@ export interface EquivalentCommand {
 /** Values larger than this are left out of the command. */
 const MAX_VALUE_BYTES = 16 * 1024
 
-/** Sets a key if it has not changed since it was seen. */
-export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined): EquivalentCommand {
+/** Sets a key if it has not changed since it was seen. A `ttl`, such as `30s`, replaces its lease. */
+export function saveCommand(
+  key: Bytes,
+  value: Bytes,
+  seen: KeyState | undefined,
+  ttl: string,
+): EquivalentCommand {
   const isLong = value.length > MAX_VALUE_BYTES
-  if (seen?.lease !== undefined && !isLong && isTypable(key) && isTypable(value))
+  if (seen?.lease !== undefined && ttl === '' && !isLong && isTypable(key) && isTypable(value))
     return transaction(seen, { put: utf8Of(key), value: utf8Of(value), leaseId: seen.lease })
-  const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}`
-  const note = seen?.lease && 'Unlike the button, this command detaches the key from its lease.'
+  const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}${ttl && ` --ttl ${shellQuote(ttl)}`}`
+  const note =
+    ttl === '' ? seen?.lease && 'Unlike the button, this command detaches the key from its lease.' : undefined
   if (!isLong) return { line: command(cas, key, value), note }
   return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}`, note }
 }

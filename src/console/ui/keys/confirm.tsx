@@ -53,6 +53,12 @@ export function Confirm({
       <div class="keys-stack">
         {children}
         <ErrorNotice error={error} />
+        {error?.reason === 'QUOTA_EXCEEDED' && (
+          <p class="muted">
+            To make room, delete or shrink keys with that prefix. An administrator can raise the limit with{' '}
+            <code>balsa quota set</code>.
+          </p>
+        )}
         {error?.outcomeUnknown && <p class="notice warn">The change may have been applied anyway.</p>}
         <div class="keys-bar">
           <div class="keys-grow keys-command">

@@ -1,13 +1,18 @@
 import { useEffect, useMemo, useState } from 'preact/hooks'
-import type { Bytes, KeyValue } from '../../keys/types.ts'
+import { durationMs } from '../../../config/duration.ts'
+import { type Bytes, type KeyValue, MAX_TTL_MS } from '../../keys/types.ts'
 import { call } from '../calls.ts'
-import { bytesOf, fromHex, hexOf, unescapeKey, escapeKey, textOf } from './bytes.ts'
+import { unescapeKey, escapeKey } from './bytes.ts'
 import { saveCommand } from './commands.ts'
 import { Confirm, type DialogCallbacks } from './confirm.tsx'
 import { Diff } from './diff.tsx'
+import { draftOf, notationsOf, valueOf } from './draft.ts'
 import { formatOf, formatValue } from './formats.ts'
 import { folderOf, linkTo } from './url-state.ts'
 import { ToggleGroup } from './value.tsx'
+
+/** The text area grows with its content up to this many lines. */
+const MAX_ROWS = 18
 
 interface EditorProps extends DialogCallbacks {
   readonly title: string
@@ -20,19 +25,13 @@ interface EditorProps extends DialogCallbacks {
   readonly seen?: KeyValue | undefined
 }
 
-/** A value in a text area. Text areas normalize line breaks to LF, so the original style is stored separately. */
-interface Draft {
-  readonly notation: 'Text' | 'Hex'
-  readonly text: string
-  readonly lineBreak: string
-}
-
 /**
  * A dialog that sets a key if it has not changed. Otherwise, it shows both versions and asks for confirmation again.
  */
 export function Editor({ title, name, isNew, value: original, seen: first, ...callbacks }: EditorProps) {
   const [typedName, setName] = useState(escapeKey(name))
   const [draft, setDraft] = useState(() => draftOf(original))
+  const [ttl, setTtl] = useState('')
   const [lastConflict, setConflict] = useState<{ key: Bytes; current: KeyValue | undefined }>()
   const key = unescapeKey(typedName)
   const conflict = lastConflict?.key === key ? lastConflict : undefined
@@ -42,9 +41,15 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
   const value = useMemo(() => valueOf(draft), [draft])
   const format = useMemo(() => formatOf(original), [original])
   const checked = useMemo(
-    () => (value === undefined || format === 'Bytes' ? undefined : formatValue(value, format)),
+    () =>
+      value !== undefined && (format === 'JSON' || format === 'YAML')
+        ? formatValue(value, format)
+        : undefined,
     [value, format],
   )
+  const notations = useMemo(() => notationsOf(value ?? '\0'), [value])
+  const ttlMs = durationMs(ttl.trim())
+  const isTtlValid = ttl.trim() === '' || (ttlMs !== undefined && ttlMs >= 1 && ttlMs <= MAX_TTL_MS)
   useUnsavedChangesGuard(value !== original)
 
   const save = async (): Promise<string | undefined> => {
@@ -52,6 +57,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
       key,
       base64: btoa(value!),
       seen: seen?.modRevision ?? 0,
+      ttlMs,
     })
     if (!succeeded) return void setConflict({ key, current })
     if (isNew) location.assign(linkTo({ prefix: folderOf(key), key }))
@@ -64,31 +70,48 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
       run={save}
       action={!conflict ? 'Save' : seen ? 'Replace their version' : 'Recreate key'}
       isDestructive={conflict !== undefined}
-      command={key === '' || value === undefined ? undefined : saveCommand(key, value, seen)}
+      command={
+        key === '' || value === undefined || !isTtlValid
+          ? undefined
+          : saveCommand(key, value, seen, ttl.trim())
+      }
     >
       <div class="keys-bar">
         {isNew ? (
-          <label class="keys-field keys-grow">
-            Name
-            <input
-              value={typedName}
-              spellcheck={false}
-              autocapitalize="none"
-              onInput={(event) => setName(event.currentTarget.value)}
-            />
-          </label>
+          <>
+            <label class="keys-field keys-grow keys-subject">
+              Name
+              <input
+                value={typedName}
+                spellcheck={false}
+                autocapitalize="none"
+                onInput={(event) => setName(event.currentTarget.value)}
+              />
+            </label>
+            <label class="keys-field keys-ttl">
+              TTL (optional)
+              <input
+                value={ttl}
+                placeholder="30s, 5m, 7d"
+                spellcheck={false}
+                autocapitalize="none"
+                aria-invalid={!isTtlValid}
+                onInput={(event) => setTtl(event.currentTarget.value)}
+              />
+            </label>
+          </>
         ) : (
-          <code class="keys-grow">{typedName}</code>
+          <code class="keys-grow keys-subject">{typedName}</code>
         )}
         <ToggleGroup
           label="Edit as"
-          options={
-            draft.notation === 'Text' || (value !== undefined && textOf(value) !== undefined)
-              ? ['Text', 'Hex']
-              : ['Hex']
-          }
+          options={(['JSON', 'Text', 'Hex'] as const).filter(
+            (each) => each === draft.notation || notations.includes(each),
+          )}
           chosen={draft.notation}
-          onChoose={(notation) => value !== undefined && setDraft(draftOf(value, notation))}
+          onChoose={(notation) =>
+            value !== undefined && notation !== draft.notation && setDraft(draftOf(value, notation))
+          }
         />
       </div>
       {conflict && (
@@ -110,6 +133,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
           {conflict ? 'Your version' : 'New value'}
           <textarea
             autofocus={!isNew}
+            rows={Math.min(draft.text.split('\n', MAX_ROWS).length + 1, MAX_ROWS)}
             spellcheck={false}
             autocapitalize="none"
             value={draft.text}
@@ -117,32 +141,35 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
           />
         </label>
       </div>
+      {draft.notation === 'JSON' && (
+        <label class="keys-bar">
+          <input
+            type="checkbox"
+            checked={draft.savesOneLine}
+            onChange={(event) => setDraft({ ...draft, savesOneLine: event.currentTarget.checked })}
+          />
+          {draft.space === '' ? 'Save minified' : 'Save on one line'}, as it is stored now
+        </label>
+      )}
+      {!isTtlValid && (
+        <p class="notice bad">
+          Enter the TTL as a number with a unit, such as 30s, 5m or 7d, up to 100 years.
+        </p>
+      )}
       {value === undefined && (
         <p class="notice bad">Enter each byte as two hexadecimal digits, such as 0a ff.</p>
       )}
-      {checked && 'problem' in checked && <p class="notice warn">{checked.problem}</p>}
+      {checked && 'problem' in checked && (
+        <p class="notice warn">{checked.problem.replace(/\.$/, '')}. It will be saved as typed.</p>
+      )}
       {seen && value !== undefined && value !== stored && (
         <Diff before={stored} after={value} label="Your change" />
       )}
-      {seen?.lease && <p class="muted">The key keeps its lease and expires with it.</p>}
+      {seen?.lease && ttlMs === undefined && (
+        <p class="muted">The key keeps its lease and expires with it.</p>
+      )}
     </Confirm>
   )
-}
-
-/** Falls back to hex for a value that would not round-trip as text. */
-function draftOf(value: Bytes, notation: Draft['notation'] = 'Text'): Draft {
-  const text = textOf(value)?.replace(/\r\n?/g, '\n') ?? ''
-  const draft: Draft = { notation, text, lineBreak: value.includes('\r') ? '\r\n' : '\n' }
-  if (notation === 'Text' && valueOf(draft) === value) return draft
-  return {
-    ...draft,
-    notation: 'Hex',
-    text: value.replace(/[^]{1,16}/g, (line) => `${hexOf(line, ' ').trim()}\n`),
-  }
-}
-
-function valueOf({ notation, text, lineBreak }: Draft): Bytes | undefined {
-  return notation === 'Hex' ? fromHex(text) : bytesOf(text.replaceAll('\n', lineBreak))
 }
 
 /** Prevents a reload or an accidental Escape from discarding unsaved edits. */

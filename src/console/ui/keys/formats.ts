@@ -1,10 +1,14 @@
 import { isCollection, parseAllDocuments, visit } from 'yaml'
 import type { Bytes } from '../../keys/types.ts'
 import { arrayOf, hexOf, textOf } from './bytes.ts'
+import { describeKubernetes, isKubernetes } from './kubernetes.ts'
 
-/** The display formats for a value. */
-export const FORMATS = ['Text', 'JSON', 'YAML', 'Bytes'] as const
-export type Format = (typeof FORMATS)[number]
+export type Format = 'Text' | 'JSON' | 'YAML' | 'Kubernetes' | 'Bytes'
+
+/** The display formats to offer for a value. */
+export function formatsOf(value: Bytes): Format[] {
+  return isKubernetes(value) ? ['Kubernetes', 'Text', 'Bytes'] : ['Text', 'JSON', 'YAML', 'Bytes']
+}
 
 /** YAML is slow to parse. Longer text would freeze the tab. */
 const MAX_YAML_LENGTH = 128 * 1024
@@ -12,10 +16,13 @@ const MAX_YAML_LENGTH = 128 * 1024
 /** Indentation stops at this depth. Otherwise, whitespace could grow quadratically with the size of the value. */
 const MAX_INDENT_DEPTH = 24
 
+/** The strings, punctuation and whitespace of valid JSON. */
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\[\]|\{\}|[[\]{},:]|\s+/g
+
 /** Guesses the format of a value. Almost any text is valid YAML, so it must also look like YAML. */
 export function formatOf(value: Bytes): Format {
   const text = textOf(value)
-  if (text === undefined) return 'Bytes'
+  if (text === undefined) return describeKubernetes(value) === undefined ? 'Bytes' : 'Kubernetes'
   if (/^\s*[[{]/.test(text) && jsonProblem(text) === undefined) return 'JSON'
   return /^[\w.-]+:( .*)?\n/m.test(text) && 'text' in asYaml(text) ? 'YAML' : 'Text'
 }
@@ -25,11 +32,16 @@ type Formatted = { readonly text: string } | { readonly problem: string }
 /** Formats a value, or explains why it cannot be formatted. */
 export function formatValue(value: Bytes, format: Format): Formatted {
   if (format === 'Bytes') return { text: hexDump(value) }
+  if (format === 'Kubernetes') {
+    const text = describeKubernetes(value)
+    return text === undefined ? { problem: 'This value is not a valid Kubernetes object.' } : { text }
+  }
   const text = new TextDecoder().decode(arrayOf(value))
   return format === 'Text' ? { text } : format === 'JSON' ? asJson(text) : asYaml(text)
 }
 
-function jsonProblem(text: string): string | undefined {
+/** Explains why text is not JSON. Returns undefined if it is. */
+export function jsonProblem(text: string): string | undefined {
   try {
     JSON.parse(text)
     return undefined
@@ -38,22 +50,28 @@ function jsonProblem(text: string): string | undefined {
   }
 }
 
-/**
- * Changes only the whitespace between tokens. Parsing and reserializing would round large numbers and drop duplicate
- * keys.
- */
 function asJson(text: string): Formatted {
   const problem = jsonProblem(text)
-  if (problem !== undefined) return { problem }
+  return problem === undefined ? { text: indentJson(text) } : { problem }
+}
+
+/**
+ * Indents valid JSON, changing only the whitespace between tokens. Parsing and reserializing would round large numbers,
+ * reorder keys and drop duplicates.
+ */
+export function indentJson(text: string): string {
   let depth = 0
   const newLine = (step: number): string => `\n${'  '.repeat(Math.min((depth += step), MAX_INDENT_DEPTH))}`
-  return {
-    text: text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\[\]|\{\}|[[\]{},:]|\s+/g, (token) => {
-      if (token === '{' || token === '[') return token + newLine(1)
-      if (token === '}' || token === ']') return newLine(-1) + token
-      return token === ',' ? token + newLine(0) : token === ':' ? ': ' : token.trim()
-    }),
-  }
+  return text.replace(JSON_TOKEN, (token) => {
+    if (token === '{' || token === '[') return token + newLine(1)
+    if (token === '}' || token === ']') return newLine(-1) + token
+    return token === ',' ? token + newLine(0) : token === ':' ? ': ' : token.trim()
+  })
+}
+
+/** Puts valid JSON on one line, with `space` after each comma and colon. */
+export function joinJson(text: string, space: string): string {
+  return text.replace(JSON_TOKEN, (token) => (token === ',' || token === ':' ? token + space : token.trim()))
 }
 
 function asYaml(text: string): Formatted {

@@ -26,11 +26,7 @@ export function KeysPage({ params }: PageProps) {
         <Search place={place} />
         <Tree {...{ place, writes, onDone }} />
       </section>
-      {place.key === '' ? (
-        <p class="keys-empty keys-hint">Select a key to see its value and history.</p>
-      ) : (
-        <KeyView key={place.key} {...{ place, writes, onDone }} />
-      )}
+      {place.key !== '' && <KeyView key={place.key} {...{ place, writes, onDone }} />}
       {isAdding && (
         <Editor
           title="New key"

@@ -4,6 +4,7 @@ import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
 import { useKeyPage, useLeaseTimes } from './live.ts'
 import { folderOf, linkTo, type UrlState } from './url-state.ts'
+import { QuotaBadge, Quotas } from './quotas.tsx'
 import { CopyTree, DeleteTree } from './subtree.tsx'
 import { pluralize, timeLeft } from './labels.ts'
 
@@ -36,7 +37,7 @@ export function Tree({
       <div class="keys-bar">
         <Path prefix={prefix} />
         {page && page.total > 0 && prefix !== '' && part === '' && !page.isRestricted && (
-          <>
+          <div class="keys-bar">
             <button class="quiet" onClick={() => setAction({ Dialog: CopyTree, prefix })}>
               Copy all…
             </button>
@@ -45,12 +46,13 @@ export function Tree({
                 Delete all…
               </button>
             )}
-          </>
+          </div>
         )}
       </div>
       <ErrorNotice error={error} />
+      {page && <Quotas quotas={page.quotas} />}
       {page && page.rows.length > 0 ? (
-        <Rows key={currentUrl} rows={page.rows} place={place} />
+        <Rows key={currentUrl} page={page} place={place} />
       ) : (
         <p class="keys-empty">
           {page === undefined || page.searched !== undefined
@@ -98,9 +100,9 @@ function summary(
 }
 
 function Path({ prefix }: { prefix: Bytes }) {
-  const segments = [...prefix.matchAll(/[^/]*\/|[^/]+/g)]
+  const segments = [...prefix.matchAll(/[^/:]*(?::\/|[/:])|[^/:]+/g)]
   return (
-    <nav class="keys-path keys-grow" aria-label="Path">
+    <nav class="keys-path" aria-label="Path">
       <a href={linkTo({})}>All keys</a>
       {segments.map(({ 0: segment, index }) => (
         <a href={linkTo({ prefix: prefix.slice(0, index) + segment })}>{escapeKey(segment)}</a>
@@ -109,7 +111,7 @@ function Path({ prefix }: { prefix: Bytes }) {
   )
 }
 
-function Rows({ rows, place }: { rows: KeyPage['rows']; place: UrlState }) {
+function Rows({ page: { rows, quotas }, place }: { page: KeyPage; place: UrlState }) {
   const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
   const [initialRows] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
   const list = useRef<HTMLUListElement>(null)
@@ -125,6 +127,7 @@ function Rows({ rows, place }: { rows: KeyPage['rows']; place: UrlState }) {
         const isFolder = 'count' in row
         const detail = isFolder ? pluralize(row.count, 'key') : `rev ${row.modRevision}`
         const name = escapeKey(row.key.slice(folderLength) || row.key)
+        const quota = isFolder && quotas.find(({ prefix }) => prefix === row.key)
         return (
           <li key={row.key}>
             <a
@@ -135,6 +138,7 @@ function Rows({ rows, place }: { rows: KeyPage['rows']; place: UrlState }) {
               <code class="keys-grow">
                 {name.length > MAX_NAME_LENGTH ? `${name.slice(0, MAX_NAME_LENGTH)}…` : name}
               </code>
+              {quota && <QuotaBadge quota={quota} />}
               {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
               <span key={detail} class="muted" data-changed={!initialRows.has(JSON.stringify(row))}>
                 {detail}

@@ -32,7 +32,7 @@ export function linkTo(place: Partial<UrlState>): string {
   return href('keys', Object.fromEntries(fields.map(([name, bytes]) => [name, escapeKey(bytes)])))
 }
 
-/** The part of a key up to and including its last slash. */
+/** The part of a key up to and including its last slash or colon. */
 export function folderOf(key: Bytes): Bytes {
-  return key.slice(0, key.lastIndexOf('/') + 1)
+  return key.slice(0, Math.max(key.lastIndexOf('/'), key.lastIndexOf(':')) + 1)
 }

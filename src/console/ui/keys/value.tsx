@@ -1,7 +1,8 @@
 import { useMemo, useState } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
-import { arrayOf } from './bytes.ts'
-import { type Format, formatOf, FORMATS, formatValue } from './formats.ts'
+import { arrayOf, textOf } from './bytes.ts'
+import { CopyButton } from './copy.tsx'
+import { type Format, formatOf, formatsOf, formatValue } from './formats.ts'
 import { pluralize } from './labels.ts'
 
 /** Values are shown this many characters at a time, because a browser takes seconds to lay out a megabyte. */
@@ -11,6 +12,7 @@ const CHUNK_LENGTH = 32 * 1024
 const PROPERTY_NAMES: Partial<Record<Format, RegExp>> = {
   JSON: /(^ *"[^"\\\n]*(?:\\.[^"\\\n]*)*"):/m,
   YAML: /(^[ -]{0,80}[\w"][\w./"-]*):(?=\s)/m,
+  Kubernetes: /(^\w[\w ]*):/m,
 }
 
 /** Displays a value in its detected format, or in one that the user selects. */
@@ -19,12 +21,16 @@ export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
   const [length, setLength] = useState(CHUNK_LENGTH)
   const format = useMemo(() => chosen ?? formatOf(value), [chosen, value])
   const shown = useMemo(() => formatValue(value, format), [value, format])
+  const isBinary = useMemo(() => textOf(value) === undefined, [value])
   return (
     <>
       <div class="keys-bar">
-        <ToggleGroup label="Show as" options={FORMATS} chosen={format} onChoose={setChosen} />
+        <ToggleGroup label="Show as" options={formatsOf(value)} chosen={format} onChoose={setChosen} />
         <span class="muted keys-grow">{pluralize(value.length, 'byte')}</span>
-        <button onClick={() => download(value, fileName)}>Download</button>
+        <div class="keys-bar">
+          <CopyButton value={value} isBinary={isBinary} />
+          <button onClick={() => download(value, fileName)}>Download</button>
+        </div>
       </div>
       {'problem' in shown ? (
         <p class="keys-empty">{shown.problem}</p>
@@ -34,6 +40,12 @@ export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
         <pre class="keys-value" data-format={format} tabIndex={0} role="region" aria-label="Value">
           {highlighted(shown.text.slice(0, length), PROPERTY_NAMES[format])}
         </pre>
+      )}
+      {format === 'Kubernetes' && (
+        <p class="muted">
+          Numbers, flags and managed fields are not shown. Use <code>kubectl get -o yaml</code> for the whole
+          object.
+        </p>
       )}
       {'text' in shown && shown.text.length > length && (
         <div class="keys-bar">
