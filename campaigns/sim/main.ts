@@ -18,6 +18,7 @@ interface Flags {
   readonly jobs: number
   readonly recovery?: boolean
   readonly selfRepair?: boolean
+  readonly quotas?: boolean
   readonly nodes?: number[]
   readonly faults?: string[]
   readonly seconds?: number
@@ -80,6 +81,7 @@ const program = new Command('npm run campaign -- sim')
       'recovery',
     ),
   )
+  .addOption(new Option('--quotas', 'keep setting and removing tight quotas').conflicts('recovery'))
   .option('--seeds <count>', 'number of runs', parseInteger, 100)
   .option('--from <seed>', 'first seed', parseInteger, 1)
   .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', parsePositive)
@@ -119,6 +121,7 @@ if (unknown !== undefined)
 const options: PlanOptions = {
   recovery: flags.recovery,
   selfRepair: flags.selfRepair,
+  quotas: flags.quotas,
   nodes: flags.nodes ?? defaults.nodes,
   faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
@@ -223,6 +226,7 @@ function replayCommand(seed: number, failing: PlanOptions): string {
 function flagsOf(failing: PlanOptions): string {
   const { nodes, faults, troubleMs, only, rate, leaseHolders, lockTakers, clockDrift } = failing
   const parts = failing.recovery ? [' --recovery'] : failing.selfRepair ? [' --self-repair'] : []
+  if (failing.quotas) parts.push(' --quotas')
   if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
   if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)

@@ -64,6 +64,7 @@ export interface Plan {
   /** The nodes that start on an older release, with the times at which they are upgraded. */
   readonly upgrades: ReadonlyMap<NodeId, number>
   readonly selfRepair?: SelfRepairPlan | undefined
+  readonly quotas?: boolean | undefined
 }
 
 export interface PlanOptions {
@@ -71,6 +72,8 @@ export interface PlanOptions {
   readonly recovery?: boolean | undefined
   /** Runs the nodes with self-repair, and also wipes and damages their disks. */
   readonly selfRepair?: boolean | undefined
+  /** Keeps setting and removing tight quotas. */
+  readonly quotas?: boolean | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from. If empty, no faults are injected. */
@@ -187,6 +190,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
       options.faults.length === 0 || options.selfRepair
         ? new Map()
         : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
+    quotas: options.quotas,
     selfRepair: options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined,
   }
 }

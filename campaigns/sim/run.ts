@@ -97,6 +97,7 @@ class Run {
     for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
       client.start()
     for (const watcher of world.watchers) watcher.start()
+    world.quotas?.start()
     runMicrotasks()
     this.#schedule()
     this.#until(world.plan.troubleMs)

@@ -12,6 +12,7 @@ import { effectsOf, Ledger } from './ledger.ts'
 import type { LedgerPosition } from './ledger-types.ts'
 import { type NodeHost, SimulatedNode } from './node.ts'
 import type { Plan } from './plan.ts'
+import { SimulatedQuotas } from './quotas.ts'
 import { Stage } from './stage.ts'
 import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
@@ -42,6 +43,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly locks: readonly WatchedLock[]
   /** One per client process. */
   readonly watchers: readonly SimulatedWatcher[]
+  readonly quotas: SimulatedQuotas | undefined
   readonly history: RecordedOp[] = []
   /** The number of operations in the history that succeeded. */
   responseCount = 0
@@ -70,7 +72,9 @@ export class World extends Stage implements FaultTarget, NodeHost {
     this.locks = [1, 2].map((number) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${number}`, broken))
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
+      this.quotas?.changed(change)
     })
+    this.quotas = plan.quotas ? new SimulatedQuotas(this) : undefined
     this.stored = new StoredStates(this.ledger, broken)
     this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame, path) => {
@@ -125,6 +129,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
 
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
     this.ledger.applied(entry, result, (key) => machine.get(key))
+    this.quotas?.applied(entry, result, machine)
   }
 
   served(node: SimulatedNode, { method, leader, caller, responder, confirmedAt }: Request): void {

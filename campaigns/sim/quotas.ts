@@ -1,0 +1,172 @@
+import type { ApplyResult, Operation, StateMachine } from '../../src/kv/types.ts'
+import { EntryKind, type LogEntry, type LogIndex } from '../../src/raft/types.ts'
+import { toRightsChange } from '../../src/wire/access-control.ts'
+import { decodeCommand } from '../../src/wire/command.ts'
+import type { Quota } from '../../src/wire/limits.ts'
+import { Rng } from './engine/rng.ts'
+import { effectsOf } from './ledger.ts'
+import type { LedgerChange } from './ledger-types.ts'
+import { type ClientRequest, UNTRACKED_PREFIX } from './workload/operation.ts'
+import type { World } from './world.ts'
+
+/** Nested, disjoint, and covering keys that expire. */
+const PREFIXES = ['k', 'k1', 'passing ', 'passing c1', 'passing u', UNTRACKED_PREFIX + 'h']
+
+/** The mean time between two changes of a quota, in milliseconds. */
+const CHANGE_MS = 700
+
+interface Usage {
+  readonly bytes: number
+  readonly keys: number
+}
+
+/** A key's new value, or undefined if it is deleted. */
+type Effect = readonly [key: string, value: string | undefined]
+
+/** Keeps changing quotas to about what their prefixes hold, and checks them against a model of the committed log. */
+export class SimulatedQuotas {
+  readonly #world: World
+  readonly #rng: Rng
+  readonly #values = new Map<string, string>()
+  /** By prefix, with the entry that set each. */
+  readonly #quotas = new Map<string, { readonly quota: Quota; readonly since: LogIndex }>()
+  /** For each value, the last entry that any node had applied when it was sent. */
+  readonly #sentAfter = new Map<string, LogIndex>()
+  /** The expected quotas and usage after each entry. */
+  readonly #expected: string[] = ['']
+  #effects: Effect[] = []
+
+  constructor(world: World) {
+    this.#world = world
+    this.#rng = Rng.of(world.plan.seed, 'quotas')
+  }
+
+  start(): void {
+    this.#world.events.after(this.#rng.exponential(CHANGE_MS), () => {
+      const isOver = !this.#world.isInjectingFaults
+      // The final checks need room for their writes.
+      if (isOver) for (const prefix of this.#quotas.keys()) this.#change(prefix, true)
+      else this.#change(this.#rng.pick(PREFIXES), this.#rng.chance(0.3))
+      this.start()
+    })
+  }
+
+  sending(request: ClientRequest): void {
+    for (const [, value] of effectsOf(request))
+      if (value !== undefined) this.#sentAfter.set(value, this.#expected.length - 1)
+  }
+
+  changed({ key, now }: LedgerChange): void {
+    this.#effects.push([key, now.value])
+  }
+
+  /** Call whenever any node has applied an entry, after the ledger has seen it. */
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
+    if (entry.index === this.#expected.length) this.#advance(entry, result)
+    const found = machine.quotas.map(({ quota, ...usage }) => describe(quota, usage)).join()
+    const expected = this.#expected[entry.index]
+    if (found !== expected)
+      this.#world.broken('quotas', `after entry ${entry.index}, a node has [${found}], not [${expected}]`)
+  }
+
+  #change(prefix: string, remove: boolean): void {
+    const rng = this.#rng
+    const { bytes, keys } = this.#usageOf(prefix)
+    const limitsKeys = rng.chance(0.5)
+    const quota: Quota = {
+      prefix: Buffer.from(prefix),
+      maxKeys: limitsKeys ? Math.max(1, keys - 1 + rng.below(4)) : 0,
+      maxBytes: limitsKeys && rng.chance(0.6) ? 0 : Math.max(1, bytes - 5 + rng.below(60)),
+      mode: rng.chance(0.9) ? 'enforce' : 'log',
+    }
+    const change = toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota })
+    const command = {
+      session: 0,
+      sequence: 0,
+      firstUnacked: 0,
+      operation: { type: 'rights', ...change },
+    } as const
+    const { leader } = this.#world
+    if (leader !== undefined) this.#world.node(leader).store?.write(command, { succeed() {}, fail() {} })
+  }
+
+  #advance({ data, index, kind }: LogEntry, result: ApplyResult): void {
+    const effects = this.#effects.splice(0)
+    const command = kind === EntryKind.Command ? decodeCommand(data) : undefined
+    const mayBePromised = kind === EntryKind.Recovery || command?.fast === true
+    for (const [prefix, { quota, since }] of this.#quotas) {
+      // A fast write that was sent before the quota took effect may have been acknowledged already.
+      const isExempt = ([, value]: Effect): boolean =>
+        mayBePromised && value !== undefined && this.#sentAfter.get(value)! < since
+      if (this.#exceeds(prefix, quota, effects) && !effects.some(isExempt))
+        this.#world.broken('quotas', `entry ${index} took "${prefix}" over its quota of entry ${since}`)
+    }
+    if (command !== undefined && 'code' in result && result.reason === 'QUOTA_EXCEEDED')
+      this.#checkRefusal(index, command.operation)
+    for (const [key, value] of effects) {
+      if (value === undefined) this.#values.delete(key)
+      else this.#values.set(key, value)
+    }
+    const operation = 'code' in result ? undefined : command?.operation
+    if (operation?.type === 'rights' && operation.quota !== undefined) {
+      const prefix = Buffer.from(operation.quota.prefix).toString()
+      if (operation.action === 'removeQuota') this.#quotas.delete(prefix)
+      else this.#quotas.set(prefix, { quota: operation.quota, since: index })
+      this.#world.countRequest('quota changes')
+    }
+    const prefixes = [...this.#quotas.keys()].sort()
+    this.#expected.push(
+      prefixes.map((each) => describe(this.#quotas.get(each)!.quota, this.#usageOf(each))).join(),
+    )
+  }
+
+  #checkRefusal(index: LogIndex, operation: Operation): void {
+    this.#world.countRequest('writes over a quota')
+    const effects = effectsIn(operation)
+    if (effects === undefined) return
+    if (![...this.#quotas].some(([prefix, { quota }]) => this.#exceeds(prefix, quota, effects)))
+      this.#world.broken('quotas', `entry ${index} was refused, although it exceeds no quota`)
+  }
+
+  /** True if the effects increase a prefix's usage to more than an enforced limit. */
+  #exceeds(prefix: string, { maxBytes, maxKeys, mode }: Quota, effects: readonly Effect[]): boolean {
+    if (mode === 'log' || effects.length === 0) return false
+    const before = this.#usageOf(prefix)
+    const after = this.#usageOf(prefix, effects)
+    return (
+      (maxBytes > 0 && after.bytes > Math.max(maxBytes, before.bytes)) ||
+      (maxKeys > 0 && after.keys > Math.max(maxKeys, before.keys))
+    )
+  }
+
+  #usageOf(prefix: string, effects: readonly Effect[] = []): Usage {
+    const usage = { bytes: 0, keys: 0 }
+    for (const [key, value] of new Map([...this.#values, ...effects])) {
+      if (value === undefined || !key.startsWith(prefix)) continue
+      usage.bytes += key.length + value.length
+      usage.keys++
+    }
+    return usage
+  }
+}
+
+function describe({ prefix, maxBytes, maxKeys, mode }: Quota, { bytes, keys }: Usage): string {
+  return `"${Buffer.from(prefix).toString()}" ${bytes}/${maxBytes} B ${keys}/${maxKeys} keys ${mode}`
+}
+
+/** What an operation does if it is executed. Undefined for transactions, which depend on their conditions. */
+function effectsIn(operation: Operation): Effect[] | undefined {
+  const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
+  switch (operation.type) {
+    case 'put':
+      return [[text(operation.key), text(operation.value)]]
+    case 'cas':
+      return [[text(operation.key), operation.newValue && text(operation.newValue)]]
+    case 'putMany':
+      return operation.puts.map(({ key, value }) => [text(key), text(value)])
+    case 'transaction':
+      return undefined
+    default:
+      return []
+  }
+}
