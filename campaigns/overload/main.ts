@@ -34,6 +34,7 @@ const program = new Command('npm run campaign -- overload')
   .option('--follower', 'connect to a follower; the library still finds the leader', false)
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
+  .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .addHelpText(
     'after',
@@ -41,7 +42,15 @@ const program = new Command('npm run campaign -- overload')
   )
 const flags = program
   .parse()
-  .opts<CampaignOptions & { readonly only?: string; readonly latencyCheck: boolean }>()
+  .opts<
+    CampaignOptions & { readonly only?: string; readonly latencyCheck: boolean; readonly rateLimit?: boolean }
+  >()
+if (flags.rateLimit) {
+  const { measureRateLimit } = await import('./rate-limit.ts')
+  const problems = await measureRateLimit(flags.scale, flags.latencyCheck)
+  for (const problem of problems) console.log(`failed: overload, ${problem}`)
+  process.exit(problems.length > 0 ? 1 : 0)
+}
 const chosen = SCENARIOS.filter(({ name }) =>
   (flags.only ?? '').split(',').some((part) => name.includes(part)),
 )

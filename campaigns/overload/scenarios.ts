@@ -14,6 +14,8 @@ export interface Target {
   readonly seconds: number
   /** A revision at or before the first change of the scenario's data. */
   readonly firstRevision: number
+  /** Only the floods of writes log in. */
+  readonly login?: { readonly user: string; readonly password: string }
 }
 
 /** One heavy client. */
@@ -147,21 +149,22 @@ async function floodWatches({ address, scale, seconds }: Target): Promise<string
   return tally.text()
 }
 
-function floodEtcdWrites({ address, scale, seconds }: Target): Promise<string> {
-  const connections = Array.from({ length: 8 }, () => new DiscardingConnection(address))
+function floodEtcdWrites({ address, scale, seconds, login }: Target): Promise<string> {
+  const headers = login && { authorization: `Basic ${btoa(`${login.user}:${login.password}`)}` }
+  const connections = Array.from({ length: 8 }, () => new DiscardingConnection(address, headers))
   const value = randomBytes(256)
   return flood(scaled(WRITES_IN_FLIGHT, scale), seconds, async (number) => {
     const slot = number % connections.length
-    if (!connections[slot]!.isOpen) connections[slot] = new DiscardingConnection(address)
+    if (!connections[slot]!.isOpen) connections[slot] = new DiscardingConnection(address, headers)
     return (
       await connections[slot]!.call(ETCD.kv.Put!, { key: keyOf('flood', number % FLOODED_KEYS), value })
     ).status
   })
 }
 
-async function floodLibraryWrites({ address, scale, seconds }: Target): Promise<string> {
+async function floodLibraryWrites({ address, scale, seconds, login }: Target): Promise<string> {
   const { BalsaClient, BalsaError } = await import('../../src/index.ts')
-  const client = new BalsaClient({ endpoints: [address] })
+  const client = new BalsaClient({ endpoints: [address], login })
   const value = randomBytes(256)
   return flood(scaled(WRITES_IN_FLIGHT, scale), seconds, (number) =>
     client.put(keyOf('flood', number % FLOODED_KEYS), value).then(

@@ -1,6 +1,7 @@
 import { BalsaError, InvalidArgumentError } from '../errors.ts'
 import { ANY_USER } from '../kv/access-control.ts'
 import { readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
+import type { Account } from '../services/rate-limits/account.ts'
 import { toError } from '../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
@@ -55,7 +56,14 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
         servingGuard.refusal ??
         (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
-      send(response, 200, await method(await readJson(request, maxBytes), caller))
+      const { limiter } = deps
+      const account = limiter.accountOf(caller, caller.user)
+      if (account !== undefined && !limiter.admit(account, 0)) {
+        await limiter.delayRefusal(account)
+        throw toError(limiter.refusalOf(account), { write: false })
+      }
+      const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
+      account?.bytes.take(sentBytes)
     } catch (error) {
       fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: String(error) })
     }
@@ -89,8 +97,13 @@ function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): bo
   return LOOPBACK.test(origin.replace(/^https?:\/\//, '')) && LOOPBACK.test(host)
 }
 
-async function readJson(request: PlainRequest, maxBytes: number): Promise<object> {
+async function readJson(
+  request: PlainRequest,
+  maxBytes: number,
+  account: Account | undefined,
+): Promise<object> {
   const text = await readBody(request, maxBytes)
+  account?.bytes.take(text?.length ?? maxBytes)
   if (text === undefined)
     throw new InvalidArgumentError(`the request is larger than ${maxBytes} bytes`, {
       reason: 'REQUEST_TOO_LARGE',
@@ -112,8 +125,9 @@ function fail(
   send(response, status, { code, reason, message, outcomeUnknown })
 }
 
-function send(response: PlainResponse, status: number, body: unknown): void {
-  if (response.destroyed) return
+/** Returns the length of the body. */
+function send(response: PlainResponse, status: number, body: unknown): number {
+  if (response.destroyed) return 0
   const text = JSON.stringify(body)
   response.writeHead(status, {
     'Content-Type': 'application/json',
@@ -122,4 +136,5 @@ function send(response: PlainResponse, status: number, body: unknown): void {
     'X-Content-Type-Options': 'nosniff',
   })
   response.end(text)
+  return text.length
 }

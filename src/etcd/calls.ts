@@ -1,9 +1,11 @@
-import { isMultipart, type OutgoingMessage } from '../rpc/message-framing.ts'
+import { isMultipart, type OutgoingMessage, sizeOf } from '../rpc/message-framing.ts'
 import { status } from '../rpc/status.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
+import type { Account } from '../services/rate-limits/account.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { Method } from './messages.ts'
+import type { EtcdNodeDeps } from './node.ts'
 import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../rpc/message-stream.ts'
 
@@ -69,10 +71,12 @@ export type Send = (response: OutgoingMessage) => Promise<void>
 
 /** Creates the handler for a server-streaming method: one request, any number of responses. */
 export function serverStreamHandler<Request>(
+  deps: Pick<EtcdNodeDeps, 'callers' | 'limiter'>,
   method: Method,
   respond: (request: Request, caller: Caller, send: Send) => Promise<void>,
 ): (stream: EtcdStream) => void {
   return (stream) => {
+    let account: Account | undefined
     let hasRequest = false
     let isClosed = false
     let resume = (): void => {}
@@ -85,11 +89,22 @@ export function serverStreamHandler<Request>(
     }
     const send: Send = async (response) => {
       if (isClosed) throw errors.canceled
+      account?.bytes.take(sizeOf(response))
       stream.send(response)
       if (stream.unsentBytes > HIGH_WATER_BYTES) await new Promise<void>((resolve) => (resume = resolve))
     }
-    const handle = async (bytes: Uint8Array): Promise<void> =>
-      respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
+    const handle = async (bytes: Uint8Array): Promise<void> => {
+      const { callers, limiter } = deps
+      if (limiter?.isActive) {
+        account = limiter.accountOf(stream, await callers.userOf(stream))
+        if (isClosed) return
+        if (account !== undefined && !limiter.admit(account, bytes.length)) {
+          await limiter.delayRefusal(account)
+          throw errors.tooManyRequests
+        }
+      }
+      await respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
+    }
     stream.listen({
       message(bytes) {
         // A second request would violate the protocol.

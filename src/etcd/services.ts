@@ -2,6 +2,7 @@ import type { PackageDefinition } from '@grpc/proto-loader'
 import { Turns } from '../rpc/turns.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import type { Callers } from '../services/callers.ts'
+import { limitCalls } from '../services/rate-limits/calls.ts'
 import type { Router } from '../services/router.ts'
 import type { MemberStatus } from '../wire/members.ts'
 import { Writer } from '../wire/protobuf.ts'
@@ -9,6 +10,7 @@ import { authMethods } from './admin/auth.ts'
 import { clusterMethods } from './admin/cluster.ts'
 import { snapshotResponder, type WriteSnapshot } from './admin/snapshot.ts'
 import { electionMethods, observeHandler } from './coordination/election.ts'
+import { errors } from './errors.ts'
 import { kvMethods } from './kv/kv.ts'
 import { keepAliveHandler, leaseMethods } from './lease.ts'
 import { lockMethods } from './coordination/lock.ts'
@@ -18,7 +20,7 @@ import { EtcdNode, memberIdOf, type EtcdNodeDeps } from './node.ts'
 import { simpleGetHandler, simplePutHandler } from './kv/transcoding.ts'
 import { streamRange } from './kv/range.ts'
 import { EtcdStore } from './store.ts'
-import { unaryHandler, type MethodHandler, serverStreamHandler, type EtcdStream } from './calls.ts'
+import { unaryHandler, type MethodHandler, serverStreamHandler, statusOf, type EtcdStream } from './calls.ts'
 import { etcdEventFormat, WatchStream } from './watch.ts'
 
 export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'> {
@@ -109,16 +111,18 @@ export function etcdServices({
     [
       methodsOf(protos, 'etcdserverpb.KV').RangeStream!,
       (stream, method) =>
-        serverStreamHandler(method, (request: RangeRequest, caller, send) =>
+        serverStreamHandler(node.deps, method, (request: RangeRequest, caller, send) =>
           streamRange(node, request, caller, (response) => send(wrapRangeResponse(response))),
         )(stream),
     ],
-    [snapshot, serverStreamHandler(snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
+    [snapshot, serverStreamHandler(node.deps, snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
   ]
   return {
     protos,
     node,
-    unary: handlers,
+    unary: deps.limiter
+      ? limitCalls(deps.limiter, callers, handlers, () => statusOf(errors.tooManyRequests))
+      : handlers,
     streams: new Map(
       streams.map(([method, handle]) => [method.path, (stream: EtcdStream) => handle(stream, method)]),
     ),

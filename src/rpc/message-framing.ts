@@ -132,3 +132,8 @@ export class MessageReader {
     return larger
   }
 }
+
+/** The size of a message, in bytes. */
+export function sizeOf(message: OutgoingMessage): number {
+  return isMultipart(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
+}

@@ -22,7 +22,8 @@ type Bytes = Uint8Array
 export interface UnaryCall extends Caller {
   /** `/service/method`. */
   readonly path: string
-  readonly request: Bytes
+  /** A handler that holds the call for long may replace it, to free the memory. */
+  request: Bytes
   readonly forwarded: boolean
   /** Infinity if it has none. */
   readonly deadline: number

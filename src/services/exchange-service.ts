@@ -17,6 +17,7 @@ import type { Holding } from '../wire/fast-writes.ts'
 import {
   decodeClientFrame,
   encodeApplied,
+  encodeClientFrame,
   encodeClientHello,
   encodeServerHello,
   ServerFrameWriter,
@@ -31,6 +32,8 @@ import type { Command, CommandResult } from '../wire/types.ts'
 import type { Callers } from './callers.ts'
 import { KV_METHODS, methodOfRead, methodOfWrite } from './kv-methods.ts'
 import type { PeerChannels } from './peer-channels.ts'
+import type { RateLimiter } from './rate-limits/limiter.ts'
+import { StreamGate } from './rate-limits/stream-gate.ts'
 import { Relay } from './relay.ts'
 import type { Pacing, Request, Responder } from './request.ts'
 import type { Router } from './router.ts'
@@ -97,6 +100,8 @@ export interface ClientHost {
   readonly callers: Pick<Callers, 'userOf'>
   readonly channels: Pick<PeerChannels, 'to'>
   readonly clock: Clock
+  /** Default: no rate limits. */
+  readonly limiter?: RateLimiter | undefined
 }
 
 type Origin = 'client' | 'relayed' | 'node'
@@ -123,6 +128,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
   /** The newest protocol version that both sides support. */
   #protocol = 0
   #relay: Relay | undefined
+  /** Undefined while no rate limit is set. */
+  #gate: StreamGate | undefined
   /** The number of requests awaiting a response. */
   #pendingCount = 0
   #flushing = false
@@ -178,8 +185,12 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
   message(bytes: Uint8Array): void {
     if (this.stream === 'node') return this.#read(bytes)
     this.#keepalive.arm()
+    const { limiter } = this.#host
+    if (limiter?.isActive !== true || this.#caller.forwarded === true) this.#gate = undefined
+    else this.#gate ??= new StreamGate(limiter, this.#caller, this)
     if (this.#relay !== undefined) {
-      this.#relay.toLeader(bytes)
+      if (this.#gate === undefined) this.#relay.toLeader(bytes)
+      else this.#read(bytes)
       return
     }
     if (this.#pausedFrames !== undefined) {
@@ -234,7 +245,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
   #read(bytes: Uint8Array): void {
     try {
       const frame = decodeClientFrame(bytes)
-      if (this.#stage === 'serving') this.#receive(frame)
+      if (this.#stage === 'serving' || this.#stage === 'relaying') this.#receive(frame, bytes.length)
       else if (frame.hello !== undefined) this.#handleHello(frame.hello)
       else this.#refuse('the first frame of an Exchange stream must be a hello')
     } catch (error) {
@@ -316,10 +327,20 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
 
   // ---- requests ----
 
-  #receive({ requests, refused }: ClientFrame): void {
+  #receive({ requests, refused }: ClientFrame, bytes: number): void {
     this.#pendingCount += requests.length + refused.length
     for (const { id, error } of refused) this.#reject(id, error)
-    for (const request of requests) this.#submit(request)
+    let admitted = requests
+    if (this.#gate !== undefined) {
+      const user = this.#host.callers.userOf(this.#caller)
+      admitted = this.#gate.filter(requests, bytes, user instanceof Promise ? undefined : user)
+    }
+    if (this.#relay === undefined) for (const request of admitted) this.#submit(request)
+    else if (admitted.length > 0) {
+      // The leader responds to these.
+      this.#pendingCount -= admitted.length
+      this.#relay.toLeader(encodeClientFrame(admitted))
+    }
   }
 
   #submit(request: ClientRequest): void {
@@ -456,6 +477,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     }
     if (
       this.#isHalfClosed &&
+      this.#relay === undefined &&
       this.#pendingCount === 0 &&
       this.#pausedFrames === undefined &&
       this.#stage !== 'closed'
@@ -465,6 +487,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
 
   /** Disconnects a client that has too much unread data. */
   #send(frame: Uint8Array): void {
+    this.#gate?.sent(frame.length)
     if (!this.#client.full) this.#client.send(frame)
     else {
       this.#client.abort()

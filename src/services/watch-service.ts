@@ -8,11 +8,14 @@ import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { ClusterIds } from '../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../wire/watch.ts'
 import type { Callers } from './callers.ts'
+import type { RateLimiter } from './rate-limits/limiter.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly limits: RequestLimits
+  /** Default: no rate limits. */
+  readonly limiter?: RateLimiter | undefined
   /** Returns the ids of this node's cluster. */
   readonly cluster: () => ClusterIds
 }
@@ -58,9 +61,10 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   async #open(request: WatchRequest): Promise<void> {
-    const { callers, watches } = this.#deps
+    const { callers, limiter, watches } = this.#deps
     const user = callers.userOf(this.#client)
     this.user = user instanceof Promise ? await user : user
+    if (limiter?.isActive) await limiter.admitWatch(this.#client, this.user, () => this.#isClosed)
     this.#expiresAtMs = callers.expiryOf(this.#client)
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)

@@ -53,6 +53,8 @@ export interface ErrorDetail {
   readonly lasting?: boolean
   /** For COMPACTED: the oldest revision that can still be read. */
   readonly oldestRevision?: number
+  /** For RATE_LIMITED: how long to wait before the next request, in milliseconds. */
+  readonly retryAfterMs?: number
 }
 
 /** The refusal of a request that was not executed. */
@@ -109,6 +111,7 @@ interface EncodedDetail {
   readonly lasting: boolean | undefined
   readonly oldestRevision: number | undefined
   readonly reason: string | undefined
+  readonly retryAfterMs: number | undefined
 }
 
 /**
@@ -124,8 +127,9 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
     lasting: [5, unlessZero(bool)],
     oldestRevision: [6, unlessZero(uint)],
     reason: [7, unlessZero(string)],
+    retryAfterMs: [8, unlessZero(uint32)],
   }),
-  ({ code, message, notExecuted, leader, lasting, oldestRevision, reason }: ErrorDetail) => ({
+  ({ code, message, notExecuted, leader, lasting, oldestRevision, reason, retryAfterMs }: ErrorDetail) => ({
     code: CODES.indexOf(code) + 1,
     message,
     notExecuted,
@@ -133,12 +137,13 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
     lasting,
     oldestRevision,
     reason,
+    retryAfterMs,
   }),
   detailOf,
 )
 
 function detailOf(encoded: EncodedDetail): ErrorDetail {
-  const { message, notExecuted, leader, lasting, oldestRevision, reason: sentReason } = encoded
+  const { message, notExecuted, leader, lasting, oldestRevision, retryAfterMs, reason: sentReason } = encoded
   const code = CODES[encoded.code - 1]
   if (code === undefined) {
     const summary = `the server returned unknown error code ${encoded.code}`
@@ -159,6 +164,7 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
     ...(lasting && { lasting }),
     ...(oldestRevision !== undefined && { oldestRevision }),
     ...(reason !== undefined && { reason }),
+    ...(retryAfterMs !== undefined && { retryAfterMs }),
   }
 }
 

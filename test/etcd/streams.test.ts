@@ -74,7 +74,8 @@ describe("streams of etcd's API", () => {
   it('wait for a client that does not read, accept one request, and clean up when it disconnects', async () => {
     const stream = new StalledStream()
     const begun: { send: Send; caller: Caller }[] = []
-    const handle = serverStreamHandler(OBSERVE, async (_request, caller, send) => {
+    const deps = { callers: { userOf: () => undefined } }
+    const handle = serverStreamHandler(deps, OBSERVE, async (_request, caller, send) => {
       begun.push({ send, caller })
       await new Promise<void>((resolve) => caller.onCancel!(resolve))
       await send(Buffer.alloc(1))

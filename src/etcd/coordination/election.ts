@@ -83,7 +83,7 @@ export function observeHandler(
   callers: Pick<Callers, 'userOf'>,
   method: Method,
 ): (stream: EtcdStream) => void {
-  return serverStreamHandler(method, async ({ name }: ElectionRequest, caller, send) => {
+  return serverStreamHandler(node.deps, method, async ({ name }: ElectionRequest, caller, send) => {
     const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
       send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
     const blockingCaller = await BlockingCaller.of(caller, callers)

@@ -3,7 +3,7 @@ import { status } from '../../rpc/status.ts'
 import { readBody, connectionOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
-import { isMultipart, type OutgoingMessage } from '../../rpc/message-framing.ts'
+import { type OutgoingMessage, sizeOf } from '../../rpc/message-framing.ts'
 import { Turns } from '../../rpc/turns.ts'
 import type { ResponseBody, UnaryCall } from '../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
@@ -239,10 +239,6 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     },
     onCancel: (listener) => void (cancelListener = listener),
   }
-}
-
-function sizeOf(message: OutgoingMessage): number {
-  return isMultipart(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
 }
 
 function sendError(response: PlainResponse, { code, details }: CallStatus): void {
