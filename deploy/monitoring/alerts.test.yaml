@@ -316,6 +316,24 @@ tests:
               description: It receives no changes from its source. Run `balsa follow` for details.
       - { alertname: BalsaStandbyFailing, eval_time: 22m, exp_alerts: [] }
 
+  - name: a client nears its rate limit
+    interval: 1m
+    input_series:
+      - series: balsa_rate_limit_usage_ratio{job="balsa",instance="n1",resource="requests"}
+        values: 0.1x20
+      - series: balsa_rate_limit_usage_ratio{job="balsa",instance="n1",resource="bytes"}
+        values: 0.79x6 0.85x8 0.2x4
+    alert_rule_test:
+      - { alertname: BalsaRateLimitNear, eval_time: 11m, exp_alerts: [] }
+      - alertname: BalsaRateLimitNear
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: A client of n1 uses over 80% of its rate limit
+              description: The node's log names it. Compare `balsa clients` with `balsa rate-limit ls`.
+      - { alertname: BalsaRateLimitNear, eval_time: 18m, exp_alerts: [] }
+
   - name: a standby loses its source
     interval: 1m
     input_series:

@@ -33,6 +33,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     auth: async () => (await import('./commands/access-control.ts')).addAuth,
     user: async () => (await import('./commands/access-control.ts')).addUser,
     role: async () => (await import('./commands/access-control.ts')).addRole,
+    'rate-limit': async () => (await import('./commands/rate-limit.ts')).addRateLimit,
   }),
 })
 

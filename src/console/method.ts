@@ -5,6 +5,7 @@ import type { Callers } from '../services/callers.ts'
 import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { Caller } from '../rpc/message-stream.ts'
+import type { RateLimiter } from '../services/rate-limits/limiter.ts'
 import type { Router } from '../services/router.ts'
 import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
@@ -20,6 +21,7 @@ export interface ConsoleDeps {
   /** Undefined unless the node belongs to a local cluster. */
   readonly controlNode: ControlNode | undefined
   readonly router: Router
+  readonly limiter: RateLimiter
   readonly callers: Callers
   readonly channels: PeerChannels
   readonly clock: Clock

@@ -5,6 +5,7 @@ import { KV_LIMITS } from '../kv/limits.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
+import type { RateLimiter } from '../services/rate-limits/limiter.ts'
 import { METHODS, type RequestMeter, TIMED_EVERY } from '../services/request-meter.ts'
 import type { OpenConnections } from '../rpc/open-connections.ts'
 import type { ArchiveStatus } from '../wire/archive.ts'
@@ -117,6 +118,7 @@ export interface Reading {
   readonly follow: FollowStatus | null
   readonly replica: Replica
   readonly meter: RequestMeter
+  readonly limiter: Pick<RateLimiter, 'exceeded' | 'usage'>
   /** Computed once for all metrics, because it is expensive. */
   readonly view: ReplicaView
   /** Undefined if the disk does not respond in time. */
@@ -471,6 +473,28 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: 'Latest archived revision (leader only)',
     read: archiveMetric(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
+  },
+  // ---- rate limits ----
+  {
+    name: 'balsa_rate_limit_usage_ratio',
+    type: 'gauge',
+    labels: ['resource'],
+    help: 'Highest recent use of a rate limit by any client, from 0 to 1',
+    read: ({ limiter: { usage } }) =>
+      usage && [
+        [usage.requests, 'requests'],
+        [usage.bytes, 'bytes'],
+      ],
+  },
+  {
+    name: 'balsa_rate_limit_exceeded_total',
+    type: 'counter',
+    labels: ['mode'],
+    help: 'Requests over a rate limit: refused (enforce) or let through (log)',
+    read: ({ limiter: { exceeded } }) => [
+      [exceeded.enforce, 'enforce'],
+      [exceeded.log, 'log'],
+    ],
   },
   // ---- a standby ----
   {

@@ -8,6 +8,7 @@ import { jsonGateway } from '../etcd/json/gateway.ts'
 import { etcdServices } from '../etcd/services.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import type { Replica } from '../replica/replica.ts'
+import { grpcError } from '../rpc/grpc-errors.ts'
 import type { Server } from '../rpc/server.ts'
 import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
@@ -22,6 +23,8 @@ import type { RequestObserver } from '../services/observer.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { NodeBacklog } from '../rpc/backlog.ts'
 import { ResponseBudget } from '../rpc/response-budget.ts'
+import { limitCalls } from '../services/rate-limits/calls.ts'
+import type { RateLimiter } from '../services/rate-limits/limiter.ts'
 import { Router } from '../services/router.ts'
 import { tokenHandler } from '../services/token-service.ts'
 import { unaryHandlers } from '../services/unary-service.ts'
@@ -46,6 +49,7 @@ export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNod
   readonly replica: Replica
   readonly channels: PeerChannels
   readonly observer: RequestObserver
+  readonly limiter: RateLimiter
   readonly health: NodeHealth
   readonly archiveManager: ArchiveManager
   readonly standby: Standby
@@ -72,6 +76,7 @@ export function addServices(deps: ServicesDeps): {
   readonly http: PageSources['others']
 } {
   const { config, loaded, replica, channels, backgroundTasks, certificates, clients, peers, version } = deps
+  const { limiter } = deps
   const { id } = config
   const { members } = loaded
   const { identity } = loaded.directory
@@ -82,7 +87,7 @@ export function addServices(deps: ServicesDeps): {
   const clock = systemClock()
   const budget = new ResponseBudget(clock, deps.backlog)
   const router = new Router({ replica, callers, channels, observer: deps.observer, clock, budget })
-  const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
+  const exchanges = new ExchangeService({ id, replica, router, limiter, callers, channels, clock })
   members.onChange(() => exchanges.clusterChanged())
   const atLeader = {
     archive: operatorMethod(
@@ -106,11 +111,12 @@ export function addServices(deps: ServicesDeps): {
     ...unaryHandlers(router, replica.applied, INSPECTION_METHODS),
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
-  clients.addUnaryHandlers(calls)
+  clients.addUnaryHandlers(limitCalls(limiter, callers, calls, grpcError))
   clients.addUnaryHandlers(unaryHandlers(router, replica.applied, [localLogLevel(id, deps.logger, callers)]))
   const watch = watchHandler({
     watches: replica.watches,
     callers,
+    limiter,
     limits: config,
     cluster: () => replica.cluster,
   })
@@ -132,6 +138,7 @@ export function addServices(deps: ServicesDeps): {
     id,
     clusterId,
     router,
+    limiter,
     atLeader,
     callers,
     replica,
@@ -185,6 +192,7 @@ export function addServices(deps: ServicesDeps): {
     readStatus: status.quick,
     replica,
     router,
+    limiter,
     callers,
     channels,
     clock,
