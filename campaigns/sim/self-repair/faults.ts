@@ -32,8 +32,12 @@ function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   const node = world.node(world.leaderOrAny(rng))
   if (keepsBootstrap && node.id === founders[0]) return undefined
   for (const each of world.lostDisks) if (isRepaired(each, world)) world.lostDisks.delete(each)
+  // A founder that missed the founding cannot prove that its disk is the original, and so counts as lost too.
+  const { leaders, shadows } = world.invariants
+  for (const id of founders)
+    if (leaders.size > 0 && shadows.get(id)!.durableTerm === 0) world.lostDisks.add(world.node(id))
   const margin = voters === world.ids.length && founders.length === voters ? (voters - 1) >> 1 : 1
-  if (!isReckless && !world.lostDisks.has(node) && world.lostDisks.size >= margin) return undefined
+  if (!isReckless && new Set(world.lostDisks).add(node).size > margin) return undefined
   world.lostDisks.add(node)
   node.crash(rng.chance(0.5))
   return node
