@@ -10,6 +10,8 @@ const MB = 1_000_000
 /** How long to wait before explaining a delay, in milliseconds. */
 const WAIT_MS = 1000
 
+type Unit = 'bytes' | 'keys'
+
 /** Shows the progress of one task. Disposing of it clears the display and restores the terminal. */
 export interface Progress extends Disposable {
   /** @param keys the number of keys so far, if known */
@@ -19,16 +21,17 @@ export interface Progress extends Disposable {
 /**
  * Shows progress as a bar on a terminal, otherwise as a periodic line.
  *
- * @param total the expected number of bytes, which may be an estimate, or 0 if unknown
+ * @param total the expected amount, which may be an estimate, or 0 if unknown
  */
 export function showProgress(
   stream: Writable & { readonly isTTY?: boolean },
   label: string,
   total: number,
+  unit: Unit = 'bytes',
 ): Progress {
   return stream.isTTY === true
-    ? new ProgressBar(stream, label, total)
-    : new ProgressLines(stream, label, total)
+    ? new ProgressBar(stream, label, total, unit)
+    : new ProgressLines(stream, label, unit === 'bytes' ? total : 0)
 }
 
 /** Prints the reason for a delay after WAIT_MS, then every LINE_MS until disposed. */
@@ -43,8 +46,10 @@ export function explainWait(stream: Writable, getMessage: () => string): Disposa
 
 class ProgressBar implements Progress {
   readonly #bar: cliProgress.SingleBar
+  readonly #unit: Unit
 
-  constructor(stream: Writable, label: string, total: number) {
+  constructor(stream: Writable, label: string, total: number, unit: Unit) {
+    this.#unit = unit
     this.#bar = new cliProgress.SingleBar({
       stream,
       format: total === 0 ? `${label} {text}` : `${label} {bar} {percentage}% {text}`,
@@ -60,8 +65,9 @@ class ProgressBar implements Progress {
   }
 
   update(bytes: number, keys?: number): void {
+    const done = this.#unit === 'keys' ? (keys ?? 0) : bytes
     // The total may be an estimate, so clamp the bar to it.
-    this.#bar.update(Math.min(bytes, this.#bar.getTotal()), { text: formatProgress(bytes, keys) })
+    this.#bar.update(Math.min(done, this.#bar.getTotal()), { text: formatProgress(bytes, keys) })
   }
 
   [Symbol.dispose](): void {

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../clock.ts'
 import { AbortedError, type BalsaError, TimeoutError } from '../errors.ts'
-import { type LeaseStatus, LONG_LEASE_MS } from '../wire/leases.ts'
+import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
 import { type CallOptions, checkCount } from './arguments.ts'
 import { promiseOf } from './promise.ts'
@@ -109,10 +109,15 @@ export class LeaseHolder {
   }
 
   /** Grants a lease and keeps it alive. */
-  grant({ ttlMs, ...options }: LeaseTerms & CallOptions): Promise<Lease> {
+  grant({ ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const sentAt = this.#clock.now()
-      const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
+      const operation = {
+        type: 'grantLease',
+        lease: 0n,
+        ttlMs: checkCount('ttlMs', ttlMs),
+        ...(owner && { owner }),
+      } as const
       const complete = ({ lease = 0n }: { readonly lease?: bigint | undefined }): void =>
         resolve(this.#hold(lease, ttlMs, sentAt))
       this.#requests.write(operation, options, complete, reject)

@@ -1,12 +1,14 @@
 import type { Command } from 'commander'
 import type { QueueOptions, Leadership, Lock } from '../../client/locks.ts'
+import { MAX_LISTED } from '../../client/inspection.ts'
 import { BalsaError } from '../../errors.ts'
 import { type Invocation, write } from '../context.ts'
-import { durationOption } from '../option-values.ts'
-import { ExitCode } from '../failure.ts'
+import { durationOption, integerParser, parseCount } from '../option-values.ts'
+import { ExitCode, UsageError } from '../failure.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 import { interruptible } from '../signals.ts'
 import { Job } from '../job.ts'
+import type { LockListFlags } from './lock-list.ts'
 
 interface HoldOptions {
   readonly ttl: number
@@ -14,22 +16,48 @@ interface HoldOptions {
   readonly value?: string
 }
 
-/** `balsa lock NAME -- CMD …`: runs a command while holding a lock, and exits with the command's exit code. */
+/**
+ * `balsa lock NAME -- CMD …`: runs a command while holding a lock, and exits with the command's exit code.
+ * `balsa lock ls [PREFIX]` is not a subcommand, because that would capture a lock named "ls".
+ */
 export function addLock(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('lock'))
     .description(
-      'run a command while holding a lock; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing token, ' +
-        "and returns the command's exit code",
+      'run a command while holding a lock, or list locks; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing ' +
+        "token, and returns the command's exit code. `balsa lock ls` lists the holders and waiters of locks and elections",
     )
-    .usage('[options] <name> -- <command> [arguments...]')
+    .usage('[options] <name> -- <command> [arguments...]\n       balsa lock ls [options] [prefix]')
     .argument('<name>')
-    .argument('<command...>')
-  command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
-    withInterruptibleClient(command, invocation, flags, async (call, options) => {
+    .argument('[command...]')
+    .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
+    .option(
+      '--waiters <count>',
+      'with ls: maximum number of waiters per lock',
+      integerParser(0, MAX_LISTED),
+      10,
+    )
+  command.action(async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags) => {
+    const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
+    const hasDashes = (program as Command & { readonly rawArgs: readonly string[] }).rawArgs.includes('--')
+    if (name === 'ls' && commandArgs.length <= 1 && !hasDashes && !isGiven('ttl') && !isGiven('wait')) {
+      const { listLocks } = await import('./lock-list.ts')
+      return withClient(command, invocation, (call) =>
+        interruptible(invocation.context.signals, (signal) =>
+          listLocks(call, commandArgs[0] ?? '', flags, signal),
+        ),
+      )
+    }
+    if (commandArgs.length === 0)
+      throw new UsageError(
+        "missing required argument 'command': use `balsa lock NAME -- COMMAND` or `balsa lock ls`",
+      )
+    if (isGiven('limit') || isGiven('waiters'))
+      throw new UsageError('--limit and --waiters apply only to `balsa lock ls`; put -- before the command')
+    return withInterruptibleClient(command, invocation, flags, async (call, options) => {
       await using lock = await call.client.lock(name, options)
       return await run(call, commandArgs, lock, options)
-    }),
-  )
+    })
+  })
 }
 
 /**
@@ -39,7 +67,7 @@ export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
       'campaign in a leader election; once elected, runs the command as `balsa lock` does, or stays leader until Ctrl-C; ' +
-        '`balsa get --prefix NAME/` lists all candidates',
+        '`balsa lock ls NAME` lists all candidates',
     )
     .usage('[options] <name> [-- <command> [arguments...]]')
     .argument('<name>')

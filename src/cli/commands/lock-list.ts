@@ -1,0 +1,93 @@
+import { type Contender, InspectionClient, type LockStatus } from '../../client/inspection.ts'
+import { formatCount } from '../../overview.ts'
+import { formatColumns } from '../columns.ts'
+import { ExitCode } from '../failure.ts'
+import { createColors } from '../terminal.ts'
+import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../values.ts'
+import { type Call, printExitReason, printTable } from '../with-client.ts'
+
+export interface LockListFlags {
+  readonly limit: number
+  readonly waiters: number
+}
+
+const HEAD = ['name', 'state', 'host', 'pid', 'age', 'token', 'lease', 'expiry', 'value'] as const
+const NUMERIC: ReadonlySet<string> = new Set(['pid', 'age', 'token'])
+
+/** `balsa lock ls [PREFIX]`: lists the holders and waiters of locks and elections. */
+export async function listLocks(
+  call: Call,
+  prefix: string,
+  { limit, waiters }: LockListFlags,
+  signal: AbortSignal,
+): Promise<number> {
+  const { options, invocation } = call
+  const client = new InspectionClient(
+    options,
+    options.signal ? AbortSignal.any([signal, options.signal]) : signal,
+  )
+  const { locks, more } = await client.locks({ prefix: Buffer.from(prefix), limit, waiters })
+  if (locks.length === 0 && !options.json) {
+    // `balsa lock ls COMMAND` would otherwise look as if it had run the command.
+    const detail = ` start with "${prefix}"; to run a command under a lock named ls, put -- before it`
+    await printExitReason(call, `no locks or elections${prefix === '' ? '' : detail}`)
+    return ExitCode.Ok
+  }
+  const now = Date.now()
+  const rows = locks.flatMap((lock) => rowsOf(lock, now))
+  // Only elections have values.
+  const head = rows.some((cells) => cells.at(-1) !== '') ? HEAD : HEAD.slice(0, -1)
+  const shown = rows.map((cells) => cells.slice(0, head.length))
+  const table = formatColumns(head, shown, createColors(invocation.context), NUMERIC).replace(/ +$/gm, '')
+  await printTable(call, { locks: locks.map((lock) => jsonLock(lock, now)), more }, table)
+  if (more) await printExitReason(call, 'there are more: give a longer prefix or a higher --limit')
+  return ExitCode.Ok
+}
+
+/** The owner's clock may be ahead of ours. */
+function ageOf({ owner }: Contender, now: number): number | undefined {
+  return owner && Math.max(0, now - owner.sinceMs)
+}
+
+function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
+  const label = display(name, 'utf8')
+  const rows = queue.map((contender, position) => {
+    const { owner, token, lease, value, valueBytes } = contender
+    const age = ageOf(contender, now)
+    return [
+      label,
+      position > 0 ? `waiter ${position}` : owner?.isElection === true ? 'leader' : 'holder',
+      owner?.host ?? '-',
+      `${owner?.pid ?? '-'}`,
+      age === undefined ? '-' : formatRoundedDuration(age),
+      `${token}`,
+      `0x${lease.toString(16)}`,
+      formatTimeLeft(contender),
+      // Not `display`, because truncation may have split a character.
+      Buffer.from(value).toString() + (valueBytes > value.length ? '…' : ''),
+    ]
+  })
+  const unlisted = waiters + 1 - queue.length
+  if (unlisted > 0) rows.push([label, `${formatCount(unlisted)} more`, ...HEAD.slice(2).map(() => '')])
+  return rows
+}
+
+function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
+  const [holder, ...others] = queue.map((contender) => {
+    const { owner, token, lease, ttlMs, leftMs, value, valueBytes } = contender
+    return {
+      host: owner?.host ?? null,
+      pid: owner?.pid ?? null,
+      ageMs: ageOf(contender, now) ?? null,
+      token,
+      lease: `${lease}`,
+      ttlMs,
+      leftMs,
+      value: Buffer.from(value).toString(),
+      valueBytes,
+    }
+  })
+  const owner = queue[0]?.owner
+  const kind = owner === undefined ? null : owner.isElection ? 'election' : 'lock'
+  return { ...jsonKey(name, 'utf8'), kind, holder, waiters: others, waiterCount: waiters }
+}

@@ -1,0 +1,88 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { machineTime } from '../clock.ts'
+import { InvalidArgumentError, UnavailableError } from '../errors.ts'
+import type { LimitsResponse } from '../wire/limits.ts'
+import { type LocksRequest, type LocksResponse, type LockStatus, MAX_LISTED } from '../wire/locks.ts'
+import { NO_BYTES } from '../wire/protobuf.ts'
+import { limitsMethod, locksMethod, type UnaryMethod, usageMethod } from '../wire/services.ts'
+import type { UsageReport, UsageRequest } from '../wire/usage.ts'
+import { clientHeaders, dialTls, withoutScheme } from './credentials.ts'
+import type { OperatorOptions } from './operator-call.ts'
+import { unaryCall } from './unary-call.ts'
+
+export { type QuotaUsage, usageRatio } from '../wire/limits.ts'
+export { type Contender, type LockStatus, MAX_LISTED } from '../wire/locks.ts'
+export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../wire/usage.ts'
+
+/** The pause before trying all endpoints again, in milliseconds. */
+const RETRY_DELAY_MS = 100
+
+/** Reads the reports behind `balsa du` and `balsa lock ls`. The timeout applies to each request. */
+export class InspectionClient {
+  readonly #options: OperatorOptions
+  readonly #signal: AbortSignal
+  /** The endpoint that responded last comes first. */
+  readonly #endpoints: string[]
+
+  constructor(options: OperatorOptions, signal: AbortSignal) {
+    this.#options = options
+    this.#signal = signal
+    this.#endpoints = options.endpoints.map(withoutScheme)
+  }
+
+  /** @param onProgress receives each unfinished report */
+  async usage(request: UsageRequest, onProgress: (report: UsageReport) => void): Promise<UsageReport> {
+    let report = await this.#call(usageMethod, request)
+    while (report.cursor !== undefined) {
+      onProgress(report)
+      report = await this.#call(usageMethod, { ...request, resume: report })
+    }
+    return report
+  }
+
+  limits(): Promise<LimitsResponse> {
+    return this.#call(limitsMethod, {})
+  }
+
+  /** Lists up to `limit` locks, which may take several requests. */
+  async locks({ prefix, limit, waiters }: Omit<LocksRequest, 'after'>): Promise<LocksResponse> {
+    const locks: LockStatus[] = []
+    for (;;) {
+      const after = locks.at(-1)?.name ?? NO_BYTES
+      const request = { prefix, after, limit: Math.min(limit - locks.length, MAX_LISTED), waiters }
+      const page = await this.#call(locksMethod, request)
+      locks.push(...page.locks)
+      if (!page.more || locks.length >= limit) return { locks, more: page.more }
+    }
+  }
+
+  /** Tries the endpoints in turn until the timeout, so that a report survives the loss of a node or of the leader. */
+  async #call<Request, Response>(
+    method: UnaryMethod<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
+    const { timeoutMs, tls, login, name } = this.#options
+    const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), signal: this.#signal }
+    const endpoints = this.#endpoints
+    const deadline = machineTime() + timeoutMs
+    for (;;) {
+      let unavailable: UnavailableError | undefined
+      let rejected: InvalidArgumentError | undefined
+      for (let tries = endpoints.length; tries > 0; tries--) {
+        try {
+          return await unaryCall(endpoints[0]!, method, request, timeoutMs, dial)
+        } catch (error) {
+          if (error instanceof UnavailableError) unavailable = error
+          // Without a reason, the endpoint does not know the method. Another node may have been upgraded.
+          else if (error instanceof InvalidArgumentError && error.reason === undefined) rejected = error
+          else throw error
+        }
+        endpoints.push(endpoints.shift()!)
+      }
+      if (rejected !== undefined && unavailable === undefined)
+        throw new InvalidArgumentError(`the nodes may be too old for this command: ${rejected.message}`)
+      if (unavailable !== undefined && machineTime() >= deadline) throw unavailable
+      await sleep(RETRY_DELAY_MS)
+    }
+  }
+}
