@@ -20,6 +20,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     status: async () => (await import('./commands/status.ts')).addStatus,
     top: async () => (await import('./commands/top.ts')).addTop,
     clients: async () => (await import('./commands/clients.ts')).addClients,
+    du: async () => (await import('./commands/du.ts')).addDu,
     health: async () => (await import('./commands/health.ts')).addHealth,
     members: async () => (await import('./commands/members.ts')).addMembers,
     'transfer-leader': async () => (await import('./commands/transfer-leader.ts')).addTransferLeader,
