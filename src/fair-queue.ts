@@ -56,6 +56,11 @@ export class FairQueue<Item> {
     return undefined
   }
 
+  /** The source of the most recently dequeued item. */
+  get lastSource(): unknown {
+    return this.#lastServed?.key
+  }
+
   /** Charges the source of the most recently dequeued item. */
   charge(milliseconds: number): void {
     if (this.#lastServed !== undefined) this.#lastServed.creditMs -= milliseconds

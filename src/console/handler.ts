@@ -1,6 +1,6 @@
 import { BalsaError, InvalidArgumentError } from '../errors.ts'
 import { ANY_USER } from '../kv/access-control.ts'
-import { readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
+import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
 import type { Account } from '../services/rate-limits/account.ts'
 import { toError } from '../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
@@ -83,10 +83,11 @@ async function callerOf(
   const isLoopback = usesLoopback(request)
   const isSecure = isLoopback || request.headers.origin!.startsWith('https://')
   const authorization = isSecure ? request.headers.authorization : undefined
-  const user = await callers.userOf({ authorization })
+  const account = accountOf(request)
+  const user = await callers.userOf({ account, authorization })
   let onCanceled: (() => void) | undefined
   signal.addEventListener('abort', () => onCanceled?.())
-  return { authorization, user, isSecure, isLoopback, signal, onCancel: (run) => void (onCanceled = run) }
+  return { account, address: account?.address, authorization, user, isSecure, isLoopback, signal, onCancel: (run) => void (onCanceled = run) }
 }
 
 /**

@@ -83,6 +83,8 @@ export function serverStreamHandler<Request>(
     let cancelListener = (): void => {}
     const caller: Caller = {
       connection: stream.connection,
+      address: stream.address,
+      account: stream.account,
       peerName: stream.peerName,
       authorization: stream.authorization,
       onCancel: (listener) => void (cancelListener = listener),

@@ -111,6 +111,8 @@ export class ReadJob implements BudgetUser {
       authorization: caller.authorization,
       trace: caller.trace,
       connection: caller.connection,
+      address: caller.address,
+      account: caller.account,
       deadline: caller.deadline ?? Infinity,
       needsLeader: caller.needsLeader ?? false,
       cancelled: false,

@@ -138,14 +138,14 @@ export class WatchStream implements IncomingListener {
       return true
     }
     let hasMore = closeSome()
-    while (hasMore) hasMore = await this.#deps.turns.result(this.#stream.connection, closeSome)
+    while (hasMore) hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
     this.#watchers.clear()
   }
 
   async #handle(bytes: Uint8Array): Promise<void> {
     if (this.#isClosed) return
     const { node, callers, method, turns } = this.#deps
-    const { connection } = this.#stream
+    const connection = this.#stream.account ?? this.#stream.connection
     const create = await turns.result(connection, () => {
       const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
       if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)

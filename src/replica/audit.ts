@@ -4,7 +4,7 @@ import { KV_LIMITS } from '../kv/limits.ts'
 import { permissionsForWrite } from '../kv/access-control.ts'
 import type { ApplyResult, CommandResult, StateMachine } from '../kv/types.ts'
 import { EntryKind, type LogEntry } from '../raft/types.ts'
-import { decodeCommand, decodeSessionChange } from '../wire/command.ts'
+import { decodeCommand, decodeSessionChange, readAddress } from '../wire/command.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys, decodeRecovery } from '../wire/fast-writes.ts'
 import { decodeExpiry } from '../wire/expiry.ts'
@@ -68,8 +68,10 @@ export function withAuditLog(machine: StateMachine, logger: Logger): StateMachin
           : hasChanged
             ? changesOf(entry, result, { keys, others, expiring, machine })
             : []
+      const hasClient = entry.kind === EntryKind.Command || entry.kind === EntryKind.Session
+      const address = hasClient && lines.length > 0 ? readAddress(entry.data) : undefined
       const position = { index: entry.index, revision: machine.revision }
-      for (const line of lines) log.info({ ...position, ...line }, 'code' in result ? 'refused' : 'changed')
+      for (const line of lines) log.info({ ...position, address, ...line }, 'code' in result ? 'refused' : 'changed')
       return result
     },
   })

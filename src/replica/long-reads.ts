@@ -139,6 +139,7 @@ export class LongReads {
       }
       now = this.#clock.now()
       running.charge(Math.max(now - startedAt, 1 / SLICES_PER_TURN))
+      if (request.account !== undefined) request.account.costMs += now - startedAt
       if (result === undefined) running.push(request.connection, next)
       else this.#remove(next)
       try {

@@ -14,6 +14,10 @@ export interface Pending<Result> {
   readonly user?: string | undefined
   /** The connection it arrived on. The replica shares its time and queues fairly between connections. */
   readonly connection?: number | string | undefined
+  /** The client's address, for the audit log. */
+  readonly address?: string | undefined
+  /** Charged for the time that a read takes. */
+  readonly account?: { costMs: number } | undefined
   /** True if a read should be refused, because the client is gone or has too many unread bytes. */
   readonly congested?: boolean
   /** True if another node is waiting for this write to commit, and can only find out from Raft messages. */

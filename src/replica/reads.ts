@@ -230,6 +230,7 @@ export class WaitingReads {
         this.#respond(request)
         const now = clock.now()
         if (isQueued) backlog.charge(now - last)
+        if (request.account !== undefined) request.account.costMs += now - last
         this.#servedMs += now - last
         last = now
       }

@@ -1,5 +1,6 @@
 import type { Metadata } from '@grpc/grpc-js'
 import type { Backlog } from './backlog.ts'
+import type { ClientAccount } from './client-accounts.ts'
 import { Decompressor } from './decompression.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
@@ -28,9 +29,11 @@ interface StreamContext {
   readonly path: string
   readonly headers: Headers
   readonly connection: number
-  /** The client's address. */
+  /** The address of the other end, which may be a node. */
   readonly peer: string
   /** See `IncomingStream`. */
+  readonly address?: string | undefined
+  readonly account?: ClientAccount | undefined
   readonly peerName: string | undefined
   readonly certified: readonly string[] | undefined
   /** The client's deadline, in milliseconds since the epoch; Infinity if it has none. */
@@ -78,6 +81,14 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     return this.context.connection
   }
 
+  get address(): string | undefined {
+    return this.context.address
+  }
+
+  get account(): ClientAccount | undefined {
+    return this.context.account
+  }
+
   get peerName(): string | undefined {
     return this.context.peerName
   }
@@ -117,6 +128,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
   send(message: OutgoingMessage): void {
     if (this.#finalStatus !== undefined) return
     this.sendHeaders()
+    this.context.account?.touch()
     this.context.writer.write(this.#stream, message)
   }
 
@@ -181,6 +193,8 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
   }
 
   take(message: Buffer, isCompressed: boolean): void {
+    const { account } = this.context
+    if (account !== undefined && this.#listener?.countsRequests !== true) account.requests++
     this.#messages.add(message, isCompressed)
   }
 

@@ -7,6 +7,9 @@ import { type TraceContext, validTrace } from '../wire/trace-context.ts'
 /** Names the client on whose behalf a node forwards a call. */
 const CALLER_HEADER = 'balsa-caller'
 
+/** That client's address. */
+export const CALLER_ADDRESS_HEADER = 'balsa-caller-address'
+
 /**
  * Returns the request's credentials, including their scheme (RFC 9110, section 11.4). etcd clients send a bare token,
  * in either the `token` or the `authorization` header.
@@ -34,11 +37,12 @@ export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined
  * own.
  */
 export function callerHeaders(
-  { peerName = '', authorization }: Caller,
+  { peerName = '', authorization, address }: Caller,
   trace?: TraceContext,
 ): readonly Field[] {
   const headers: Field[] = [[CALLER_HEADER, encodeURIComponent(peerName)]]
   if (authorization !== undefined) headers.push(['authorization', authorization])
+  if (address !== undefined) headers.push([CALLER_ADDRESS_HEADER, address])
   if (trace !== undefined) headers.push(['traceparent', trace.traceparent])
   if (trace?.tracestate !== undefined) headers.push(['tracestate', trace.tracestate])
   return headers

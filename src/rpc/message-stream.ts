@@ -1,3 +1,4 @@
+import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 
@@ -41,6 +42,8 @@ export interface MessageListener {
 
 /** Receives the events of an accepted stream. */
 export interface IncomingListener extends MessageListener {
+  /** True if the listener counts the requests in each message. By default, a message is one request. */
+  readonly countsRequests?: boolean
   /** The client has ended its half of the stream. It may still read. */
   ended(): void
   /** The client's backlog, across all of its streams, has drained. `congested` may now be false. */
@@ -84,6 +87,8 @@ export interface Caller {
   readonly connection?: number | string | undefined
   /** The client's `ip:port`, or `[ip]:port` for IPv6. Undefined for a node's own requests. */
   readonly address?: string | undefined
+  /** Only on the node that the client is connected to, so that a forwarded request is charged once. */
+  readonly account?: ClientAccount | undefined
   /** True if another node forwarded the request. It must not be forwarded again. */
   readonly forwarded?: boolean
   /** In milliseconds since the epoch. Default: none. */

@@ -1,7 +1,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http'
 import { Readable, Writable } from 'node:stream'
 import type { Backlog } from './backlog.ts'
-import { nextConnectionNumber } from './caller-headers.ts'
+import type { ClientAccount } from './client-accounts.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
@@ -13,18 +13,16 @@ import type { Http2Stream, StreamListener } from './http2/stream.ts'
 export type PlainRequest = Readable &
   Pick<IncomingMessage, 'method' | 'url' | 'headers'> &
   Partial<Pick<IncomingMessage, 'socket'>> & {
-    /** See `connectionOf`. */
-    readonly connectionNumber?: number
+    /** See `accountOf`. */
+    readonly account?: ClientAccount | undefined
   }
 
 /** Node's server uses the same socket object for all requests on an HTTP/1.1 connection. */
-const socketNumbers = new WeakMap<object, number>()
+export const socketAccounts = new WeakMap<object, ClientAccount>()
 
-/** Returns the `Caller.connection` for a request. */
-export function connectionOf({ connectionNumber, socket }: PlainRequest): number | undefined {
-  if (connectionNumber !== undefined || socket === undefined) return connectionNumber
-  if (!socketNumbers.has(socket)) socketNumbers.set(socket, nextConnectionNumber())
-  return socketNumbers.get(socket)
+/** Returns the account of a request's connection; undefined if its port keeps none. */
+export function accountOf({ account, socket }: PlainRequest): ClientAccount | undefined {
+  return account ?? (socket && socketAccounts.get(socket))
 }
 
 /** The response to a non-gRPC request. Node's `ServerResponse` also fits this type. */
@@ -70,9 +68,9 @@ export class PlainExchange implements StreamListener {
   readonly response: Http2Response
   readonly #stream: Http2Stream
 
-  constructor(stream: Http2Stream, headers: Headers, backlog: Backlog, connection: number) {
+  constructor(stream: Http2Stream, headers: Headers, backlog: Backlog, account: ClientAccount | undefined) {
     this.#stream = stream
-    this.request = new Http2Request(stream, headers, connection)
+    this.request = new Http2Request(stream, headers, account)
     this.response = new Http2Response(stream, headers.get(':method') === 'HEAD', backlog)
     // Ignore errors from a disconnected client. Without a listener, they would crash the process.
     for (const emitter of [this.request, this.response]) emitter.on('error', () => {})
@@ -110,13 +108,13 @@ const CONTINUE = encodeHeaders([[':status', '100']])
 class Http2Request extends Readable implements PlainRequest {
   readonly method: string
   readonly url: string
-  readonly connectionNumber: number
+  readonly account: ClientAccount | undefined
   readonly headers: IncomingMessage['headers']
   readonly #stream: Http2Stream
 
-  constructor(stream: Http2Stream, headers: Headers, connection: number) {
+  constructor(stream: Http2Stream, headers: Headers, account: ClientAccount | undefined) {
     super()
-    this.connectionNumber = connection
+    this.account = account
     this.#stream = stream
     this.method = headers.get(':method')!
     this.url = headers.get(':path')!

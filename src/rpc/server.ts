@@ -5,6 +5,7 @@ import { AcceptedStream } from './accepted-stream.ts'
 import { Backlog, NodeBacklog } from './backlog.ts'
 import {
   authorizationIn,
+  CALLER_ADDRESS_HEADER,
   callerOf,
   nextConnectionNumber,
   isFromNode,
@@ -12,6 +13,7 @@ import {
   needsLeader,
   traceIn,
 } from './caller-headers.ts'
+import type { ClientAccount, ClientAccounts } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
 import { Connection } from './http2/connection.ts'
 import { ErrorCode, PREFACE } from './http2/frames.ts'
@@ -22,7 +24,7 @@ import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import { Keepalive, type KeepaliveOptions } from './keepalive.ts'
 import { MessageWriter } from './message-framing.ts'
 import type { AcceptedConnection, OpenConnections } from './open-connections.ts'
-import { PlainExchange } from './plain-request.ts'
+import { PlainExchange, socketAccounts } from './plain-request.ts'
 import { status } from './status.ts'
 import { parseTimeout } from './timeouts.ts'
 import type { AcceptedSocket, TlsAcceptor } from './tls/acceptor.ts'
@@ -57,6 +59,8 @@ export interface ServerOptions {
   readonly pages?: HttpServer
   /** Shares time fairly between connections. Default: everything is processed as it arrives. */
   readonly turns?: Turns
+  /** Records what each connection uses. Default: nothing is recorded. */
+  readonly accounts?: ClientAccounts
   /** Per-connection limits. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
   readonly limits?: ConnectionLimits
 }
@@ -154,7 +158,7 @@ export class Server {
 
   /** Distinguishes HTTP/2 from HTTP/1.1 by the first bytes. */
   #detectProtocol(incoming: AcceptedSocket, undetected: AcceptedConnection): void {
-    const { connections, pages } = this.#options
+    const { accounts, connections, pages } = this.#options
     const { socket, refusal } = incoming
     let first: Buffer = Buffer.alloc(0)
     const onData = (chunk: Buffer): void => {
@@ -175,6 +179,7 @@ export class Server {
         undetected.drain = () => pages.closeIdleConnections()
         socket.pause()
         socket.unshift(first)
+        if (accounts !== undefined) socketAccounts.set(socket, accounts.open(socket))
         pages.emit('connection', socket)
         socket.resume()
       }
@@ -213,7 +218,8 @@ const NO_BYTES = new Uint8Array(0)
 
 /** A client's HTTP/2 connection. */
 class ClientConnection implements AcceptedConnection {
-  readonly #number = nextConnectionNumber()
+  readonly #account: ClientAccount | undefined
+  readonly #number: number
   readonly #incoming: AcceptedSocket
   readonly #options: ServerOptions
   readonly #unary: ReadonlyMap<string, UnaryHandler>
@@ -234,6 +240,8 @@ class ClientConnection implements AcceptedConnection {
   ) {
     const { connections, forwarded = false, turns, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
+    this.#account = options.accounts?.open(incoming.socket)
+    this.#number = this.#account?.number ?? nextConnectionNumber()
     this.#incoming = incoming
     this.#options = options
     this.#unary = unary
@@ -245,7 +253,7 @@ class ClientConnection implements AcceptedConnection {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
-      reader: turns?.reader.bind(turns),
+      reader: turns && ((socket, receive) => turns.reader(socket, receive, this.#account)),
     })
   }
 
@@ -284,6 +292,7 @@ class ClientConnection implements AcceptedConnection {
 
   onActivity(): void {
     this.#keepalive?.recordActivity()
+    this.#account?.touch()
   }
 
   closed(): void {
@@ -315,6 +324,7 @@ class ClientConnection implements AcceptedConnection {
       return this.#refuse(stream, { code: status.INTERNAL, details: `Invalid grpc-timeout: ${timeout}` })
     }
     const path = headers.get(':path')!
+    this.#account?.identify(path, headers)
     const handler = this.#unary.get(path)
     if (handler !== undefined) {
       headers.memo = this.#contextOf(path, handler, headers, timeoutMs)
@@ -341,7 +351,7 @@ class ClientConnection implements AcceptedConnection {
     if (pages === undefined) return respondWithText(stream, headers, 415, 'This port speaks gRPC only.')
     if (this.#unary.has(path) || this.#streams.has(path))
       return respondWithText(stream, headers, 415, `${path} speaks gRPC only.`)
-    const exchange = new PlainExchange(stream, headers, this.#backlog, this.#number)
+    const exchange = new PlainExchange(stream, headers, this.#backlog, this.#account)
     pages.emit('request', exchange.request, exchange.response)
     return exchange
   }
@@ -359,6 +369,8 @@ class ClientConnection implements AcceptedConnection {
       timeoutMs,
       forwarded,
       connection: this.#number,
+      address: this.#addressOf(headers),
+      account: this.#account,
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
       isNode: forwarded && isFromNode(headers),
@@ -380,6 +392,10 @@ class ClientConnection implements AcceptedConnection {
     return this.#options.forwarded === true ? callerOf(headers) : certificate.commonName
   }
 
+  #addressOf(headers: Headers): string | undefined {
+    return this.#options.forwarded === true ? headers.get(CALLER_ADDRESS_HEADER) : this.#account?.address
+  }
+
   #acceptStream(
     stream: Http2Stream,
     path: string,
@@ -398,6 +414,8 @@ class ClientConnection implements AcceptedConnection {
       path,
       headers,
       connection: this.#number,
+      address: this.#addressOf(headers),
+      account: this.#account,
       peer: `${remoteAddress}:${remotePort}`,
       peerName: this.#callerOf(headers),
       certified: this.certified,

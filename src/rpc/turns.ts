@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream'
 import type { Clock } from '../clock.ts'
 import { FairQueue } from '../fair-queue.ts'
+import { ClientAccount } from './client-accounts.ts'
 
 /** How long client work may run before timers, the disk and other nodes get a turn, in milliseconds. */
 const TURN_MS = 4
@@ -34,12 +35,13 @@ export class Turns {
   }
 
   /**
+   * @param connection identifies the connection. If it is a ClientAccount, it is charged for the time.
    * @param isUrgent false for a connection's first work, so that a flood of new connections cannot overtake
    *   established ones
    */
   run(connection: unknown, work: () => void, isUrgent = true): void {
     if (this.#spentMs >= TURN_MS) return this.#waiting.push(connection, work, isUrgent)
-    this.#time(work)
+    this.#time(work, connection)
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
   }
 
@@ -53,7 +55,7 @@ export class Turns {
   /**
    * Returns a data listener for a socket, which passes the data to `receive` in order, during that socket's turns.
    */
-  reader(socket: Duplex, receive: (bytes: Buffer) => void): (bytes: Buffer) => void {
+  reader(socket: Duplex, receive: (bytes: Buffer) => void, connection: unknown = socket): (bytes: Buffer) => void {
     let waitingBytes = 0
     let reads = 0
     return (bytes) => {
@@ -67,16 +69,20 @@ export class Turns {
           if (waitingBytes === 0 && socket.isPaused()) socket.resume()
           receive(chunk)
         }
-        this.run(socket, deliver, isUrgent)
+        this.run(connection, deliver, isUrgent)
       }
       if (waitingBytes >= MAX_WAITING_BYTES) socket.pause()
     }
   }
 
-  #time(work: () => void): number {
+  #time(work: () => void, connection: unknown): number {
+    const account = connection instanceof ClientAccount ? connection : undefined
+    const costMs = account?.costMs ?? 0
     const startedAt = this.#clock.now()
     work()
     const milliseconds = this.#clock.now() - startedAt
+    // Replaces what `work` has charged itself, which is part of the same time.
+    if (account !== undefined) account.costMs = costMs + milliseconds
     const gapMs = startedAt - this.#endedAt
     this.#spentMs += milliseconds + (gapMs < GAP_MS ? gapMs : 0)
     this.#endedAt = startedAt + milliseconds
@@ -87,7 +93,7 @@ export class Turns {
     const waiting = this.#waiting
     this.#spentMs = 0
     this.#endedAt = -Infinity
-    while (waiting.size > 0 && this.#spentMs < TURN_MS) waiting.charge(this.#time(waiting.shift()!))
+    while (waiting.size > 0 && this.#spentMs < TURN_MS) waiting.charge(this.#time(waiting.shift()!, waiting.lastSource))
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
     else waiting.clear()
   }

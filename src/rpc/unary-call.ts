@@ -1,4 +1,5 @@
 import type { Backlog } from './backlog.ts'
+import type { ClientAccount } from './client-accounts.ts'
 import { decompress } from './decompression.ts'
 import { grpcError } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
@@ -63,6 +64,8 @@ export interface UnaryContext {
   readonly timeoutMs: number | undefined
   readonly forwarded: boolean
   readonly connection: number
+  readonly address?: string | undefined
+  readonly account?: ClientAccount | undefined
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly isNode: boolean
@@ -80,6 +83,8 @@ export interface UnaryContext {
 /** A unary call on an HTTP/2 stream. */
 export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver {
   readonly deadline: number
+  readonly address: string | undefined
+  readonly account: ClientAccount | undefined
   request: Bytes = NO_BYTES
   cancelled = false
   readonly #stream: Http2Stream
@@ -96,6 +101,9 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
   constructor(stream: Http2Stream, context: UnaryContext) {
     this.#stream = stream
     this.#context = context
+    this.address = context.address
+    this.account = context.account
+    if (this.account !== undefined) this.account.requests++
     this.#reader = new MessageReader(context.maxBytes, this)
     const { timeoutMs } = context
     if (timeoutMs === undefined) this.deadline = Infinity

@@ -6,6 +6,7 @@ import type { NodeConfig } from '../config/config.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import { ConfigurationError, NotReadyError } from '../errors.ts'
 import { NodeBacklog } from '../rpc/backlog.ts'
+import { ClientAccounts } from '../rpc/client-accounts.ts'
 import { OpenConnections, type ConnectionRules } from '../rpc/open-connections.ts'
 import { Server } from '../rpc/server.ts'
 import { Turns } from '../rpc/turns.ts'
@@ -48,6 +49,7 @@ export interface ClientPort extends Port {
   /** Serves non-gRPC requests on this port. */
   readonly pages: HttpServer
   readonly turns: Turns
+  readonly accounts: ClientAccounts
   /** Tracks unread responses on both ports. */
   readonly backlog: NodeBacklog
   /** Closes the port immediately. For use before a node is attached to it. */
@@ -74,7 +76,9 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const backlog = new NodeBacklog(config.responseBytes, clock)
   const pages = newPageServer()
   const turns = new Turns(clock)
+  const accounts = new ClientAccounts(clock)
   const server = new Server({
+    accounts,
     connections,
     backlog,
     maxRequestBytes: config.maxRequestBytes + MESSAGE_OVERHEAD_BYTES,
@@ -94,7 +98,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   }
   try {
     const address = await listenOn(server, config.listen, '--listen', { logger })
-    return { server, connections, address, certificates, pages, turns, backlog, close }
+    return { server, connections, address, certificates, pages, turns, accounts, backlog, close }
   } catch (error) {
     close()
     throw error

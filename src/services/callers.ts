@@ -75,11 +75,25 @@ export class Callers {
 
   /**
    * Returns the user's name, or a promise of it while the password is being checked. Returns undefined if the request
-   * has no credentials or the cluster has no users.
+   * has no credentials or the cluster has no users. Records the user in the caller's account.
    */
-  userOf({ authorization, peerName, isNode }: Caller): string | undefined | Promise<string | undefined> {
+  userOf(caller: Caller): string | undefined | Promise<string | undefined> {
     const { rights } = this.#source
     if (rights.table.users.length === 0) return undefined
+    const user = this.#authenticate(caller, rights)
+    const { account } = caller
+    if (account === undefined || user === account.user) return user
+    const record = (name: string | undefined): string | undefined => {
+      if (name !== undefined && rights.user(name) !== undefined) account.user = name
+      return name
+    }
+    return user instanceof Promise ? user.then(record) : record(user)
+  }
+
+  #authenticate(
+    { authorization, peerName, isNode }: Caller,
+    rights: AccessControl,
+  ): string | undefined | Promise<string> {
     if (isNode) return ROOT
     if (authorization === undefined) return peerName
     if (authorization !== this.#last.header)

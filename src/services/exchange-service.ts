@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../clock.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Replica } from '../replica/replica.ts'
 import { callerHeaders } from '../rpc/caller-headers.ts'
+import type { ClientAccount } from '../rpc/client-accounts.ts'
 import type {
   Caller,
   IncomingListener,
@@ -117,6 +118,7 @@ type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
  */
 class ClientStream implements IncomingListener, Responder<CommandResult | ReadResponse> {
   readonly stream: 'client' | 'node'
+  readonly countsRequests = true
   readonly #host: ClientHost
   readonly #turns: Turns
   readonly #client: IncomingStream
@@ -155,8 +157,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     this.#host = host
     this.#turns = turns
     this.#client = client
-    const { connection, peerName, authorization } = client
-    this.#caller = { connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
+    const { account, address, connection, peerName, authorization } = client
+    this.#caller = { account, address, connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
     this.#onClosed = onClosed
     this.#keepalive = new StreamKeepalive(
       host.clock,
@@ -189,6 +191,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     if (limiter?.isActive !== true || this.#caller.forwarded === true) this.#gate = undefined
     else this.#gate ??= new StreamGate(limiter, this.#caller, this)
     if (this.#relay !== undefined) {
+      if (this.#caller.account !== undefined) this.#countRelayed(bytes, this.#caller.account)
       if (this.#gate === undefined) this.#relay.toLeader(bytes)
       else this.#read(bytes)
       return
@@ -204,6 +207,25 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
       void user.then(() => this.#resume())
     } else if (bytes.length > SHORT_FRAME_BYTES && this.#stage === 'serving') this.#readInTurns([bytes])
     else this.#read(bytes)
+  }
+
+  /** The leader executes these requests, but the client is charged here. */
+  #countRelayed(bytes: Uint8Array, account: ClientAccount): void {
+    const count = (slice: Uint8Array): void => {
+      const { requests } = decodeClientFrame(slice)
+      account.requests += requests.length
+      this.#host.router.observer.clients.relayed(requests, account)
+    }
+    try {
+      const slices = bytes.length > SHORT_FRAME_BYTES ? splitFrame(bytes) : [bytes]
+      // Decoding all of a long frame would block the node. The slices in between are full.
+      account.requests += Math.max(0, slices.length - 2) * REQUESTS_PER_SLICE
+      count(slices[0]!)
+      if (slices.length > 1) count(slices.at(-1)!)
+    } catch (error) {
+      // The leader reports malformed requests.
+      if (!(error instanceof WireError)) throw error
+    }
   }
 
   #pause(pausedFrames: Uint8Array[]): void {
@@ -238,7 +260,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
       // Resume outside this turn, which would otherwise include the next frame's turns.
       if (next === slices.length && this.#pausedFrames !== undefined) queueMicrotask(() => this.#resume())
     }
-    slices.forEach(() => this.#turns.run(this.#caller.connection, readNext))
+    slices.forEach(() => this.#turns.run(this.#caller.account ?? this.#caller.connection, readNext))
     if (next < slices.length) this.#pause([])
   }
 
@@ -347,6 +369,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     const { id, body } = request
     const { router } = this.#host
     const caller = this.#callerOf(request)
+    // A held copy of a fast write is counted at the leader.
+    if (caller.account !== undefined && body.type !== 'hold') caller.account.requests++
     switch (body.type) {
       case 'command':
       case 'hold': {
@@ -370,13 +394,14 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     }
   }
 
-  #callerOf({ connection: clientConnection, peerName, authorization, trace }: ClientRequest): Caller {
+  #callerOf({ address, connection: clientConnection, peerName, authorization, trace }: ClientRequest): Caller {
     if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
     // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
     // certificate name.
     const isCertified = this.#client.certified !== undefined
     const connection = `${this.#caller.connection}/${clientConnection}`
     return {
+      address,
       connection,
       peerName: (isCertified && peerName) || undefined,
       authorization,

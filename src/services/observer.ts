@@ -5,6 +5,7 @@ import { roundMs, type SlowLog } from '../replica/diagnosis/slow-log.ts'
 import type { Tracer } from '../replica/diagnosis/tracer.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { ReadRequest } from '../wire/reads.ts'
+import { ClientActivity } from './clients/client-activity.ts'
 import { RequestMeter } from './request-meter.ts'
 import type { Request } from './request.ts'
 
@@ -26,20 +27,25 @@ export interface ObserverDeps {
   readonly clock: Clock
   readonly log: SlowLog
   readonly diagnosis: Pick<Diagnosis, 'batchOf'>
+  /** Default: clients are shown without leases. */
+  readonly hasLease?: (id: bigint) => boolean
   /** Default: no traces. */
   readonly tracer?: Tracer | undefined
 }
 
 /**
- * The single point where metrics, the slow log and traces observe requests. Stages are computed only for slow or
+ * The single point where metrics, the list of clients, the slow log and traces observe requests. Stages are computed only for slow or
  * sampled requests.
  */
 export class RequestObserver {
   readonly meter = new RequestMeter()
+  readonly clients: ClientActivity
   readonly #deps: ObserverDeps
 
   constructor(deps: ObserverDeps) {
     this.#deps = deps
+    const { id, clock, hasLease = () => false } = deps
+    this.clients = new ClientActivity({ id, clock, hasLease })
   }
 
   /** Call when an attempt starts. Time spent checking a password before the first attempt is not counted. */
@@ -54,8 +60,11 @@ export class RequestObserver {
 
   finished(request: Request, error?: ErrorDetail): void {
     const { clock, log } = this.#deps
-    const { leader, method, span } = request
-    const ms = clock.now() - request.startedAt
+    const { account, leader, method, span } = request
+    const now = clock.now()
+    const ms = now - request.startedAt
+    // Anonymous callers must not be able to fill the list of hot keys.
+    if (account !== undefined && error?.code !== 'UNAUTHENTICATED') this.clients.finished(request, account, now)
     const durations = method.name === undefined ? undefined : this.meter.count(method.name)
     if (error !== undefined && error !== request.leaderError) this.meter.failed(error)
     // The leader records the duration of a forwarded request.
@@ -71,7 +80,7 @@ export class RequestObserver {
 
   #report(request: Request, ms: number, error: string | undefined, isTraced: boolean): void {
     const { diagnosis, id, log } = this.#deps
-    const { leader, startedAt, user } = request
+    const { account, address, leader, responder, startedAt, user } = request
     const span = isTraced ? request.span : undefined
     const method = request.method.path.slice(request.method.path.lastIndexOf('/') + 1)
     const index = request.index || undefined
@@ -101,6 +110,8 @@ export class RequestObserver {
     const disksMs = disks.map(({ node, from, to }) => [node, roundMs(to - from)] as const)
     const fields = {
       method,
+      address,
+      client: account?.name || undefined,
       user,
       error,
       index,
@@ -108,6 +119,11 @@ export class RequestObserver {
       stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, roundMs(to - from)])),
       disksMs: disks.length > 0 ? Object.fromEntries(disksMs) : undefined,
       traceId: span?.context()?.traceparent.split('-')[1],
+    }
+    // The client's node records a forwarded request, but does not see those in a stream that it relays.
+    if (ms > log.thresholdMs && (account !== undefined || responder.stream === 'client')) {
+      const times = stages.map(({ name, from, to }) => ({ name, micros: Math.max(0, Math.round(1000 * (to - from))) }))
+      this.clients.slow(request, { method, error: error ?? '' }, times)
     }
     const longest = stages.reduce((a, b) => (b.to - b.from > a.to - a.from ? b : a))
     if (ms > log.thresholdMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)

@@ -20,14 +20,8 @@ export function operatorMethod<Request, Result extends object>(
 ): Method<Request, Result> {
   async function handle(request: Request, caller: Caller): Promise<Result | ErrorDetail> {
     // A follower checks before forwarding, because only it knows where the call came from.
-    const denied = await callers.refusalOf(caller)
+    const denied = await operatorRefusal(replica, callers, caller)
     if (denied !== undefined) return denied
-    if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {
-      return refusal(
-        'PERMISSION_DENIED',
-        "with access control off, this is only allowed from the node's own machine: run it there, or turn access control on and log in as root",
-      )
-    }
     if (replica.status.role !== 'leader')
       return notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? '')
     return run(request, caller)
@@ -43,4 +37,21 @@ export function operatorMethod<Request, Result extends object>(
         .then((result) => ('notExecuted' in result ? request.fail(result) : request.succeed(result)))
     },
   }
+}
+
+/** Resolves to an error unless the caller has the root role or, with access control off, is on this machine. */
+export async function operatorRefusal(
+  replica: Pick<Replica, 'rights'>,
+  callers: Pick<Callers, 'refusalOf'>,
+  caller: Caller,
+): Promise<ErrorDetail | undefined> {
+  const denied = await callers.refusalOf(caller)
+  if (denied !== undefined) return denied
+  if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {
+    return refusal(
+      'PERMISSION_DENIED',
+      "with access control off, this is only allowed from the node's own machine: run it there, or turn access control on and log in as root",
+    )
+  }
+  return undefined
 }

@@ -2,6 +2,7 @@ import type { RequestSpan } from '../replica/diagnosis/tracer.ts'
 import type { Pending } from '../replica/pending.ts'
 import type { Store } from '../replica/store.ts'
 import type { LeaderHint } from '../errors.ts'
+import type { ClientAccount } from '../rpc/client-accounts.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
@@ -88,6 +89,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   readonly method: Method<Body, Result>
   body: Body
   readonly caller: Caller
+  readonly account: ClientAccount | undefined
   readonly responder: Responder<Result>
   /** The request's id within its stream. */
   readonly id: number
@@ -110,6 +112,8 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   index = 0
   span: RequestSpan | undefined
   admission: ReadAdmission | undefined
+  /** Undefined if it failed, or if the leader's response was passed on without decoding. */
+  result: Result | undefined
 
   constructor(
     completion: Completion,
@@ -124,6 +128,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     this.method = method
     this.body = body
     this.caller = caller
+    this.account = caller.account
     this.responder = responder
     this.id = id
     this.bytes = bytes
@@ -131,6 +136,10 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
 
   get connection(): Caller['connection'] {
     return this.caller.connection
+  }
+
+  get address(): string | undefined {
+    return this.caller.address
   }
 
   get congested(): boolean {
@@ -142,6 +151,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   }
 
   succeed(result: Result): void {
+    this.result = result
     this.#completion.succeeded(this, result)
   }
 

@@ -120,6 +120,12 @@ export class Watches {
     return this.#open.size
   }
 
+  countsByConnection(): Map<unknown, number> {
+    const counts = new Map<unknown, number>()
+    for (const { sink } of this.#open) counts.set(sink.connection, (counts.get(sink.connection) ?? 0) + 1)
+    return counts
+  }
+
   /** Returns why there is no room for another watch on a connection, or undefined if there is. */
   refusalOf(connection: unknown, range: KeyRange): ErrorDetail | undefined {
     return this.#quota.refusalOf(connection, range)

@@ -1,4 +1,4 @@
-import { bool, bytes, list, message, type MessageType, string, stringEnum, uint } from './codec.ts'
+import { bool, bytes, list, message, type MessageType, string, stringEnum, uint, unlessZero } from './codec.ts'
 import type { UnaryMethod } from './services.ts'
 
 /** Carries a client's name, percent-encoded. Without it, a client is named after its user agent. */
@@ -7,7 +7,7 @@ export const CLIENT_NAME_HEADER = 'balsa-client-name'
 /** Nodes truncate longer client names. */
 export const MAX_CLIENT_NAME_LENGTH = 100
 
-/** The API that a connection used last. `http` is etcd's JSON API; `other` means no key-value request so far. */
+/** The API that a connection used first. `http` is etcd's JSON API; `other` means none so far, as for health checks. */
 export type ClientApi = 'other' | 'balsa' | 'etcd' | 'http' | 'console'
 
 /** One connection to a node. Rates cover the last few seconds. Its strings are untrusted, and empty if unknown. */
@@ -22,7 +22,7 @@ export interface ClientInfo {
   readonly api: ClientApi
   readonly ageMs: number
   readonly watches: number
-  /** The number of leases that it has recently granted or renewed. */
+  /** The number of existing leases that it has granted or renewed. */
   readonly leases: number
   /** The total since it connected. */
   readonly requests: number
@@ -43,6 +43,9 @@ export interface HotKeyClient {
   readonly user: string
   readonly name: string
   readonly requestsPerSecond: number
+  /** The writes and the lists among those requests. Absent if there are none. */
+  readonly writesPerSecond?: number | undefined
+  readonly listsPerSecond?: number | undefined
 }
 
 /** A busy key or prefix, summed over all nodes. The rates are estimated from samples. */
@@ -98,6 +101,8 @@ export interface ClientsRequest {
    * bytes, watches and leases.
    */
   readonly limit: number
+  /** Restricts the report to what this user without the root role may see. Ignored unless the caller may see all. */
+  readonly user?: string | undefined
 }
 
 /** Message ClientsResponse of cluster.proto: what the caller may see of the whole cluster. */
@@ -151,6 +156,8 @@ const hotKeyClient = message<HotKeyClient>({
   user: [3, string],
   name: [4, string],
   requestsPerSecond: [5, uint],
+  writesPerSecond: [6, unlessZero(uint)],
+  listsPerSecond: [7, unlessZero(uint)],
 })
 
 const hotKey = message<HotKey>({
@@ -178,7 +185,7 @@ const slowRequest = message<SlowRequest>({
   error: [12, string],
 })
 
-export const clientsRequest: MessageType<ClientsRequest> = message<ClientsRequest>({ limit: [1, uint] })
+export const clientsRequest: MessageType<ClientsRequest> = message<ClientsRequest>({ limit: [1, uint], user: [2, unlessZero(string)] })
 
 export const clientsReport: MessageType<ClientsReport> = message<ClientsReport>({
   clients: [1, list(clientInfo, 'clients')],

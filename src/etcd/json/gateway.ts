@@ -1,6 +1,6 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../rpc/status.ts'
-import { readBody, connectionOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
+import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
 import { type OutgoingMessage, sizeOf } from '../../rpc/message-framing.ts'
@@ -77,7 +77,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
   /**
    * Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError.
    */
-  async function parseRequests(text: string, route: Route, { connection }: Caller): Promise<Uint8Array[]> {
+  async function parseRequests(text: string, route: Route, { account }: Caller): Promise<Uint8Array[]> {
     const { method, requestType } = route
     if (!method.requestStream) return [method.requestSerialize(codec.read(requestType, text))]
     const messages = codec.readAll(requestType, text)
@@ -87,7 +87,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
       if (done !== true) requests.push(method.requestSerialize(value))
       return done !== true
     }
-    while (await pool.turns.result(connection, readNext));
+    while (await pool.turns.result(account, readNext));
     return requests
   }
 
@@ -95,7 +95,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     response: PlainResponse,
     type: string,
     message: OutgoingMessage,
-    { connection }: Caller,
+    { account }: Caller,
   ): void {
     const chunks = responses.chunks(type, message)
     const bytes = sizeOf(message)
@@ -104,7 +104,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     const stallTimer = setTimeout(() => response.destroy(), STALL_TIMEOUT_MS).unref()
     response.once('close', () => clearTimeout(stallTimer))
     response.writeHead(200, { 'Content-Type': JSON_TYPE })
-    const body = new BodyWriter(response, pool, connection, () => void stallTimer.refresh())
+    const body = new BodyWriter(response, pool, account, () => void stallTimer.refresh())
     body.add(chunks, bytes)
     body.end()
   }
@@ -144,12 +144,12 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     response: PlainResponse,
     type: string,
     length: number,
-    { connection }: Caller,
+    { account }: Caller,
   ): ResponseBody {
     const chunksOf = responses.inSlices(type, length)
     let onWritten = (): void => {}
     response.writeHead(200, { 'Content-Type': JSON_TYPE })
-    const body = new BodyWriter(response, pool, connection, () => {
+    const body = new BodyWriter(response, pool, account, () => {
       if (body.waitingBytes === 0) onWritten()
     })
     return {
@@ -229,8 +229,11 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
   response.once('close', () => {
     if (!response.writableFinished) cancelListener?.()
   })
+  const account = accountOf(request)
   return {
-    connection: connectionOf(request),
+    account,
+    address: account?.address,
+    connection: account?.number,
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
     trace: traceIn(headersOf(request)),
@@ -263,6 +266,8 @@ class JsonStream implements EtcdStream {
   readonly context: EtcdStream['context']
   readonly authorization: string | undefined
   readonly connection: Caller['connection']
+  readonly address: string | undefined
+  readonly account: Caller['account']
   readonly #response: PlainResponse
   readonly #body: BodyWriter
   readonly #toLine: (message: OutgoingMessage) => Iterator<Chunk, void>
@@ -277,7 +282,7 @@ class JsonStream implements EtcdStream {
   constructor(
     request: PlainRequest,
     response: PlainResponse,
-    { authorization, connection }: Caller,
+    { account, address, authorization, connection }: Caller,
     pool: BodyPool,
     toLine: (message: OutgoingMessage) => Iterator<Chunk, void>,
   ) {
@@ -285,8 +290,10 @@ class JsonStream implements EtcdStream {
     this.authorization = authorization
     this.#response = response
     this.connection = connection
+    this.address = address
+    this.account = account
     this.#toLine = toLine
-    this.#body = new BodyWriter(response, pool, connection, () => this.#listener?.left?.(0))
+    this.#body = new BodyWriter(response, pool, account, () => this.#listener?.left?.(0))
     response.on('close', () => this.#listener?.closed(undefined))
   }
 
@@ -329,6 +336,7 @@ class JsonStream implements EtcdStream {
   }
 
   send(message: OutgoingMessage): void {
+    this.account?.touch()
     this.#writeHead(200)
     this.#body.addAsSingleChunk(this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
@@ -374,6 +382,8 @@ class LocalCall implements UnaryCall {
   readonly congested = false
   readonly needsLeader: boolean
   readonly connection: Caller['connection']
+  readonly address: string | undefined
+  readonly account: Caller['account']
   readonly deadline: number
   readonly peerName: string | undefined
   readonly authorization: string | undefined
@@ -393,6 +403,8 @@ class LocalCall implements UnaryCall {
     this.path = path
     this.request = request
     this.connection = caller.connection
+    this.address = caller.address
+    this.account = caller.account
     this.deadline = caller.deadline ?? Infinity
     this.needsLeader = caller.needsLeader ?? false
     this.peerName = caller.peerName

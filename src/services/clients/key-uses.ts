@@ -1,0 +1,83 @@
+import type { Operation, Step } from '../../wire/operations.ts'
+import { isSingleKey, type KeyRange } from '../../wire/range.ts'
+import { EncodedEntries, type ReadRequest, type ReadResponse } from '../../wire/reads.ts'
+import type { Access } from './sketch.ts'
+
+/** Longer keys and prefixes are truncated. */
+export const MAX_KEY_BYTES = 256
+
+/** How a request uses one key, or one range. */
+export interface KeyUse {
+  readonly key: Uint8Array
+  /** True if `key` is the common prefix of a range. */
+  readonly isPrefix: boolean
+  readonly access: Access
+  /** The size of the values. */
+  readonly bytes: number
+}
+
+/** The keys of a request. It may have thousands, so they are only described on demand. */
+export interface KeyUses {
+  readonly length: number
+  at(index: number): KeyUse | undefined
+}
+
+export function usesOfRead({ keys, range }: ReadRequest, response?: ReadResponse): KeyUses {
+  const entries = response?.entries ?? []
+  const isEncoded = entries instanceof EncodedEntries
+  if (range !== undefined) return [rangeUse(range, 'read', isEncoded ? entries.size : 0)]
+  return lazily(keys, (key, i) => keyUse(key, 'read', isEncoded ? 0 : entries[i]?.value.length))
+}
+
+/** @param succeeded false if the conditions of a transaction did not hold */
+export function usesOfWrite(operation: Operation, succeeded = true): KeyUses {
+  switch (operation.type) {
+    case 'put':
+      return [keyUse(operation.key, 'write', operation.value.length)]
+    case 'delete':
+      return [keyUse(operation.key, 'write')]
+    case 'cas':
+      return [keyUse(operation.key, 'write', operation.newValue.length)]
+    case 'putMany':
+      return lazily(operation.puts, ({ key, value }) => keyUse(key, 'write', value.length))
+    case 'transaction': {
+      const steps = succeeded ? operation.then : operation.otherwise
+      if (steps.length > 0) return lazily(steps, stepUse)
+      return lazily(operation.conditions, (condition) => rangeUse(condition, 'read', 0))
+    }
+    default:
+      return []
+  }
+}
+
+/** A nested transaction is represented by its first step. */
+function stepUse(step: Step): KeyUse | undefined {
+  if (step.type === 'put') return keyUse(step.key, 'write', step.value.length)
+  if (step.type === 'transaction') return step.then[0] && stepUse(step.then[0])
+  return rangeUse(step, step.type === 'delete' ? 'write' : 'read', 0)
+}
+
+function lazily<Item>(items: readonly Item[], use: (item: Item, index: number) => KeyUse | undefined): KeyUses {
+  return { length: items.length, at: (i) => (i < items.length ? use(items[i]!, i) : undefined) }
+}
+
+function keyUse(key: Uint8Array, access: Access, bytes = 0): KeyUse {
+  return { key, isPrefix: false, access, bytes }
+}
+
+function rangeUse(range: KeyRange, access: 'read' | 'write', bytes: number): KeyUse {
+  const { from } = range
+  if (isSingleKey(range)) return keyUse(from, access, bytes)
+  // A later page of a list starts right after a key, which is that key followed by a zero.
+  const isList = access === 'read' && (from.length <= 1 || from.at(-1) !== 0)
+  return { key: prefixOf(range), isPrefix: true, access: isList ? 'list' : access, bytes }
+}
+
+/** The longest prefix that all keys in a range share. All pages of a list have the same one. */
+function prefixOf({ from, to }: KeyRange): Uint8Array {
+  if (to === undefined) return from.subarray(0, 0)
+  let length = 0
+  while (length < from.length && from[length] === to[length]) length++
+  const endsPrefix = length === to.length - 1 && from[length] === to[length]! - 1
+  return from.subarray(0, endsPrefix ? length + 1 : length)
+}

@@ -1,0 +1,101 @@
+import type { ClientAccount } from '../../rpc/client-accounts.ts'
+
+/** The number of keys per generation. A key with more than 1/CAPACITY of the load is never evicted. */
+export const CAPACITY = 256
+
+/** The number of clients tracked per key. */
+const MAX_CLIENTS = 8
+
+/** Keys are ranked by load, in which this many bytes count as one request. */
+export const BYTES_PER_REQUEST = 1024
+
+export type Access = 'read' | 'write' | 'list'
+
+/** What was sampled for a key since it entered the sketch. The counts are scaled up to all requests. */
+export interface Tally {
+  reads: number
+  writes: number
+  lists: number
+  bytes: number
+  samples: number
+  /** Includes the load of the key that it replaced, so it is an upper bound. */
+  load: number
+  readonly clients: ClientTally[]
+}
+
+interface ClientTally {
+  account: ClientAccount
+  requests: number
+  writes: number
+  lists: number
+  /** Includes the requests of the client that it replaced. */
+  rank: number
+}
+
+/**
+ * Finds the busiest keys in constant memory with the Space-Saving algorithm (Metwally et al., 2005): a new key replaces
+ * the least busy one and inherits its rank. The clients of each key are tracked in the same way.
+ */
+export class Sketch {
+  readonly tallies = new Map<string, Tally>()
+
+  add(key: string, access: Access, requests: number, bytes: number, account: ClientAccount): void {
+    let tally = this.tallies.get(key)
+    if (tally === undefined) {
+      tally = { reads: 0, writes: 0, lists: 0, bytes: 0, samples: 0, load: this.#makeRoom(), clients: [] }
+      this.tallies.set(key, tally)
+    }
+    if (access === 'write') tally.writes += requests
+    else tally.reads += requests
+    if (access === 'list') tally.lists += requests
+    tally.bytes += bytes
+    tally.samples++
+    tally.load += requests + bytes / BYTES_PER_REQUEST
+    addClient(tally.clients, account, access, requests)
+  }
+
+  /** Returns the load of the evicted key, or 0 if there was room. */
+  #makeRoom(): number {
+    if (this.tallies.size < CAPACITY) return 0
+    let [leastKey, leastLoad] = ['', Infinity]
+    this.tallies.forEach(({ load }, key) => {
+      if (load >= leastLoad) return
+      leastKey = key
+      leastLoad = load
+    })
+    this.tallies.delete(leastKey)
+    return leastLoad
+  }
+}
+
+function addClient(clients: ClientTally[], account: ClientAccount, access: Access, requests: number): void {
+  let client = clients.find((each) => each.account === account)
+  if (client === undefined) {
+    mergeClosed(clients)
+    if (clients.length < MAX_CLIENTS) clients.push((client = { account, requests: 0, writes: 0, lists: 0, rank: 0 }))
+    else {
+      client = clients.reduce((a, b) => (b.rank < a.rank ? b : a))
+      client.account = account
+      client.requests = client.writes = client.lists = 0
+    }
+  }
+  client.requests += requests
+  if (access === 'write') client.writes += requests
+  else if (access === 'list') client.lists += requests
+  client.rank += requests
+}
+
+/** Replaces closed connections with their groups, so that many short connections add up. */
+function mergeClosed(clients: ClientTally[]): void {
+  for (let i = clients.length - 1; i >= 0; i--) {
+    const closed = clients[i]!
+    const { group } = closed.account
+    if (group === undefined) continue
+    const merged = clients.find(({ account }) => account === group)
+    if (merged === undefined) closed.account = group
+    else {
+      for (const count of ['requests', 'writes', 'lists', 'rank'] as const) merged[count] += closed[count]
+      clients.splice(i, 1)
+    }
+  }
+}
