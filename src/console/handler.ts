@@ -87,7 +87,16 @@ async function callerOf(
   const user = await callers.userOf({ account, authorization })
   let onCanceled: (() => void) | undefined
   signal.addEventListener('abort', () => onCanceled?.())
-  return { account, address: account?.address, authorization, user, isSecure, isLoopback, signal, onCancel: (run) => void (onCanceled = run) }
+  return {
+    account,
+    address: account?.address,
+    authorization,
+    user,
+    isSecure,
+    isLoopback,
+    signal,
+    onCancel: (run) => void (onCanceled = run),
+  }
 }
 
 /**

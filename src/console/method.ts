@@ -2,6 +2,7 @@ import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Callers } from '../services/callers.ts'
+import type { ClientDirectory } from '../services/clients/directory.ts'
 import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { Caller } from '../rpc/message-stream.ts'
@@ -23,6 +24,7 @@ export interface ConsoleDeps {
   readonly router: Router
   readonly limiter: RateLimiter
   readonly callers: Callers
+  readonly clients: ClientDirectory
   readonly channels: PeerChannels
   readonly clock: Clock
 }

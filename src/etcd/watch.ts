@@ -138,7 +138,8 @@ export class WatchStream implements IncomingListener {
       return true
     }
     let hasMore = closeSome()
-    while (hasMore) hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
+    while (hasMore)
+      hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
     this.#watchers.clear()
   }
 

@@ -71,7 +71,8 @@ export function withAuditLog(machine: StateMachine, logger: Logger): StateMachin
       const hasClient = entry.kind === EntryKind.Command || entry.kind === EntryKind.Session
       const address = hasClient && lines.length > 0 ? readAddress(entry.data) : undefined
       const position = { index: entry.index, revision: machine.revision }
-      for (const line of lines) log.info({ ...position, address, ...line }, 'code' in result ? 'refused' : 'changed')
+      for (const line of lines)
+        log.info({ ...position, address, ...line }, 'code' in result ? 'refused' : 'changed')
       return result
     },
   })

@@ -55,7 +55,11 @@ export class Turns {
   /**
    * Returns a data listener for a socket, which passes the data to `receive` in order, during that socket's turns.
    */
-  reader(socket: Duplex, receive: (bytes: Buffer) => void, connection: unknown = socket): (bytes: Buffer) => void {
+  reader(
+    socket: Duplex,
+    receive: (bytes: Buffer) => void,
+    connection: unknown = socket,
+  ): (bytes: Buffer) => void {
     let waitingBytes = 0
     let reads = 0
     return (bytes) => {
@@ -93,7 +97,8 @@ export class Turns {
     const waiting = this.#waiting
     this.#spentMs = 0
     this.#endedAt = -Infinity
-    while (waiting.size > 0 && this.#spentMs < TURN_MS) waiting.charge(this.#time(waiting.shift()!, waiting.lastSource))
+    while (waiting.size > 0 && this.#spentMs < TURN_MS)
+      waiting.charge(this.#time(waiting.shift()!, waiting.lastSource))
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
     else waiting.clear()
   }

@@ -9,9 +9,11 @@ import { etcdServices } from '../etcd/services.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import type { Replica } from '../replica/replica.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
+import type { ClientAccounts } from '../rpc/client-accounts.ts'
 import type { Server } from '../rpc/server.ts'
 import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
+import { ClusterClients } from '../services/clients/directory.ts'
 import { ExchangeService } from '../services/exchange-service.ts'
 import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
 import { INSPECTION_METHODS } from '../services/inspection.ts'
@@ -61,6 +63,7 @@ export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNod
   /** The address at which clients reach this node. */
   readonly clientAddress: string
   readonly backlog: NodeBacklog
+  readonly accounts: ClientAccounts
   /** The two ports. */
   readonly clients: Server
   readonly peers: Server
@@ -105,7 +108,21 @@ export function addServices(deps: ServicesDeps): {
     members: membersAtLeader(replica, callers, identity),
     transfer: transferAtLeader(replica, callers),
   }
+  const { accounts, logger, observer } = deps
+  const activity = observer.clients
+  const directory = new ClusterClients({
+    id,
+    replica,
+    members,
+    channels,
+    callers,
+    accounts,
+    activity,
+    clock,
+    logger,
+  })
   const calls = new Map([
+    ...unaryHandlers(router, replica.applied, directory.methods()),
     ...unaryHandlers(router, replica.applied, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
     ...unaryHandlers(router, replica.applied, limitMethods(replica, callers)),
     ...unaryHandlers(router, replica.applied, INSPECTION_METHODS),
@@ -190,6 +207,7 @@ export function addServices(deps: ServicesDeps): {
     config,
     description,
     readStatus: status.quick,
+    clients: directory,
     replica,
     router,
     limiter,

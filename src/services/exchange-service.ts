@@ -158,7 +158,15 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     this.#turns = turns
     this.#client = client
     const { account, address, connection, peerName, authorization } = client
-    this.#caller = { account, address, connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
+    this.#caller = {
+      account,
+      address,
+      connection,
+      peerName,
+      authorization,
+      forwarded: origin !== 'client',
+      trace: undefined,
+    }
     this.#onClosed = onClosed
     this.#keepalive = new StreamKeepalive(
       host.clock,
@@ -394,7 +402,13 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     }
   }
 
-  #callerOf({ address, connection: clientConnection, peerName, authorization, trace }: ClientRequest): Caller {
+  #callerOf({
+    address,
+    connection: clientConnection,
+    peerName,
+    authorization,
+    trace,
+  }: ClientRequest): Caller {
     if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
     // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
     // certificate name.

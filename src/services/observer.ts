@@ -64,7 +64,8 @@ export class RequestObserver {
     const now = clock.now()
     const ms = now - request.startedAt
     // Anonymous callers must not be able to fill the list of hot keys.
-    if (account !== undefined && error?.code !== 'UNAUTHENTICATED') this.clients.finished(request, account, now)
+    if (account !== undefined && error?.code !== 'UNAUTHENTICATED')
+      this.clients.finished(request, account, now)
     const durations = method.name === undefined ? undefined : this.meter.count(method.name)
     if (error !== undefined && error !== request.leaderError) this.meter.failed(error)
     // The leader records the duration of a forwarded request.
@@ -122,7 +123,10 @@ export class RequestObserver {
     }
     // The client's node records a forwarded request, but does not see those in a stream that it relays.
     if (ms > log.thresholdMs && (account !== undefined || responder.stream === 'client')) {
-      const times = stages.map(({ name, from, to }) => ({ name, micros: Math.max(0, Math.round(1000 * (to - from))) }))
+      const times = stages.map(({ name, from, to }) => ({
+        name,
+        micros: Math.max(0, Math.round(1000 * (to - from))),
+      }))
       this.clients.slow(request, { method, error: error ?? '' }, times)
     }
     const longest = stages.reduce((a, b) => (b.to - b.from > a.to - a.from ? b : a))

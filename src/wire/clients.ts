@@ -1,4 +1,14 @@
-import { bool, bytes, list, message, type MessageType, string, stringEnum, uint, unlessZero } from './codec.ts'
+import {
+  bool,
+  bytes,
+  list,
+  message,
+  type MessageType,
+  string,
+  stringEnum,
+  uint,
+  unlessZero,
+} from './codec.ts'
 import type { UnaryMethod } from './services.ts'
 
 /** Carries a client's name, percent-encoded. Without it, a client is named after its user agent. */
@@ -185,7 +195,10 @@ const slowRequest = message<SlowRequest>({
   error: [12, string],
 })
 
-export const clientsRequest: MessageType<ClientsRequest> = message<ClientsRequest>({ limit: [1, uint], user: [2, unlessZero(string)] })
+export const clientsRequest: MessageType<ClientsRequest> = message<ClientsRequest>({
+  limit: [1, uint],
+  user: [2, unlessZero(string)],
+})
 
 export const clientsReport: MessageType<ClientsReport> = message<ClientsReport>({
   clients: [1, list(clientInfo, 'clients')],

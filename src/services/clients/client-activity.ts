@@ -56,7 +56,8 @@ export class ClientActivity {
     if (now >= hotKeys.rotatesAt) hotKeys.rotate(now)
     // Some administrative methods are reads too, but not of keys.
     if (method.name === undefined) return
-    if (method.kind === 'read') return this.#read(body as ReadRequest, result as ReadResponse | undefined, account)
+    if (method.kind === 'read')
+      return this.#read(body as ReadRequest, result as ReadResponse | undefined, account)
     if (method.kind !== 'command') return
     if (method.name === 'GrantLease') {
       const lease = (result as CommandResult | undefined)?.lease
@@ -121,7 +122,8 @@ export class ClientActivity {
     const { leases, range } = body
     if (leases !== undefined) return leases.renew ? this.#addLeases(account, leases.leases) : undefined
     const entries = response?.entries
-    const isLarge = range !== undefined && entries instanceof EncodedEntries && entries.size >= LARGE_RANGE_BYTES
+    const isLarge =
+      range !== undefined && entries instanceof EncodedEntries && entries.size >= LARGE_RANGE_BYTES
     const sampler = range === undefined ? hotKeys.keySampler : hotKeys.rangeSampler
     if (isLarge) hotKeys.add(usesOfRead(body, response), 1, account)
     else if (--sampler.countdown === 0) hotKeys.add(usesOfRead(body, response), sampler.take(), account)

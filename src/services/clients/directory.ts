@@ -66,11 +66,14 @@ export class ClusterClients implements ClientDirectory {
     return [
       method<ClientsRequest, ClientsReport>(
         { path: clientsMethod.path, request: clientsRequest, response: clientsReport },
-        async (request, caller) => (caller.isNode ? this.#localReport(request) : this.report(request, caller)),
+        async (request, caller) =>
+          caller.isNode ? this.#localReport(request) : this.report(request, caller),
       ),
       method<KillClientRequest, KillClientResponse>(
         { path: killClientMethod.path, request: killClientRequest, response: killClientResponse },
-        async ({ id }, caller) => ({ killed: caller.isNode ? this.#killLocal(id) : await this.kill(id, caller) }),
+        async ({ id }, caller) => ({
+          killed: caller.isNode ? this.#killLocal(id) : await this.kill(id, caller),
+        }),
       ),
     ]
   }
@@ -102,7 +105,10 @@ export class ClusterClients implements ClientDirectory {
         })
       : { killed: this.#killLocal(id) }
     if (killed)
-      logger.info({ client: id, user: await callers.userOf(caller), address: caller.address }, 'killed a client')
+      logger.info(
+        { client: id, user: await callers.userOf(caller), address: caller.address },
+        'killed a client',
+      )
     return killed
   }
 
@@ -132,7 +138,9 @@ function method<Body, Result>(
       run(request.body, request.caller).then(
         (result) => request.succeed(result),
         (error: unknown) =>
-          request.fail(error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error))),
+          request.fail(
+            error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
+          ),
       )
     },
   }

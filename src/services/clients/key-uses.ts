@@ -57,7 +57,10 @@ function stepUse(step: Step): KeyUse | undefined {
   return rangeUse(step, step.type === 'delete' ? 'write' : 'read', 0)
 }
 
-function lazily<Item>(items: readonly Item[], use: (item: Item, index: number) => KeyUse | undefined): KeyUses {
+function lazily<Item>(
+  items: readonly Item[],
+  use: (item: Item, index: number) => KeyUse | undefined,
+): KeyUses {
   return { length: items.length, at: (i) => (i < items.length ? use(items[i]!, i) : undefined) }
 }
 

@@ -136,7 +136,8 @@ function topClients(clients: readonly ClientInfo[], limit: number): ClientInfo[]
   )
   const chosen = new Set<ClientInfo>()
   for (let place = 0; chosen.size < limit; place++)
-    for (const { [place]: client } of rankings) if (client !== undefined && chosen.size < limit) chosen.add(client)
+    for (const { [place]: client } of rankings)
+      if (client !== undefined && chosen.size < limit) chosen.add(client)
   return descending([...chosen], MEASURES[0]!)
 }
 

@@ -72,7 +72,8 @@ function addClient(clients: ClientTally[], account: ClientAccount, access: Acces
   let client = clients.find((each) => each.account === account)
   if (client === undefined) {
     mergeClosed(clients)
-    if (clients.length < MAX_CLIENTS) clients.push((client = { account, requests: 0, writes: 0, lists: 0, rank: 0 }))
+    if (clients.length < MAX_CLIENTS)
+      clients.push((client = { account, requests: 0, writes: 0, lists: 0, rank: 0 }))
     else {
       client = clients.reduce((a, b) => (b.rank < a.rank ? b : a))
       client.account = account
