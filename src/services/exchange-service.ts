@@ -360,6 +360,10 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
   #receive({ requests, refused }: ClientFrame, bytes: number): void {
     this.#pendingCount += requests.length + refused.length
     for (const { id, error } of refused) this.#reject(id, error)
+    const { account } = this.#caller
+    // A held copy of a fast write is counted at the leader.
+    if (account !== undefined && this.#relay === undefined)
+      for (const { body } of requests) if (body.type !== 'hold') account.requests++
     let admitted = requests
     if (this.#gate !== undefined) {
       const user = this.#host.callers.userOf(this.#caller)
@@ -377,8 +381,6 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadRe
     const { id, body } = request
     const { router } = this.#host
     const caller = this.#callerOf(request)
-    // A held copy of a fast write is counted at the leader.
-    if (caller.account !== undefined && body.type !== 'hold') caller.account.requests++
     switch (body.type) {
       case 'command':
       case 'hold': {
