@@ -157,7 +157,7 @@ export class WatchStream implements IncomingListener {
     await node.whenServing()
     const user = await callers.userOf(this.#stream)
     const { limiter } = node.deps
-    if (limiter?.isActive) await limiter.admitWatch(this.#stream, user, () => this.#isClosed)
+    if (limiter?.isActive) await limiter.admitWatch(this.#stream, user, () => !this.#isClosed)
     await turns.result(connection, () => this.#create(create, user))
   }
 

@@ -64,7 +64,11 @@ class WatchStream implements IncomingListener, WatchSink {
     const { callers, limiter, watches } = this.#deps
     const user = callers.userOf(this.#client)
     this.user = user instanceof Promise ? await user : user
-    if (limiter?.isActive) await limiter.admitWatch(this.#client, this.user, () => this.#isClosed)
+    if (limiter?.isActive) {
+      // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
+      const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
+      await limiter.admitWatch(this.#client, this.user, keepWaiting)
+    }
     this.#expiresAtMs = callers.expiryOf(this.#client)
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)

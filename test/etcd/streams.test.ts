@@ -125,6 +125,7 @@ describe("streams of etcd's API", () => {
     }
     const rights = { refusalOf: () => undefined }
     const node = {
+      deps: {},
       ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
       replica: { machine: { rights, revision: 1 }, watches: { open, refusalOf() {} } },
       whenServing() {},
@@ -169,6 +170,7 @@ describe("streams of etcd's API", () => {
     }
     const machine = { rights: { refusalOf: () => undefined }, revision: 2 }
     const node = {
+      deps: {},
       clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },
       header: (revision?: number) => (revision !== undefined && told.push(revision), {}),
       replica: { machine, watches: { open, refusalOf() {} } },

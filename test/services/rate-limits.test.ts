@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AccessControl } from '../../src/kv/access-control.ts'
+import { ReplicaEvents } from '../../src/replica/events.ts'
 import { MAX_ACCOUNTS, RateLimiter } from '../../src/services/rate-limits/limiter.ts'
 import { StreamGate } from '../../src/services/rate-limits/stream-gate.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
@@ -30,7 +31,7 @@ function setUp(limits: readonly Partial<RateLimit>[], users: readonly string[] =
     },
   })
   const logger = { warn: (_fields: unknown, message?: unknown): void => void logged.push(message) }
-  const limiter = new RateLimiter({ replica: { rights }, clock, logger })
+  const limiter = new RateLimiter({ replica: { rights, events: new ReplicaEvents() }, clock, logger })
   /** Returns how many of `count` requests pass. */
   const send = (count: number, address = CALLER.address, user?: string): number =>
     Array.from({ length: count }).filter(() => {
@@ -116,7 +117,7 @@ describe('the rate limiter', () => {
   it('delays watches once they have borrowed a second', async () => {
     const { clock, limiter } = setUp([{ requestsPerSecond: 2 }])
     let created = 0
-    for (let i = 0; i < 5; i++) void limiter.admitWatch(CALLER, undefined, () => false).then(() => created++)
+    for (let i = 0; i < 5; i++) void limiter.admitWatch(CALLER, undefined, () => true).then(() => created++)
     await clock.advance(400)
     assert.equal(created, 4)
     await clock.advance(200)

@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../../clock.ts'
 import { type AccessControl, ADMIN_ONLY } from '../../kv/access-control.ts'
+import type { ReplicaEvents } from '../../replica/events.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
@@ -21,7 +22,7 @@ const SUBJECT_LOG_INTERVAL_MS = 60_000
 const LOG_INTERVAL_MS = 100
 
 export interface RateLimiterDeps {
-  readonly replica: { readonly rights: AccessControl }
+  readonly replica: { readonly rights: AccessControl; readonly events: Pick<ReplicaEvents, 'ticked'> }
   readonly clock: Clock
   readonly logger: Pick<Logger, 'warn'>
 }
@@ -33,6 +34,8 @@ export interface RateLimiterDeps {
  * is cheap, and one that takes several steps in the store is never refused halfway.
  */
 export class RateLimiter {
+  /** True if any limit is set. Updated with each tick of the replica, so that reading it costs requests nothing. */
+  isActive = false
   /** Requests over a limit, by the limit's mode. */
   readonly exceeded = { enforce: 0, log: 0 }
   readonly clock: Clock
@@ -46,19 +49,17 @@ export class RateLimiter {
   constructor(deps: RateLimiterDeps) {
     this.#deps = deps
     this.clock = deps.clock
+    this.#refresh()
+    deps.replica.events.ticked.subscribe(this.#refresh)
   }
 
-  /** True if any limit is set. */
-  get isActive(): boolean {
+  readonly #refresh = (): void => {
     const { rights } = this.#deps.replica
-    if (rights !== this.#rights) this.#load(rights)
-    return this.#limits.size > 0
-  }
-
-  #load(rights: AccessControl): void {
+    if (rights === this.#rights) return
     this.#rights = rights
     this.#limits = new Map(rights.limits.rateLimits.map((limit) => [limit.subject, limit]))
-    if (this.#limits.size === 0) this.#accounts.clear()
+    this.isActive = this.#limits.size > 0
+    if (!this.isActive) this.#accounts.clear()
   }
 
   /**
@@ -67,6 +68,7 @@ export class RateLimiter {
    */
   accountOf({ address, forwarded }: Caller, user: string | undefined): Account | undefined {
     if (!this.isActive || forwarded === true || address === undefined) return undefined
+    this.#refresh()
     const rights = this.#rights!
     const isUser = rights.enabled && user !== undefined && rights.user(user) !== undefined
     const subject = isUser ? user : ipOf(address)
@@ -121,11 +123,13 @@ export class RateLimiter {
   }
 
   /**
-   * Waits until the caller may create a watch, or has left. Watches are delayed rather than refused, because clients
+   * Waits until the caller may create a watch. Watches are delayed rather than refused, because clients
    * treat a refusal as final. They may borrow a second's requests, so that a busy client can still resume them.
+   *
+   * @param keepWaiting called after each delay, at least every two seconds. Returns false if the client has left.
    */
-  async admitWatch(caller: Caller, user: string | undefined, hasLeft: () => boolean): Promise<void> {
-    for (let isFirst = true; !hasLeft(); isFirst = false) {
+  async admitWatch(caller: Caller, user: string | undefined, keepWaiting: () => boolean): Promise<void> {
+    for (let isFirst = true; isFirst || keepWaiting(); isFirst = false) {
       const account = this.accountOf(caller, user)
       if (account === undefined) return
       const { mode, requestsPerSecond } = account.limit
