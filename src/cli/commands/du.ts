@@ -8,7 +8,7 @@ import {
   type UsageReport,
 } from '../../client/inspection.ts'
 import { formatBytes, formatCount } from '../../overview.ts'
-import { formatColumns } from '../columns.ts'
+import { formatColumns } from '../aligned-rows.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { integerParser } from '../option-values.ts'

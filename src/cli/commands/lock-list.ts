@@ -1,6 +1,6 @@
 import { type Contender, InspectionClient, type LockStatus } from '../../client/inspection.ts'
 import { formatCount } from '../../overview.ts'
-import { formatColumns } from '../columns.ts'
+import { formatColumns } from '../aligned-rows.ts'
 import { ExitCode } from '../failure.ts'
 import { createColors } from '../terminal.ts'
 import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../values.ts'
