@@ -73,6 +73,14 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.quotas
   }
 
+  hasQuota(keys: readonly string[]): boolean {
+    return this.#machine.hasQuota(keys)
+  }
+
+  takeQuotaViolations() {
+    return this.#machine.takeQuotaViolations()
+  }
+
   get events() {
     return this.#machine.events
   }

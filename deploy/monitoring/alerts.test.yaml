@@ -348,3 +348,21 @@ tests:
             exp_annotations:
               summary: The standby balsa is lagging behind its source
               description: A promotion would lose changes. Run `balsa follow` for details.
+
+  - name: a prefix nears its quota, and is cleaned up
+    interval: 1m
+    input_series:
+      - series: balsa_quota_max_used_ratio{job="balsa",instance="n1"}
+        values: 0.8x9 0.85x9 0.1x5
+      - series: balsa_quota_max_used_ratio{job="balsa",instance="n2"}
+        values: 0.8x9 0.85x9 0.1x5
+    alert_rule_test:
+      - { alertname: BalsaNearQuota, eval_time: 14m, exp_alerts: [] }
+      - alertname: BalsaNearQuota
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: A prefix in balsa uses over 80% of its quota
+              description: Run `balsa quota ls` to find it, then delete keys or raise the quota.
+      - { alertname: BalsaNearQuota, eval_time: 21m, exp_alerts: [] }

@@ -73,6 +73,14 @@ groups:
           summary: '{{ $labels.job }} uses 80% or more of its leases'
           description: At the limit, new keys with a TTL are refused. Shorten TTLs, or let keys share leases.
 
+      - alert: BalsaNearQuota
+        expr: max by (job) (balsa_quota_max_used_ratio) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A prefix in {{ $labels.job }} uses over 80% of its quota'
+          description: Run `balsa quota ls` to find it, then delete keys or raise the quota.
+
       - alert: BalsaFollowerLags
         expr: balsa_raft_follower_lag_entries > 10000
         for: 5m

@@ -26,6 +26,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     'transfer-leader': async () => (await import('./commands/transfer-leader.ts')).addTransferLeader,
     'log-level': async () => (await import('./commands/log-level.ts')).addLogLevel,
     compact: async () => (await import('./commands/compact.ts')).addCompact,
+    quota: async () => (await import('./commands/quota.ts')).addQuota,
     archive: async () => (await import('./commands/archive.ts')).addArchive,
     backup: async () => (await import('./commands/backup.ts')).addBackup,
     follow: async () => (await import('./commands/follow.ts')).addFollow,

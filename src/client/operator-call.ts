@@ -41,7 +41,7 @@ export async function setLimit(change: LimitChange, options: OperatorOptions): P
 
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
 export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
-  return callAsOperator(limitsMethod, {}, options)
+  return callAsOperator(limitsMethod, {}, options, false)
 }
 
 /**
@@ -52,8 +52,9 @@ export async function callAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
   { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
+  isWrite = true,
 ): Promise<Response> {
-  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), isWrite: true }
+  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), isWrite }
   let failure: unknown
   for (const endpoint of endpoints) {
     try {

@@ -130,6 +130,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
 /** Accepted because progress reports use MB. */
 const DECIMAL_UNITS = Object.entries({ kB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 })
 
+/** Parses a size such as `1.5GiB`. Throws a SettingProblem. */
 export function parseBytes(text: string, min: number, max: number): number {
   const [, digits, unit = ''] =
     /^(\d+(?:\.\d+)?|[1-9]\d{0,2}(?:,\d{3})+)\s*([A-Za-z]*)$/.exec(text.trim()) ?? []

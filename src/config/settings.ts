@@ -269,6 +269,10 @@ export const SETTINGS = Object.freeze({
     'Warm up the JIT compiler if the node is idle after startup, so that infrequent requests are faster.',
   ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
+  metricsPrefixes: onOff(
+    false,
+    'Export the usage of each quota, labeled with its prefix. Metrics need no login.',
+  ),
   slowMs: milliseconds(100, 3_600_000, 'Threshold for logging slow operations. 0 disables it.', 0),
   logLevel: {
     placeholder: 'level',

@@ -20,12 +20,14 @@ import type { Head, Source } from './source.ts'
  * on the prefix is enough.
  */
 export class BalsaSource implements Source {
+  readonly quotas: Source['quotas']
   readonly #client: BalsaClient
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
 
   /** Takes ownership of the client: `close` closes it. */
-  constructor(client: BalsaClient, prefix: Uint8Array, clock: Clock) {
+  constructor(client: BalsaClient, prefix: Uint8Array, clock: Clock, quotas?: Source['quotas']) {
+    this.quotas = quotas
     this.#client = client
     this.#range = { prefix }
     this.#clock = clock

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { usesTls } from '../client/credentials.ts'
 import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { InvalidArgumentError } from '../errors.ts'
@@ -7,6 +8,8 @@ import { decodeText } from '../text.ts'
 
 /** The scheme of an etcd endpoint. `etcds` uses TLS. */
 const ETCD_SCHEME = /^etcds?:\/\//
+
+const QUOTAS_TIMEOUT_MS = 5000
 
 /**
  * Opens the source at a comma-separated list of endpoints. Its code is loaded lazily, because most nodes never need
@@ -28,7 +31,11 @@ export async function openSource(
   }
   const { BalsaSource } = await import('./balsa-source.ts')
   const { BalsaClient } = await import('../client/client.ts')
-  return new BalsaSource(new BalsaClient({ ...access, name: 'balsa standby' }), prefix, clock)
+  const { listLimits } = await import('../client/operator-call.ts')
+  const tls = access.tls ?? (usesTls(endpoints) ? {} : undefined)
+  const quotas = async () =>
+    (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)
+  return new BalsaSource(new BalsaClient({ ...access, name: 'balsa standby' }), prefix, clock, quotas)
 }
 
 function etcdAddressOf(endpoint: string): string {

@@ -18,6 +18,7 @@ import {
 } from '../wire/mirroring.ts'
 import { EMPTY_RECORD, type RecordedLease, revisionRecord } from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
+import { QuotaCopier } from './quota-copier.ts'
 import { BATCH_BYTES, type Head, type Source } from './source.ts'
 import {
   assertCanCopy,
@@ -58,9 +59,11 @@ interface PullerDeps {
  */
 export class Puller {
   readonly #deps: PullerDeps
+  readonly #quotas: QuotaCopier
 
   constructor(deps: PullerDeps) {
     this.#deps = deps
+    this.#quotas = new QuotaCopier(deps)
   }
 
   /**
@@ -105,6 +108,7 @@ export class Puller {
     const isCopying = isVerified && following.copyingAfter !== undefined
     const after = { ...following, ...settingsFor(head, machine), mayRecopy: isCopying && following.mayRecopy }
     if (differ(following, after)) await this.#propose({ ...after, type: 'follow' })
+    this.#quotas.poll()
     if (isCopying) await this.#copy(head.revision)
     return head
   }
@@ -142,6 +146,7 @@ export class Puller {
       }
       if (clock.now() - polledAt < POLL_INTERVAL_MS) continue
       await this.#head(verified)
+      this.#quotas.poll()
       await this.#endLeases()
       this.#deps.onProgress()
       polledAt = clock.now()

@@ -1,4 +1,5 @@
 import type { TlsOptions } from '../client/credentials.ts'
+import type { Quota } from '../wire/limits.ts'
 import type { RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
 
@@ -30,6 +31,8 @@ export interface Source {
   changesAfter(revision: number): AsyncIterable<readonly RevisionRecord[]>
   /** Returns those of the given leases that have not ended. */
   leases(ids: readonly bigint[]): Promise<RecordedLease[]>
+  /** The quotas that this node's credentials may see. Undefined if the source has no such concept. */
+  readonly quotas?: (() => Promise<readonly Quota[]>) | undefined
   /** Fails all calls in flight. */
   close(): Promise<void>
 }

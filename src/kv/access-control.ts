@@ -10,8 +10,8 @@ import {
   type RightsChange,
   isPasswordHash,
 } from '../wire/access-control.ts'
-import { isLimitAction, type Limits } from '../wire/limits.ts'
-import { limitsAfter, NO_LIMITS } from './limit-changes.ts'
+import { isLimitAction, type Limits, type Quota } from '../wire/limits.ts'
+import { limitsAfter, NO_LIMITS, withCopiedQuotas } from './limit-changes.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { Step, Transaction, Operation } from '../wire/types.ts'
@@ -421,20 +421,31 @@ export function applyAccessChange(
   featureLevel: number,
 ): AccessControl | ErrorDetail {
   try {
-    const changes = accessControl.table.changes + 1
-    const next = new AccessControl(
-      { ...tableAfter(accessControl, change, featureLevel), changes },
-      accessControl,
-    )
-    if (next.size > MAX_ACCESS_CONTROL_BYTES)
-      return invalid(
-        `the total size of all ${next.table.limits ? 'users, roles and limits' : 'users and roles'} cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`,
-      )
-    return next
+    return successorOf(accessControl, tableAfter(accessControl, change, featureLevel))
   } catch (error) {
     if (error instanceof RefusedChangeError) return refusalFor(error.reason, error.message)
     throw error
   }
+}
+
+/** Returns the state after a standby has copied its source's quotas, or a refusal. */
+export function applyCopiedQuotas(
+  accessControl: AccessControl,
+  quotas: readonly Quota[],
+): AccessControl | ErrorDetail {
+  const limits = withCopiedQuotas(accessControl.limits, quotas)
+  return 'code' in limits ? limits : successorOf(accessControl, withLimits(accessControl.table, limits))
+}
+
+function successorOf(previous: AccessControl, table: RightsTable): AccessControl | ErrorDetail {
+  const next = new AccessControl({ ...table, changes: previous.table.changes + 1 }, previous)
+  if (next.size <= MAX_ACCESS_CONTROL_BYTES) return next
+  const contents = table.limits === undefined ? 'users and roles' : 'users, roles and limits'
+  return invalid(`the total size of all ${contents} cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
+}
+
+function withLimits(table: RightsTable, limits: Limits): RightsTable {
+  return { ...table, limits: limits.quotas.length + limits.rateLimits.length > 0 ? limits : undefined }
 }
 
 function tableAfter(accessControl: AccessControl, change: RightsChange, featureLevel: number): RightsTable {
@@ -445,7 +456,7 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
   if (featureLevel >= Level.Limits && isLimitAction(action)) {
     const limits = limitsAfter(accessControl.limits, change, NAME)
     if ('code' in limits) throw new RefusedChangeError(limits.message)
-    return { ...table, limits: limits.quotas.length + limits.rateLimits.length > 0 ? limits : undefined }
+    return withLimits(table, limits)
   }
   switch (action) {
     case 'enable':

@@ -12,9 +12,10 @@ import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
 import type { WriteContext, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-import { fastKeys } from '../wire/fast-writes.ts'
+import { fastKeys, isPlainPut } from '../wire/fast-writes.ts'
 import type { Mirroring } from '../wire/mirroring.ts'
 import type { Meta } from './layout.ts'
+import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
 
 /** An operation that completes in a single event loop turn. */
@@ -49,7 +50,11 @@ export class Commands {
     const isPromised = command.fast === true && context.featureLevel >= Level.FastWrites
     const admission = this.#sessions.admit(command, context.clusterTimeMs, isPromised)
     if (admission.outcome === 'refuse') return admission.refusal
-    if (admission.outcome === 'duplicate') return toCommandResult(admission.response)
+    if (admission.outcome === 'duplicate') {
+      return !admission.response.succeeded && isPlainPut(command.operation)
+        ? quotaRefusal('quota exceeded: an earlier attempt of this write was rejected')
+        : toCommandResult(admission.response)
+    }
     return this.#run(command, context, admission.session)
   }
 
@@ -75,10 +80,21 @@ export class Commands {
   /** Records a command's outcome, and returns its response. */
   #recordOutcome(
     outcome: Outcome | ErrorDetail,
-    { sequence }: Command,
+    { sequence, operation }: Command,
     session: Session | undefined,
   ): ApplyResult {
-    if ('code' in outcome) return outcome
+    if ('code' in outcome) {
+      // Followers may hold copies of a put, which could be applied later, when there is room. Recording it as failed
+      // makes them duplicates, so the client can be certain that it was rejected.
+      if (outcome.reason === 'QUOTA_EXCEEDED' && session !== undefined && isPlainPut(operation))
+        this.#sessions.keep(session, {
+          sequence,
+          revision: this.revision,
+          succeeded: false,
+          current: undefined,
+        })
+      return outcome
+    }
     this.revision = outcome.revision
     if (session === undefined) return { ...outcome, session: 0 }
     const { revision, succeeded, lease } = outcome
@@ -134,6 +150,8 @@ export class Commands {
       const { operation } = command
       const keys = fastKeys(operation)
       if (keys === undefined || !isImmediate(operation)) continue
+      // No leader acknowledges a write under a quota early, and the quotas have not changed since either.
+      if (this.#writes.hasQuota(keys)) continue
       const admission = this.#sessions.admit(command, context.clusterTimeMs, true)
       if (admission.outcome !== 'apply') continue
       const isRepeat = keys.some((key) => changedKeys.has(key))

@@ -1,5 +1,6 @@
 import type { RightsChange } from '../wire/access-control.ts'
 import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
+import { keyString } from '../wire/transaction.ts'
 import type { Limits, Quota, RateLimit } from '../wire/limits.ts'
 
 export const NO_LIMITS: Limits = Object.freeze({ quotas: [], rateLimits: [] })
@@ -22,7 +23,7 @@ export function limitsAfter(
 ): Limits | ErrorDetail {
   if (action === 'setQuota' || action === 'removeQuota') {
     if (quota === undefined) return invalid(`${action} requires a quota`)
-    const quotas = quotasAfter(limits.quotas, quota, action === 'setQuota')
+    const quotas = quotasAfter(limits.quotas, { ...quota, copied: undefined }, action === 'setQuota')
     return 'code' in quotas ? quotas : { ...limits, quotas }
   }
   if (rateLimit === undefined) return invalid(`${action} requires a rate limit`)
@@ -32,18 +33,42 @@ export function limitsAfter(
   return 'code' in rateLimits ? rateLimits : { ...limits, rateLimits }
 }
 
+/** Replaces the quotas that a standby has copied from its source. Its own quota on the same prefix takes precedence. */
+export function withCopiedQuotas(limits: Limits, fromSource: readonly Quota[]): Limits | ErrorDetail {
+  const byPrefix = new Map<string, Quota>()
+  for (const quota of fromSource) {
+    const problem = quotaProblem(quota)
+    if (problem !== undefined) return problem
+    byPrefix.set(keyString(quota.prefix), { ...quota, copied: true })
+  }
+  for (const quota of limits.quotas) if (!quota.copied) byPrefix.set(keyString(quota.prefix), quota)
+  const quotas = toStored([...byPrefix.values()])
+  return 'code' in quotas ? quotas : { ...limits, quotas }
+}
+
 function quotasAfter(all: readonly Quota[], quota: Quota, isSet: boolean): Quota[] | ErrorDetail {
-  const { prefix, maxBytes, maxKeys } = quota
+  const others = all.filter((each) => Buffer.compare(each.prefix, quota.prefix) !== 0)
+  if (isSet) return quotaProblem(quota) ?? toStored([...others, quota])
+  if (others.length < all.length) return others
+  return invalid(
+    `there is no quota on prefix ${quotePrefix(quota.prefix.subarray(0, MAX_QUOTA_PREFIX_BYTES))}`,
+  )
+}
+
+function quotaProblem({ prefix, maxBytes, maxKeys }: Quota): ErrorDetail | undefined {
   if (prefix.length > MAX_QUOTA_PREFIX_BYTES)
     return invalid(`the prefix of a quota cannot exceed ${MAX_QUOTA_PREFIX_BYTES} bytes`)
-  const others = all.filter((each) => Buffer.compare(each.prefix, prefix) !== 0)
-  if (!isSet)
-    return others.length < all.length ? others : invalid(`there is no quota on prefix ${quotePrefix(prefix)}`)
-  if (maxBytes === 0 && maxKeys === 0) return invalid('a quota requires a limit on bytes, keys or both')
-  if (others.length >= MAX_LIMITS) return invalid(`there can be at most ${MAX_LIMITS} quotas`)
-  // Copied, because the prefix is a view of a log entry that should not be kept in memory.
-  others.push({ ...quota, prefix: new Uint8Array(prefix) })
-  return others.sort((a, b) => Buffer.compare(a.prefix, b.prefix))
+  return maxBytes === 0 && maxKeys === 0
+    ? invalid('a quota requires a limit on bytes, keys or both')
+    : undefined
+}
+
+/** Sorts quotas. Copies their prefixes, which may be views of a log entry that should not be kept in memory. */
+function toStored(quotas: readonly Quota[]): Quota[] | ErrorDetail {
+  if (quotas.length > MAX_LIMITS) return invalid(`there can be at most ${MAX_LIMITS} quotas`)
+  return quotas
+    .map((quota) => ({ ...quota, prefix: new Uint8Array(quota.prefix) }))
+    .sort((a, b) => Buffer.compare(a.prefix, b.prefix))
 }
 
 function rateLimitsAfter(

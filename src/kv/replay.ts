@@ -9,7 +9,7 @@ import { Lineage } from './history/lineage.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Leases } from './leases.ts'
 import type { LongWork } from './long-work.ts'
-import { AccessControl } from './access-control.ts'
+import { AccessControl, applyCopiedQuotas } from './access-control.ts'
 import {
   extendAncestors,
   assignIdentity,
@@ -79,7 +79,19 @@ export class Replay {
       case 'archived':
         this.#deps.events.confirm(change.sequence)
         return undefined
+      case 'quotas':
+        return yield* this.#copyQuotas(change)
     }
+  }
+
+  *#copyQuotas({ quotas }: MirroringChangeOf<'quotas'>): LongWork<ErrorDetail | undefined> {
+    const { store, keys } = this.#deps
+    if (store.mirroring.following === undefined) return notFollowing()
+    const next = applyCopiedQuotas(store.rights, quotas)
+    if (!(next instanceof AccessControl)) return next
+    yield* keys.trackQuotas(next.limits.quotas)
+    store.rights = next
+    return undefined
   }
 
   *#replay(records: readonly RevisionRecord[]): LongWork<ErrorDetail | undefined> {

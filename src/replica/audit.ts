@@ -174,12 +174,16 @@ function withoutPassword({
   user,
   role,
   permission,
+  quota,
+  rateLimit,
 }: RightsChange): Readonly<Record<string, unknown>> {
   const names = {
     action: truncate(action),
     user: truncate(user) || undefined,
     role: truncate(role) || undefined,
   }
+  if (quota !== undefined) return { ...names, ...quota, prefix: formatKey(keyString(quota.prefix)) }
+  if (rateLimit !== undefined) return { ...names, ...rateLimit, subject: truncate(rateLimit.subject) }
   if (permission === null) return names
   const { from, to, read, write } = permission
   return { ...names, from: formatKey(keyString(from)), to: formatKey(keyString(to)), read, write }

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
@@ -11,6 +12,7 @@ import type { OpenConnections } from '../rpc/open-connections.ts'
 import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
+import { type LimitMode, usageRatio } from '../wire/limits.ts'
 
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const SAMPLE_INTERVAL_MS = 100
@@ -90,6 +92,12 @@ function archiveMetric(
   return ({ archive, view }) => (archive !== null && view.role === 'leader' ? read(archive) : undefined)
 }
 
+/** Distinct prefixes need distinct labels, so one that is not valid UTF-8 is shown in hexadecimal. */
+function prefixLabel(prefix: Uint8Array): string {
+  const bytes = Buffer.from(prefix)
+  return isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`
+}
+
 function toLabels(names: readonly string[], values: readonly string[]): Labels {
   return Object.fromEntries(names.map((name, i) => [name, values[i]!]))
 }
@@ -116,6 +124,7 @@ export interface Reading {
   readonly isReady: boolean
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
+  readonly quotas: { readonly exceeded: Readonly<Record<LimitMode, number>>; readonly showsPrefixes: boolean }
   readonly replica: Replica
   readonly meter: RequestMeter
   readonly limiter: Pick<RateLimiter, 'exceeded' | 'usage'>
@@ -378,6 +387,32 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: 'Leases at which new expiring keys are refused',
     read: () => KV_LIMITS.maxLeases,
+  },
+  {
+    name: 'balsa_quota_max_used_ratio',
+    type: 'gauge',
+    help: 'Usage of the fullest quota, or 0',
+    read: ({ replica }) => Math.max(0, ...replica.machine.quotas.map(usageRatio)),
+  },
+  {
+    name: 'balsa_quota_used_ratio',
+    type: 'gauge',
+    labels: ['prefix'],
+    help: 'Usage of each quota (with `--metrics-prefixes on`)',
+    read: ({ replica, quotas }) =>
+      quotas.showsPrefixes
+        ? replica.machine.quotas.map((usage) => [usageRatio(usage), prefixLabel(usage.quota.prefix)])
+        : undefined,
+  },
+  {
+    name: 'balsa_quota_exceeded_total',
+    type: 'counter',
+    labels: ['result'],
+    help: 'Writes over a quota while leader: `rejected` or `logged`',
+    read: ({ quotas: { exceeded } }) => [
+      [exceeded.enforce, 'rejected'],
+      [exceeded.log, 'logged'],
+    ],
   },
   {
     name: 'balsa_watches',

@@ -27,6 +27,11 @@ export function mayBeFast(operation: Operation): boolean {
   }
 }
 
+/** True for an unconditional write of values. A session records the rejection of one by a quota, which makes it final. */
+export function isPlainPut({ type }: Operation): boolean {
+  return type === 'put' || type === 'putMany'
+}
+
 /** Returns the keys that a write changes, as latin1 strings. Undefined if it cannot be a fast write. */
 export function fastKeys(operation: Operation): string[] | undefined {
   if (!mayBeFast(operation)) return undefined
@@ -95,7 +100,7 @@ export interface Holding {
   readonly term: number
   /** The index of the current configuration. */
   readonly configuration: number
-  /** The checksum of the node's users and roles. */
+  /** The checksum of the node's users, roles and limits. */
   readonly rights: number
   /** From the leader: the number of nodes that must hold the write, itself included. 0 from a follower. */
   readonly quorum: number

@@ -1,4 +1,14 @@
-import { bytes, type Codec, list, message, type MessageType, string, uint } from './codec.ts'
+import {
+  bool,
+  bytes,
+  type Codec,
+  list,
+  message,
+  type MessageType,
+  string,
+  uint,
+  unlessZero,
+} from './codec.ts'
 import { Level } from './feature-level.ts'
 import { leveled, leveledEnum } from './leveled.ts'
 import { WireError } from './protobuf.ts'
@@ -17,6 +27,8 @@ export interface Quota {
   /** 0: unlimited. */
   readonly maxKeys: number
   readonly mode: LimitMode
+  /** True if a standby copied it from its source. */
+  readonly copied?: boolean | undefined
 }
 
 /** A limit on the requests that each node accepts from one subject (message RateLimit of kv.proto). */
@@ -83,6 +95,7 @@ export const quota: MessageType<Quota> = leveled<Quota>({
   maxBytes: [2, uint, First],
   maxKeys: [3, uint, First],
   mode: [4, mode, First],
+  copied: [5, unlessZero(bool), First],
 })
 
 export const rateLimit: MessageType<RateLimit> = leveled<RateLimit>({

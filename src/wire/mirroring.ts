@@ -13,6 +13,7 @@ import {
 import { Level } from './feature-level.ts'
 import { leaseId } from './leases.ts'
 import { leveled, type LeveledFields, leveledOneOf } from './leveled.ts'
+import { type Quota, quota } from './limits.ts'
 import {
   noItemLimit,
   type RecordedLease,
@@ -117,6 +118,8 @@ export type MirroringChange =
   | { readonly type: 'stop'; readonly source: string; readonly reason: string }
   /** The archive has all events up to this one. */
   | { readonly type: 'archived'; readonly sequence: number }
+  /** Replaces the quotas that a standby has copied from its source. */
+  | { readonly type: 'quotas'; readonly quotas: readonly Quota[] }
 
 /** Selects a change by its type. */
 export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
@@ -218,6 +221,11 @@ const stop = leveled<MirroringChangeOf<'stop'>>({
 
 const archived = leveled<MirroringChangeOf<'archived'>>({ type: 'archived', sequence: [1, uint, First] })
 
+const quotas = leveled<MirroringChangeOf<'quotas'>>({
+  type: 'quotas',
+  quotas: [1, list(quota, 'quotas'), First],
+})
+
 const changes = leveledOneOf<MirroringChange>(
   {
     setArchive: [1, setArchive, EtcdRules],
@@ -228,6 +236,7 @@ const changes = leveledOneOf<MirroringChange>(
     identify: [6, identify, Identity],
     stop: [7, stop, Identity],
     archived: [8, archived, Identity],
+    quotas: [9, quotas, Level.Limits],
   },
   { needed: 'an entry has a missing or unknown mirroring change' },
 )

@@ -47,6 +47,10 @@ describe('the feature level', () => {
   it('follows a newer operation, field, step or enum value, at any depth', () => {
     const change = { action: 'enable', user: '', role: '', password: NO_BYTES, permission: null }
     assert.equal(featureLevelOf({ type: 'rights', ...change }), Level.Rights)
+    const quota = { prefix: NO_BYTES, maxBytes: 0, maxKeys: 0, mode: 'enforce' } as const
+    assert.equal(featureLevelOf({ type: 'rights', ...change, quota }), Level.Limits)
+    const rateLimit = { subject: '', requestsPerSecond: 0, bytesPerSecond: 0, mode: 'enforce' } as const
+    assert.equal(featureLevelOf({ type: 'rights', ...change, rateLimit }), Level.Limits)
     assert.equal(featureLevelOf(transaction({}, true)), Level.EtcdRules)
     const newer: Partial<Transaction>[] = [
       { conditions: [equal, { ...equal, comparison: 'missingOrNotEqual' }] },
@@ -71,6 +75,7 @@ describe('the feature level', () => {
       [{ type: 'identify', identity: key, clockRevision: 0 }, Level.Identity],
       [{ type: 'stop', source: '', reason: '' }, Level.Identity],
       [{ type: 'archived', sequence: 0 }, Level.Identity],
+      [{ type: 'quotas', quotas: [] }, Level.Limits],
     ]
     for (const [change, level] of levels) assert.equal(featureLevelOfMirroring(change), level, change.type)
   })

@@ -218,7 +218,10 @@ export class FastWrites implements CoreHeldWrites {
   }
 
   #mayWrite(user: string | undefined, { keys }: FastWrite): boolean {
-    const { rights } = this.#deps.state.machine
+    const { machine } = this.#deps.state
+    // Whether a write fits its quota depends on its position in the log.
+    if (machine.hasQuota(keys)) return false
+    const { rights } = machine
     if (!rights.enabled) return true
     const write = keys.map((key) => rangeOf(Buffer.from(key, 'latin1')))
     return rights.refusalOf(user, { read: [], write }) === undefined

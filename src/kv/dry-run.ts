@@ -1,0 +1,103 @@
+import type { KeyRange } from '../wire/range.ts'
+import { keyString, lowerBound } from '../wire/transaction.ts'
+import type { Step } from '../wire/types.ts'
+import type { KeySpace } from './key-space.ts'
+import type { KeyEntry } from './types.ts'
+
+type PutStep = Extract<Step, { readonly type: 'put' }>
+
+/** Stands in for a lease that the transaction has yet to grant. No real lease has this id. */
+const FUTURE_LEASE = 1n << 64n
+
+/**
+ * The keys as they would be after some of a transaction's steps, without changing them. A valid transaction never
+ * puts a key twice, and never puts a key that it deletes.
+ */
+export class DryRun {
+  /** Sorted and disjoint. */
+  readonly deletes: KeyRange[] = []
+  readonly #keys: KeySpace
+  readonly #revision: number
+  /** Sorted by key. */
+  readonly #puts: [name: string, step: PutStep][] = []
+
+  /** @param revision the revision of the transaction's changes */
+  constructor(keys: KeySpace, revision: number) {
+    this.#keys = keys
+    this.#revision = revision
+  }
+
+  get puts(): PutStep[] {
+    return this.#puts.map(([, step]) => step)
+  }
+
+  put(step: PutStep): void {
+    const name = keyString(step.key)
+    this.#puts.splice(lowerBound(this.#puts, name), 0, [name, step])
+  }
+
+  delete({ from, to }: KeyRange): void {
+    if (!isBefore(from, to)) return
+    const first = this.#firstDeleteEndingAfter(from)
+    let next = first
+    for (; next < this.deletes.length && isBefore(this.deletes[next]!.from, to); next++) {
+      const other = this.deletes[next]!
+      if (isBefore(other.from, from)) from = other.from
+      if (to !== undefined && isBefore(to, other.to)) to = other.to
+    }
+    this.deletes.splice(first, next - first, { from, to })
+  }
+
+  /** The keys in a range: an entry for each that the steps have put, and the cell of each that they have not changed. */
+  *within(range: KeyRange): Iterable<KeyEntry | number> {
+    const end = range.to === undefined ? this.#puts.length : lowerBound(this.#puts, keyString(range.to))
+    const replaced = new Set<number>()
+    for (let i = lowerBound(this.#puts, keyString(range.from)); i < end; i++) {
+      const [, step] = this.#puts[i]!
+      const cell = this.#keys.find(step.key)
+      replaced.add(cell)
+      yield this.#entryAfter(step, cell)
+    }
+    for (const part of this.#undeleted(range))
+      for (const cells of this.#keys.within(part, false, false))
+        for (const cell of cells) if (!replaced.has(cell)) yield cell
+  }
+
+  #entryAfter({ key, value, lease = 0n, ttlMs }: PutStep, cell: number): KeyEntry {
+    const before = cell === 0 ? undefined : this.#keys.metadata(cell)
+    return {
+      key,
+      value,
+      createRevision: before?.createRevision ?? this.#revision,
+      modRevision: this.#revision,
+      version: (before?.version ?? 0) + 1,
+      lease: ttlMs ? FUTURE_LEASE : lease,
+    }
+  }
+
+  *#undeleted({ from, to }: KeyRange): Iterable<KeyRange> {
+    for (let i = this.#firstDeleteEndingAfter(from); i < this.deletes.length; i++) {
+      const deleted = this.deletes[i]!
+      if (!isBefore(deleted.from, to)) break
+      if (isBefore(from, deleted.from)) yield { from, to: deleted.from }
+      if (deleted.to === undefined) return
+      from = deleted.to
+    }
+    if (isBefore(from, to)) yield { from, to }
+  }
+
+  #firstDeleteEndingAfter(key: Uint8Array): number {
+    let low = 0
+    let high = this.deletes.length
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (isBefore(key, this.deletes[middle]!.to)) high = middle
+      else low = middle + 1
+    }
+    return low
+  }
+}
+
+function isBefore(key: Uint8Array, end: Uint8Array | undefined): boolean {
+  return end === undefined || Buffer.compare(key, end) < 0
+}

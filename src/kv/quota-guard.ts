@@ -1,0 +1,132 @@
+import { type ErrorDetail, refusalFor } from '../wire/error-detail.ts'
+import type { Quota } from '../wire/limits.ts'
+import type { KeyRange } from '../wire/range.ts'
+import type { KeySpace } from './key-space.ts'
+import { quotePrefix } from './limit-changes.ts'
+import type { LongWork } from './long-work.ts'
+import type { QuotaMeter, QuotaMeters } from './quota-meters.ts'
+
+/** A put, as far as quotas are concerned. */
+export interface SizedPut {
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  readonly keepsValue?: boolean | undefined
+}
+
+/** The writes that exceeded a quota, whether they were rejected or only logged. */
+export interface QuotaViolations {
+  readonly quota: Quota
+  readonly count: number
+  /** Describes the last one. */
+  readonly message: string
+}
+
+/** How much a write would add to a quota's usage. Negative if it shrinks. */
+interface Growth {
+  bytes: number
+  keys: number
+}
+
+/**
+ * Decides whether a write fits the quotas, before it changes anything. Only growth is limited, so a prefix that is
+ * over its quota can always be reduced.
+ */
+export class QuotaGuard {
+  readonly #keys: KeySpace
+  /** For monitoring only: not part of the replicated state. */
+  readonly #violations = new Map<Quota, QuotaViolations>()
+
+  constructor(keys: KeySpace) {
+    this.#keys = keys
+  }
+
+  /** Returns a refusal if these puts of distinct keys exceed a quota. */
+  refusalOf(meters: QuotaMeters, puts: readonly SizedPut[]): ErrorDetail | undefined {
+    return this.#decide(this.#growthOf(meters, puts))
+  }
+
+  /** Like `refusalOf`, for the net effect of puts and of deletes that cover none of the puts' keys. */
+  *netRefusalOf(
+    meters: QuotaMeters,
+    puts: readonly SizedPut[],
+    disjointDeletes: readonly KeyRange[],
+  ): LongWork<ErrorDetail | undefined> {
+    const growths = this.#growthOf(meters, puts)
+    const counter = this.#keys.byteCounter()
+    for (const [meter, growth] of growths) {
+      for (const deleted of disjointDeletes) {
+        // Measuring a delete means visiting its keys, so it is done only while it can change the decision.
+        if (violationOf(meter, growth) === undefined) break
+        const range = intersection(deleted, { from: meter.quota.prefix, to: meter.end })
+        if (range === undefined) continue
+        growth.keys -= this.#keys.count(range.from, range.to)
+        growth.bytes -= yield* counter.count(range)
+      }
+    }
+    return this.#decide(growths)
+  }
+
+  /** Returns the violations since the last call. */
+  takeViolations(): readonly QuotaViolations[] {
+    if (this.#violations.size === 0) return NO_VIOLATIONS
+    const violations = [...this.#violations.values()]
+    this.#violations.clear()
+    return violations
+  }
+
+  #growthOf(meters: QuotaMeters, puts: readonly SizedPut[]): Map<QuotaMeter, Growth> {
+    const growths = new Map<QuotaMeter, Growth>()
+    for (const { key, value, keepsValue } of puts) {
+      let meter = keepsValue ? undefined : meters.innermost(key)
+      if (meter === undefined) continue
+      const cell = this.#keys.find(key)
+      const bytes = key.length + value.length - (cell === 0 ? 0 : this.#keys.size(cell))
+      for (; meter !== undefined; meter = meter.parent) {
+        const growth = growths.get(meter) ?? { bytes: 0, keys: 0 }
+        growth.bytes += bytes
+        if (cell === 0) growth.keys++
+        growths.set(meter, growth)
+      }
+    }
+    return growths
+  }
+
+  #decide(growths: ReadonlyMap<QuotaMeter, Growth>): ErrorDetail | undefined {
+    for (const [meter, growth] of growths) {
+      const message = violationOf(meter, growth)
+      if (message === undefined) continue
+      const { quota } = meter
+      this.#violations.set(quota, { quota, count: (this.#violations.get(quota)?.count ?? 0) + 1, message })
+      if (quota.mode === 'enforce') return quotaRefusal(message)
+    }
+    return undefined
+  }
+}
+
+const NO_VIOLATIONS: readonly QuotaViolations[] = Object.freeze([])
+
+/** `lasting` stops clients from retrying, including those of releases that do not know the reason. */
+export function quotaRefusal(message: string): ErrorDetail {
+  return { ...refusalFor('QUOTA_EXCEEDED', message), lasting: true }
+}
+
+/** Describes how a write would exceed a quota, if it does. It omits the usage, which a writer may not be allowed to see. */
+function violationOf({ quota, bytes, keys }: QuotaMeter, growth: Growth): string | undefined {
+  const { prefix, maxBytes, maxKeys } = quota
+  const limit = exceeds(keys, growth.keys, maxKeys)
+    ? `${maxKeys} ${maxKeys === 1 ? 'key' : 'keys'}`
+    : exceeds(bytes, growth.bytes, maxBytes)
+      ? `${maxBytes} bytes`
+      : undefined
+  return limit && `quota exceeded: prefix ${quotePrefix(prefix)} is limited to ${limit}`
+}
+
+function exceeds(used: number, added: number, max: number): boolean {
+  return max > 0 && added > 0 && used + added > max
+}
+
+function intersection(a: KeyRange, b: KeyRange): KeyRange | undefined {
+  const from = Buffer.compare(a.from, b.from) > 0 ? a.from : b.from
+  const to = a.to === undefined || (b.to !== undefined && Buffer.compare(b.to, a.to) < 0) ? b.to : a.to
+  return to === undefined || Buffer.compare(from, to) < 0 ? { from, to } : undefined
+}

@@ -1,0 +1,51 @@
+import type { Logger } from 'pino'
+import type { Clock } from '../clock.ts'
+import type { Replica } from '../replica/replica.ts'
+import { throttle } from '../transport/throttle.ts'
+import type { LimitMode, Quota } from '../wire/limits.ts'
+
+/** The minimum time between two log lines about one quota, in milliseconds. */
+const LOG_INTERVAL_MS = 10_000
+
+/**
+ * Counts and logs the writes that exceed a quota. Every node applies them, some again after a restart, so only the
+ * leader reports them.
+ */
+export class QuotaMonitor {
+  readonly #replica: Pick<Replica, 'events' | 'machine' | 'status'>
+  readonly #clock: Clock
+  readonly #logger: Logger
+  readonly #counts: Record<LimitMode, number> = { enforce: 0, log: 0 }
+  readonly #logs = new WeakMap<Quota, { readonly isDue: () => boolean; writes: number }>()
+
+  constructor(replica: Pick<Replica, 'events' | 'machine' | 'status'>, clock: Clock, logger: Logger) {
+    this.#replica = replica
+    this.#clock = clock
+    this.#logger = logger
+    replica.events.ticked.subscribe(() => this.#collect())
+  }
+
+  /** The writes over a quota since startup, by the quota's mode. */
+  get counts(): Readonly<Record<LimitMode, number>> {
+    this.#collect()
+    return this.#counts
+  }
+
+  #collect(): void {
+    const { machine, status } = this.#replica
+    const violations = machine.takeQuotaViolations()
+    if (status.role !== 'leader') return
+    for (const { quota, count, message } of violations) {
+      this.#counts[quota.mode] += count
+      const log = this.#logs.get(quota) ?? { isDue: throttle(this.#clock, LOG_INTERVAL_MS), writes: 0 }
+      this.#logs.set(quota, log)
+      log.writes += count
+      if (!log.isDue()) continue
+      this.#logger.warn(
+        { why: message, writes: log.writes },
+        quota.mode === 'log' ? 'writes exceeded a log-only quota' : 'writes were rejected by a quota',
+      )
+      log.writes = 0
+    }
+  }
+}
