@@ -8,7 +8,7 @@ import {
   type UsageReport,
 } from '../../client/inspection.ts'
 import { formatBytes, formatCount } from '../../overview.ts'
-import { formatColumns } from '../aligned-rows.ts'
+import { fitColumns } from '../columns.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { integerParser } from '../option-values.ts'
@@ -31,8 +31,6 @@ interface UsageFlags extends NotationFlags {
   readonly largest: number
   readonly separator?: readonly string[]
 }
-
-const NUMERIC: ReadonlySet<string> = new Set(['keys', 'size', 'history', 'versions', 'used'])
 
 /** `balsa du [PREFIX]`: shows what takes up the space under a prefix. */
 export function addDu(program: Command, invocation: Invocation): void {
@@ -125,16 +123,26 @@ function formatReport(
   const rows = children.map((child) => row(child, nameOf(child)))
   if (restCount > 0) rows.push(row(rest, `(${formatCount(restCount)} more)`))
   rows.push(row(total, '(total)'))
-  const tables = [formatColumns(['keys', 'size', 'history', 'versions', 'name'], rows, paint, NUMERIC)]
+  const tables = [formatRows(['keys', 'size', 'history', 'versions', 'name'], rows, paint)]
   if (largest.length > 0) {
     const keys = largest.map((key) => [formatBytes(key.bytes), nameOf(key)])
-    tables.push(formatColumns(['size', 'largest keys'], keys, paint, NUMERIC))
+    tables.push(formatRows(['size', 'largest keys'], keys, paint))
   }
   if (quotas.length > 0) {
     const limits = quotas.map((usage) => quotaRow(usage, notation))
-    tables.push(formatColumns(['used', 'keys', 'size', 'quota'], limits, paint, NUMERIC))
+    tables.push(formatRows(['used', 'keys', 'size', 'quota'], limits, paint))
   }
   return tables.join('\n\n')
+}
+
+/** The name comes last and is never shortened, so that it can be copied into the next command. */
+function formatRows(head: readonly string[], rows: readonly (readonly string[])[], paint: Colors): string {
+  const columns = head.map((title, i) => ({
+    title,
+    cells: rows.map((cells) => cells[i]!),
+    isNumeric: i < head.length - 1,
+  }))
+  return fitColumns(columns, Infinity, paint).join('\n')
 }
 
 function quotaRow(usage: QuotaUsage, notation: Notation): string[] {

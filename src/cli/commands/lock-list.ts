@@ -1,6 +1,6 @@
 import { type Contender, InspectionClient, type LockStatus } from '../../client/inspection.ts'
 import { formatCount } from '../../overview.ts'
-import { formatColumns } from '../aligned-rows.ts'
+import { fitColumns, type FittedColumn } from '../columns.ts'
 import { ExitCode } from '../failure.ts'
 import { createColors } from '../terminal.ts'
 import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../values.ts'
@@ -11,8 +11,17 @@ export interface LockListFlags {
   readonly waiters: number
 }
 
-const HEAD = ['name', 'state', 'host', 'pid', 'age', 'token', 'lease', 'expiry', 'value'] as const
-const NUMERIC: ReadonlySet<string> = new Set(['pid', 'age', 'token'])
+const COLUMNS: readonly Omit<FittedColumn, 'cells'>[] = [
+  { title: 'name', minWidth: 16 },
+  { title: 'state' },
+  { title: 'host', minWidth: 12 },
+  { title: 'pid', isNumeric: true },
+  { title: 'age', isNumeric: true },
+  { title: 'token', isNumeric: true, rank: 3 },
+  { title: 'lease' },
+  { title: 'expiry', rank: 2 },
+  { title: 'value', minWidth: 8, rank: 1 },
+]
 
 /** `balsa lock ls [PREFIX]`: lists the holders and waiters of locks and elections. */
 export async function listLocks(
@@ -35,10 +44,12 @@ export async function listLocks(
   }
   const now = Date.now()
   const rows = locks.flatMap((lock) => rowsOf(lock, now))
+  const columns = COLUMNS.map((column, i) => ({ ...column, cells: rows.map((cells) => cells[i] ?? '') }))
   // Only elections have values.
-  const head = rows.some((cells) => cells.at(-1) !== '') ? HEAD : HEAD.slice(0, -1)
-  const shown = rows.map((cells) => cells.slice(0, head.length))
-  const table = formatColumns(head, shown, createColors(invocation.context), NUMERIC).replace(/ +$/gm, '')
+  const filled = columns.filter(({ cells }) => cells.length === 0 || cells.some((cell) => cell !== ''))
+  const { context } = invocation
+  const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
+  const table = fitColumns(filled, width, createColors(context)).join('\n')
   await printTable(call, { locks: locks.map((lock) => jsonLock(lock, now)), more }, table)
   if (more) await printExitReason(call, 'there are more: give a longer prefix or a higher --limit')
   return ExitCode.Ok
@@ -68,7 +79,7 @@ function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
     ]
   })
   const unlisted = waiters + 1 - queue.length
-  if (unlisted > 0) rows.push([label, `${formatCount(unlisted)} more`, ...HEAD.slice(2).map(() => '')])
+  if (unlisted > 0) rows.push([label, `${formatCount(unlisted)} more`])
   return rows
 }
 
