@@ -6,7 +6,7 @@ import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
 import { minio } from './minio.ts'
 import { patroni } from './patroni.ts'
-import { prometheus } from './prometheus.ts'
+import { etcdAlerts, prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
 import { etcd3gw, tooz } from './python.ts'
 import { Checks, MissingDependencyError, type Suite } from './suite.ts'
@@ -15,6 +15,7 @@ const SUITES: readonly Suite[] = [
   ...[gateway, etcd3, etcd3AtFollower, etcd3gw, tooz, patroni],
   ...proxies,
   prometheus,
+  etcdAlerts,
   minio,
   ...[etcdctl, etcdTests, kubernetes],
 ]

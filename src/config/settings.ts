@@ -273,6 +273,7 @@ export const SETTINGS = Object.freeze({
     false,
     'Export the usage of each quota, labeled with its prefix. Metrics need no login.',
   ),
+  etcdMetrics: onOff(false, "Also export the metrics that etcd's standard alerts and dashboard use."),
   slowMs: milliseconds(100, 3_600_000, 'Threshold for logging slow operations. 0 disables it.', 0),
   logLevel: {
     placeholder: 'level',

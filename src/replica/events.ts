@@ -34,6 +34,8 @@ export class ReplicaEvents {
   readonly readiness = new Topic<() => void>()
   /** A synced log write finished, with its duration. */
   readonly synced = new Topic<(milliseconds: number) => void>()
+  /** A checkpoint was written, in about this many batches. */
+  readonly checkpointed = new Topic<(milliseconds: number, batches: number) => void>()
   /** The driver ran its periodic maintenance, `lateMs` after its timer was due (negative if early). */
   readonly ticked = new Topic<(lateMs: number) => void>()
 }

@@ -20,6 +20,8 @@ const SAMPLE_INTERVAL_MS = 100
 /** Reads the node's state. `NodeMetrics` adds the event loop delay. */
 export type ReadNode = () => Promise<Omit<Reading, 'eventLoopDelay'>>
 
+type Durations = Pick<DurationHistogram, 'counts' | 'sumMs'>
+
 type Labels = Readonly<Record<string, string>>
 
 /** One node's metrics in the Prometheus text format. Nothing is global, because a process may run several nodes. */
@@ -29,9 +31,10 @@ export class NodeMetrics {
   readonly #eventLoop = monitorEventLoopDelay({ resolution: SAMPLE_INTERVAL_MS })
   #reading: Reading | undefined
 
-  constructor(read: ReadNode) {
+  /** @param optional metrics that a setting has enabled */
+  constructor(read: ReadNode, optional: readonly (NumberMetric | HistogramMetric)[] = []) {
     this.#read = read
-    for (const metric of METRICS) this.#register(metric)
+    for (const metric of [...METRICS, ...optional]) this.#register(metric)
     this.#eventLoop.enable()
   }
 
@@ -75,11 +78,11 @@ export class NodeMetrics {
 
 /** The samples of a metric; none if its value is unknown. */
 function valuesOf(metric: NumberMetric | HistogramMetric, reading: Reading): object[] {
-  const { name, labels = [] } = metric
+  const { labels = [] } = metric
   if (metric.type === 'histogram')
     return metric
       .read(reading)
-      .flatMap(([durations, ...labelValues]) => samplesOf(name, durations, toLabels(labels, labelValues)))
+      .flatMap(([durations, ...labelValues]) => samplesOf(metric, durations, toLabels(labels, labelValues)))
   const result = metric.read(reading) ?? []
   if (typeof result === 'number') return [{ value: result, labels: {} }]
   return result.map(([value, ...labelValues]) => ({ value, labels: toLabels(labels, labelValues) }))
@@ -103,9 +106,10 @@ function toLabels(names: readonly string[], values: readonly string[]): Labels {
 }
 
 /** The samples of a histogram. Buckets are cumulative. */
-function samplesOf(name: string, { counts, sumMs }: DurationHistogram, labels: Labels): object[] {
+function samplesOf(metric: HistogramMetric, { counts, sumMs }: Durations, labels: Labels): object[] {
+  const { name, boundsMs = DURATION_BOUNDS_MS } = metric
   let count = 0
-  const buckets = [...DURATION_BOUNDS_MS, Infinity].map((bound, i) => {
+  const buckets = [...boundsMs, Infinity].map((bound, i) => {
     count += counts[i]!
     const le = bound === Infinity ? '+Inf' : String(bound / 1000)
     return { metricName: `${name}_bucket`, labels: { ...labels, le }, value: count }
@@ -166,7 +170,9 @@ export interface NumberMetric extends MetricInfo {
 /** Durations, in seconds. */
 export interface HistogramMetric extends MetricInfo {
   readonly type: 'histogram'
-  readonly read: (node: Reading) => readonly Labeled<DurationHistogram>[]
+  /** The upper bounds of the buckets. Default: DURATION_BOUNDS_MS. */
+  readonly boundsMs?: readonly number[]
+  readonly read: (node: Reading) => readonly Labeled<Durations>[]
 }
 
 const ROLES = ['leader', 'follower', 'candidate'] as const

@@ -37,6 +37,7 @@ import { clusterMethods } from '../wire/proto.ts'
 import { followMethod, forwardMethod, kvMethods, setArchiveMethod } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import { lazyConsole } from './console.ts'
+import type { EtcdCallMeter } from './etcd-call-meter.ts'
 import type { NodeHealth } from './health.ts'
 import type { PageSources } from './pages.ts'
 import { addReflection } from './reflection.ts'
@@ -52,6 +53,8 @@ export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNod
   readonly channels: PeerChannels
   readonly observer: RequestObserver
   readonly limiter: RateLimiter
+  /** Set with `--etcd-metrics on`. */
+  readonly etcdCalls?: EtcdCallMeter | undefined
   readonly health: NodeHealth
   readonly archiveManager: ArchiveManager
   readonly standby: Standby
@@ -151,7 +154,7 @@ export function addServices(deps: ServicesDeps): {
       [forwardMethod.path, exchanges.handleForwarded],
     ]),
   )
-  const etcd = etcdServices({
+  const unmeasured = etcdServices({
     id,
     clusterId,
     router,
@@ -171,6 +174,7 @@ export function addServices(deps: ServicesDeps): {
     },
     tls: { clients: certificates.clients !== undefined, nodes: certificates.nodes !== undefined },
   })
+  const etcd = deps.etcdCalls?.measure(unmeasured) ?? unmeasured
   clients.addUnaryHandlers(etcd.unary)
   clients.addStreamHandlers(etcd.streams)
   const { Backup, StateDigests, Status } = clusterMethods()

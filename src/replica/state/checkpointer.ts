@@ -4,6 +4,7 @@ import type { Checkpoint } from '../../kv/types.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
+import type { ReplicaEvents } from '../events.ts'
 import type { CurrentState } from './current-state.ts'
 
 /** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
@@ -29,6 +30,8 @@ export interface CheckpointSettings {
   readonly headStart?: number
   /** True if the disk is nearly full, in which case all reclaimable space is freed. Default: never. */
   readonly isLow?: () => boolean
+  /** See `ReplicaEvents.checkpointed`. */
+  readonly written?: ReplicaEvents['checkpointed']
 }
 
 /**
@@ -198,6 +201,11 @@ export class Checkpointer {
   async #writeAll(checkpoint: Checkpoint): Promise<void> {
     const { machine } = this.#state
     await this.#store.writeCheckpoint(checkpoint, this.#batchBytes(checkpoint))
+    for (const listener of this.#settings.written?.listeners ?? [])
+      listener(
+        this.#clock.now() - this.#lastAt,
+        Math.ceil(checkpoint.bytes / this.#batchBytes(checkpoint)) || 1,
+      )
     while (!machine.checkpointWritten()) await new Promise<void>((resolve) => this.#clock.soon(resolve))
   }
 
