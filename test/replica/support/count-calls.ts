@@ -16,6 +16,7 @@ import { ExchangeService } from '../../../src/services/exchange-service.ts'
 import { membersAtLeader } from '../../../src/services/members-service.ts'
 import { RequestObserver } from '../../../src/services/observer.ts'
 import { PeerChannels } from '../../../src/services/peer-channels.ts'
+import { RateLimiter } from '../../../src/services/rate-limits/limiter.ts'
 import { Router } from '../../../src/services/router.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { Writer } from '../../../src/wire/protobuf.ts'
@@ -92,11 +93,13 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
   new RaftRecorder(core, events, () => clock.now())
   const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
   const router = new Router({ replica, callers, channels, observer, clock })
-  const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
+  const limiter = new RateLimiter({ replica, clock, logger })
+  const exchanges = new ExchangeService({ id, replica, router, limiter, callers, channels, clock })
   const etcd = etcdServices({
     id,
     clusterId,
     router,
+    limiter,
     atLeader: {
       members: membersAtLeader(replica, callers, identity),
       transfer: transferAtLeader(replica, callers),
