@@ -73,15 +73,14 @@ export class InspectionClient {
           return await unaryCall(endpoints[0]!, method, request, timeoutMs, dial)
         } catch (error) {
           if (error instanceof UnavailableError) unavailable = error
-          // Without a reason, the endpoint does not know the method. Another node may have been upgraded.
-          else if (error instanceof InvalidArgumentError && error.reason === undefined) rejected = error
+          // A node of an older release does not know the method, but another one may.
+          else if (error instanceof InvalidArgumentError) rejected = error
           else throw error
         }
         endpoints.push(endpoints.shift()!)
       }
-      if (rejected !== undefined && unavailable === undefined)
-        throw new InvalidArgumentError(`the nodes may be too old for this command: ${rejected.message}`)
-      if (unavailable !== undefined && machineTime() >= deadline) throw unavailable
+      const failure = unavailable ?? rejected
+      if (failure !== undefined && (unavailable === undefined || machineTime() >= deadline)) throw failure
       await sleep(RETRY_DELAY_MS)
     }
   }
