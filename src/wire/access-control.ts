@@ -95,13 +95,17 @@ const user = message<User>({ name: [1, string], password: [2, bytes], roles: [3,
 const role = message<Role>({ name: [1, string], permissions: [2, list(permission, 'permissions')] })
 
 /** The codec for all users and roles. */
-export const rightsTable: MessageType<RightsTable> = message<RightsTable>({
-  enabled: [1, bool],
-  users: [2, list(user, 'users')],
-  roles: [3, list(role, 'roles')],
-  changes: [4, uint],
-  limits: [5, optional(limits)],
-})
+export const rightsTable: MessageType<RightsTable> = converted(
+  message<RightsTable>({
+    enabled: [1, bool],
+    users: [2, list(user, 'users')],
+    roles: [3, list(role, 'roles')],
+    changes: [4, uint],
+    limits: [5, optional(limits)],
+  }),
+  (table: RightsTable) => table,
+  ({ limits, ...table }): RightsTable => (limits === undefined ? table : { ...table, limits }),
+)
 
 /** The fields of a change. */
 export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {

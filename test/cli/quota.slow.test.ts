@@ -9,6 +9,7 @@ import { kvMethods } from '../../src/wire/services.ts'
 import { allFeatures, LiveCluster, type Settings, startLiveNode } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { balsa as runBalsa } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 const OVER_QUOTA = {
@@ -154,7 +155,7 @@ describe('quotas', () => {
     const [file, archive] = [join(temporaryDirectory(), 'backup'), temporaryDirectory()]
     await site.run('quota set a/ --keys 1')
     await site.client.put('a/1', '')
-    assert.match(await site.run(`backup ${file}`), /^0/)
+    assert.equal((await runBalsa('backup', file, '--endpoints', site.address)).exitCode, 0)
     assert.match(await site.run(`archive start ${archive}`), /^0/)
     const archived = (to: number) =>
       until('the archive', async () => {

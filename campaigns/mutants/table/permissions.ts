@@ -38,4 +38,22 @@ export const PERMISSIONS: readonly Mutant[] = [
     ],
     caughtBy: tests('kv/rights'),
   },
+  {
+    name: 'quota-blocks-shrinking',
+    mistake: 'A prefix that is over its quota cannot be reduced by overwriting keys',
+    edits: [{ file: 'src/kv/quota-guard.ts', find: `max > 0 && added > 0 && `, replace: `max > 0 && ` }],
+    caughtBy: tests('kv/quotas'),
+  },
+  {
+    name: 'quota-rejection-forgotten',
+    mistake: 'A copy of a put that a quota rejected is applied once there is room',
+    edits: [
+      {
+        file: 'src/kv/commands.ts',
+        find: `outcome.reason === 'QUOTA_EXCEEDED' &&`,
+        replace: `outcome.reason === 'RATE_LIMITED' &&`,
+      },
+    ],
+    caughtBy: tests('kv/quotas'),
+  },
 ]

@@ -120,6 +120,14 @@ groups:
           summary: 'The archive of {{ $labels.job }} is failing or lagging'
           description: Recent changes cannot be restored. Run `balsa archive status` for details.
 
+      - alert: BalsaRateLimitNear
+        expr: max by (job, instance) (balsa_rate_limit_usage_ratio) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A client of {{ $labels.instance }} uses over 80% of its rate limit'
+          description: The node's log names it. Compare `balsa clients` with `balsa rate-limit ls`.
+
       - alert: BalsaArchiveStopped
         expr: max by (job) (balsa_archive_enabled) < max by (job) (max_over_time(balsa_archive_enabled[1d]))
         for: 10m
