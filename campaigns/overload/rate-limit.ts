@@ -19,7 +19,7 @@ const FLOODS = Object.freeze({
 const REQUESTS_PER_SECOND = 500
 const MAX_SLOWDOWN = 2
 const INTERVAL_MS = 5
-const MEASURED_SECONDS = 6
+const MEASURED_SECONDS = 5
 /** The start of a flood is not measured: the limit allows a burst, and the flood's own process is still warming up. */
 const RAMP_SECONDS = 1
 const MAX_SETTLE_MS = 2000

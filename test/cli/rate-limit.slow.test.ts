@@ -54,7 +54,9 @@ describe('balsa rate-limit', () => {
     const refused = await post(node, 'kv/put', { key: btoa('k'), value: btoa('v') })
     assert.equal(refused.status, 429)
     assert.deepEqual(await refused.json(), { code: 8, message: 'etcdserver: too many requests' })
-    await assert.rejects(unaryCall(node.clientAddress, issueTokenMethod, { ttlSeconds: 0 }, 5000), { reason: 'RATE_LIMITED' })
+    await assert.rejects(unaryCall(node.clientAddress, issueTokenMethod, { ttlSeconds: 0 }, 5000), {
+      reason: 'RATE_LIMITED',
+    })
     await assert.rejects(callConsole(node.clientAddress, 'raft', {}), { reason: 'RATE_LIMITED' })
     await assert.rejects(client.put('k', 'v', { timeoutMs: 2500 }), {
       code: 'TIMEOUT',

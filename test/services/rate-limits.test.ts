@@ -83,6 +83,14 @@ describe('the rate limiter', () => {
     assert.equal(send(9, '10.0.0.2:1', 'web'), 0)
   })
 
+  it('spreads the refusals of a flood over two seconds', () => {
+    const account = setUp([{ requestsPerSecond: 1 }]).limiter.accountOf(CALLER, undefined)!
+    const delays = Array.from({ length: 1000 }, () => account.refusalDelayMs(5)).sort((a, b) => a - b)
+    assert.equal(delays[0], 0)
+    assert.ok(delays.at(-1)! <= 2000)
+    assert.ok(delays.slice(10).every((delay, i) => delay - delays[i]! > 5))
+  })
+
   it('does not charge forwarded requests', () => {
     const { limiter } = setUp([{ requestsPerSecond: 1 }])
     assert.equal(limiter.accountOf({ ...CALLER, forwarded: true }, undefined), undefined)

@@ -17,6 +17,9 @@ export const REFUSAL_MS = Object.freeze({ call: 5, batched: 0.2, perByte: 1000 /
 
 const MAX_REFUSAL_DELAY_MS = 2000
 
+/** Multiples of this, modulo 1, are spread evenly however many there are. */
+const GOLDEN_RATIO = 0.618_033_988_75
+
 /** A token bucket that may go into debt, because the size of a response is known only afterward. */
 export class Bucket {
   /** 0 for no limit. */
@@ -71,6 +74,7 @@ export class Account {
   nextLogAt = -Infinity
   #now: number
   #refusalsEndAt = -Infinity
+  #spread = 0
 
   constructor(subject: string, limit: RateLimit, now: number) {
     this.subject = subject
@@ -98,8 +102,13 @@ export class Account {
 
   /** Returns how long to hold a refusal, in milliseconds. It is 0 unless earlier ones are still taking their turns. */
   refusalDelayMs(durationMs: number): number {
-    const delayMs = Math.min(Math.max(0, this.#refusalsEndAt - this.#now), MAX_REFUSAL_DELAY_MS)
-    this.#refusalsEndAt = this.#now + delayMs + durationMs
-    return delayMs
+    const delayMs = Math.max(0, this.#refusalsEndAt - this.#now)
+    if (delayMs < MAX_REFUSAL_DELAY_MS) {
+      this.#refusalsEndAt = this.#now + Math.min(delayMs + durationMs, 2 * MAX_REFUSAL_DELAY_MS)
+      return delayMs
+    }
+    // With equal delays, the retries would all arrive at the same moment, again and again.
+    this.#spread = (this.#spread + GOLDEN_RATIO) % 1
+    return (MAX_REFUSAL_DELAY_MS * (1 + this.#spread)) / 2
   }
 }
