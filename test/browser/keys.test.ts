@@ -5,6 +5,7 @@ import { promisify } from 'node:util'
 import type { Browser, Page } from 'playwright-core'
 import { CLI } from '../../bench/local-cluster.ts'
 import { BalsaClient } from '../../src/client/client.ts'
+import { setLimit } from '../../src/client/operator-call.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { kubernetesPod } from '../support/kubernetes-object.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
@@ -147,6 +148,24 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     const parts = await page.getByRole('navigation', { name: 'Path' }).getByRole('link').all()
     const heights = await Promise.all(parts.map(async (part) => (await part.boundingBox())!.height))
     assert.deepEqual([parts.length, new Set(heights).size], [7, 1])
+  })
+
+  it('shows sizes and quotas, and explains a write that exceeds one', async () => {
+    await client.put('teams/a/1', 'x'.repeat(2039))
+    const quota = { prefix: Buffer.from('teams/a/'), maxKeys: 1, maxBytes: 0, mode: 'enforce' } as const
+    await setLimit({ action: 'setQuota', quota }, { endpoints: [node.clientAddress], timeoutMs: 10_000 })
+    await using tab = await openConsole(browser, node.clientAddress, 'keys?prefix=teams/', {
+      expectedErrors: /429/,
+    })
+    const { page } = tab
+    await follow(page, 'a/ 100% of quota 1 key 2.00 KiB')
+    await see(page, '1 of 1 key')
+    await assertAccessible(page)
+    await press(page, 'New key')
+    await page.getByLabel('Name').fill('teams/a/2')
+    await press(page, 'Save')
+    assert.match((await page.getByRole('alert').textContent())!, /quota.*"teams\/a\/"/)
+    await see(page, 'balsa quota set')
   })
 
   it('shows markup as text, and a large value in chunks', async () => {

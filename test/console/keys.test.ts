@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { setLimit } from '../../src/client/operator-call.ts'
 import type { Api, RequestOf } from '../../src/console/api.ts'
 import type { KeyState } from '../../src/console/keys/types.ts'
+import { folderSize } from '../../src/console/ui/keys/sizes.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -170,6 +172,40 @@ describe("the console's key methods, on a follower", () => {
     await assert.rejects(sides(one), { code: 'COMPACTED' })
   })
 
+  it('measures folders, and bounds the size of those that it cannot list', async () => {
+    await cluster.client.putMany(Array.from({ length: 1001 }, (_, i) => [`s/${1000 + i}:a`, 'x'] as const))
+    await save('s/https://a', '0123456789')
+    const sizes = (await call('measureKeys', { prefix: 's/' })).sizes!
+    assert.equal(sizes.bytes, 1001 * 9 + 21)
+    assert.equal(folderSize(sizes, 's/', 's/https:/'), '21 B')
+    const shown = Array.from({ length: 1001 }, (_, i) => folderSize(sizes, 's/', `s/${1000 + i}:`))
+    assert.deepEqual([...new Set(shown)].sort(), ['9 B', '≤ 9 B'])
+    await until('a response without a scan', async () => {
+      const { applied } = await call('measureKeys', { prefix: 's/' })
+      return (await call('measureKeys', { prefix: 's/', applied })).sizes === undefined
+    })
+    await assert.rejects(call('measureKeys', { prefix: 's/', resume: '////' }), { code: 'INVALID_ARGUMENT' })
+  })
+
+  it('lists the quotas around and inside a folder, and names the one that rejects a write', async () => {
+    for (const [prefix, maxKeys] of [
+      ['q/', 4],
+      ['q/a/', 1],
+      ['r/', 1],
+    ] as const) {
+      const quota = { prefix: Buffer.from(prefix), maxKeys, maxBytes: 0, mode: 'enforce' } as const
+      await setLimit({ action: 'setQuota', quota }, { endpoints: cluster.addresses, timeoutMs: 10_000 })
+    }
+    await save('q/a/1', '')
+    const quotas = async (prefix: string) =>
+      (await call('listKeys', { prefix, from: '' })).page!.quotas.map(
+        (each) => `${each.prefix} ${each.ratio}`,
+      )
+    assert.deepEqual(await quotas('q/'), ['q/a/ 1', 'q/ 0.25'])
+    assert.deepEqual(await quotas('q/b/'), ['q/ 0.25'])
+    await assert.rejects(save('q/a/2', ''), { reason: 'QUOTA_EXCEEDED', message: /"q\/a\/"/ })
+  })
+
   it('refuses bad requests', async () => {
     const invalid = { code: 'INVALID_ARGUMENT' }
     await assert.rejects(call('deleteTree', { prefix: '', revision: 1 }), invalid)
@@ -200,6 +236,10 @@ describe("the console's key methods, on a follower", () => {
     assert.deepEqual(await list('', token), ['app/ 3'])
     assert.deepEqual(await list('app/', token), ['app/a/ 2', 'app/c/ 1'])
     assert.deepEqual(await list('app/b/', token), [])
+    assert.deepEqual((await call('listKeys', { prefix: '', from: '' }, token)).page!.quotas, [])
+    assert.deepEqual((await call('measureKeys', { prefix: '' }, token)).sizes!.folders, [
+      { key: 'app/', bytes: 42 },
+    ])
     const { rows, total, searched, isRestricted } = await call(
       'searchKeys',
       { prefix: '', from: '', part: '1' },

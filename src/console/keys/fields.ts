@@ -1,8 +1,10 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { MAX_LEASE_ID } from '../../wire/leases.ts'
+import { WireError } from '../../wire/protobuf.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import { type KeyState, type KeyValue, MAX_TTL_MS } from './types.ts'
+import { type UsageReport, usageReport } from '../../wire/usage.ts'
+import { type KeyState, type KeyValue, MAX_TTL_MS, type Sizes } from './types.ts'
 
 // Converts between the console's JSON fields and the store's types. An invalid field throws InvalidArgumentError.
 
@@ -38,6 +40,16 @@ export function parseTtl({ ttlMs }: { readonly ttlMs?: unknown }): number | unde
   throw new InvalidArgumentError(`"ttlMs" must be an integer from 1 to ${MAX_TTL_MS}`)
 }
 
+export function parseResume({ resume }: { readonly resume?: unknown }): UsageReport | undefined {
+  if (resume === undefined) return undefined
+  try {
+    if (typeof resume === 'string') return usageReport.decode(Buffer.from(resume, 'base64'))
+  } catch (error) {
+    if (!(error instanceof WireError)) throw error
+  }
+  throw new InvalidArgumentError('"resume" must come from the previous response')
+}
+
 export function parseLeaseIds({ leases }: { readonly leases?: unknown }): bigint[] {
   const isId = (id: unknown): id is string =>
     typeof id === 'string' && /^[1-9]\d{0,18}$/.test(id) && BigInt(id) <= MAX_LEASE_ID
@@ -60,4 +72,18 @@ export function stateOf({ key, createRevision, modRevision, version, lease }: Ke
 export function keyValueOf(entry: KeyEntry | undefined): KeyValue | undefined {
   if (entry === undefined || entry.version === 0) return undefined
   return { ...stateOf(entry), base64: Buffer.from(entry.value).toString('base64') }
+}
+
+/** Converts a finished usage report. */
+export function sizesOf({ total, children, restCount }: UsageReport): Sizes {
+  const smallest = restCount > 0 ? children.at(-1) : undefined
+  return {
+    bytes: total.bytes,
+    historyBytes: total.historyBytes,
+    scanned: total.keys + total.versions,
+    folders: children
+      .filter(({ isKey, isTruncated }) => !isKey && !isTruncated)
+      .map(({ name, bytes }) => ({ key: keyString(name), bytes })),
+    maxUnlistedBytes: smallest && smallest.bytes + smallest.historyBytes,
+  }
 }

@@ -1,14 +1,25 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../errors.ts'
 import { ANY_USER, rangeOf } from '../../kv/access-control.ts'
+import { readUsage } from '../../services/inspection.ts'
 import { visibleLimits } from '../../services/limit-methods.ts'
 import { toError } from '../../wire/error-detail.ts'
 import { usageRatio } from '../../wire/limits.ts'
 import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
+import { MAX_USAGE_ROWS, usageReport } from '../../wire/usage.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
-import { parseBytes, parseKey, keyValueOf, parseLeaseIds, parseRevision, stateOf } from './fields.ts'
+import {
+  parseBytes,
+  parseKey,
+  keyValueOf,
+  parseLeaseIds,
+  parseResume,
+  parseRevision,
+  sizesOf,
+  stateOf,
+} from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
 
@@ -24,14 +35,16 @@ const MAX_SEARCH_BATCHES = 100
 
 /**
  * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
- * works without a majority, when an operator needs it most.
+ * works without a majority, when an operator needs it most. Only sizes and lease times need a leader.
  */
 export function keyReadMethods({
   router,
   replica,
   clock,
   config,
-}: ConsoleDeps): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
+}: ConsoleDeps): Methods<
+  'listKeys' | 'searchKeys' | 'measureKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'
+> {
   const store = new ConsoleStore(router, 'stale')
 
   function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {
@@ -188,6 +201,16 @@ export function keyReadMethods({
         }
       }
       return found
+    },
+
+    async measureKeys(request, caller) {
+      const applied = replica.machine.applied.index
+      if (request.applied === applied) return { applied }
+      const [prefix, resume] = [parseBytes(request, 'prefix'), parseResume(request)]
+      const query = { prefix, resume, separators: [], children: MAX_USAGE_ROWS, largest: 0 }
+      const report = await readUsage(router, query, caller)
+      if (report.cursor === undefined) return { applied, sizes: sizesOf(report) }
+      return { applied, resume: Buffer.from(usageReport.encode(report)).toString('base64') }
     },
 
     async readKey(request, caller) {

@@ -55,6 +55,18 @@ export interface KeyPage {
   readonly quotas: readonly QuotaState[]
 }
 
+/** The size of the keys with a prefix and their values, counting only those that the caller may read. */
+export interface Sizes {
+  readonly bytes: number
+  readonly historyBytes: number
+  /** The number of keys and old values that were counted, which is what measuring again would cost. */
+  readonly scanned: number
+  /** The largest folders directly under the prefix. */
+  readonly folders: readonly { readonly key: Bytes; readonly bytes: number }[]
+  /** If there are too many to list, an upper bound on the size of each of the others. */
+  readonly maxUnlistedBytes?: number | undefined
+}
+
 /**
  * The result of a conditional write. If the key has changed since it was seen, nothing is written and `current` holds
  * its current state.
@@ -74,6 +86,15 @@ export interface KeysApi {
   }
   /** Searches a limited range of keys, so `next` may be set even if there are few or no rows. */
   searchKeys(request: { prefix: Bytes; from: Bytes; part: Bytes }): KeyPage & { searched: number }
+  /**
+   * Scans a limited number of keys, and returns either `sizes` or a `resume` to pass to the next call. Returns neither
+   * if the node has applied no entries since the response that returned `applied`.
+   */
+  measureKeys(request: { prefix: Bytes; resume?: string | undefined; applied?: number | undefined }): {
+    sizes?: Sizes
+    resume?: string
+    applied: number
+  }
   /** Omits the value if the key has not changed since `seen`. */
   readKey(request: { key: Bytes; seen: number }): {
     entry?: KeyValue | 'unchanged' | undefined

@@ -3,6 +3,7 @@ import { useMemo } from 'preact/hooks'
 import type { Bytes } from '../../keys/types.ts'
 import { textOf } from './bytes.ts'
 import { formatValue, hexDump } from './formats.ts'
+import { describeKubernetes, isKubernetes } from './kubernetes.ts'
 import { pluralize } from './labels.ts'
 
 /** Limits that keep the tab responsive: changed lines, and total characters. */
@@ -21,12 +22,17 @@ export function Diff({ before, after, label }: { before: Bytes; after: Bytes; la
       </p>
     )
   return (
-    <pre class="keys-value keys-difference" tabIndex={0} role="region" aria-label={label}>
-      {lines.map((line) => {
-        const Line = line.startsWith('+') ? 'ins' : line.startsWith('-') ? 'del' : 'span'
-        return <Line>{`${line[0]} ${line.slice(1)}`}</Line>
-      })}
-    </pre>
+    <>
+      <pre class="keys-value keys-difference" tabIndex={0} role="region" aria-label={label}>
+        {lines.map((line) => {
+          const Line = line.startsWith('+') ? 'ins' : line.startsWith('-') ? 'del' : 'span'
+          return <Line>{`${line[0]} ${line.slice(1)}`}</Line>
+        })}
+      </pre>
+      {isKubernetes(before) && isKubernetes(after) && (
+        <p class="muted">If an object's strings have changed, the diff omits its numbers and flags.</p>
+      )}
+    </>
   )
 }
 
@@ -43,8 +49,10 @@ function linesOf(before: Bytes, after: Bytes): string[] | undefined {
   return lines && lines.join('').length <= MAX_CHARACTERS ? lines : undefined
 }
 
-/** JSON is often one long line, so it is formatted before diffing, unless that would hide the entire change. */
+/** JSON and Kubernetes objects are formatted before diffing, unless that would hide the entire change. */
 function comparable(values: Bytes[]): (string | undefined)[] {
+  const objects = values.map((value) => value && describeKubernetes(value))
+  if (!objects.includes(undefined) && objects[0] !== objects[1]) return objects
   const texts = values.map(textOf)
   if (texts.includes(undefined)) return values.map((value) => hexDump(value).slice(0, -1))
   const json = values.flatMap((value) => {

@@ -148,7 +148,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
             checked={draft.savesOneLine}
             onChange={(event) => setDraft({ ...draft, savesOneLine: event.currentTarget.checked })}
           />
-          {draft.space === '' ? 'Save minified' : 'Save on one line'}, as it is stored now
+          {draft.space === '' ? 'Save minified' : 'Save on one line'}
         </label>
       )}
       {!isTtlValid && (

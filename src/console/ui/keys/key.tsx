@@ -6,6 +6,7 @@ import { DeleteKey } from './delete-key.tsx'
 import { Editor } from './editor.tsx'
 import { History } from './history.tsx'
 import { useKey, useLeaseTimes } from './live.ts'
+import { Name } from './name.tsx'
 import { linkTo, type UrlState } from './url-state.ts'
 import { Value } from './value.tsx'
 import { timeLeft } from './labels.ts'
@@ -37,7 +38,7 @@ export function KeyView({
     <section class="card keys-key" aria-label="Key">
       <div class="keys-bar">
         <h2 class="keys-grow" ref={heading} tabIndex={-1}>
-          {name}
+          <Name text={name} />
         </h2>
         {entry && shown.mayWrite && (
           <>

@@ -1,6 +1,6 @@
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import type { ResponseOf } from '../../api.ts'
-import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS } from '../../keys/types.ts'
+import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS, type Sizes } from '../../keys/types.ts'
 import { call, nextPoll, pause } from '../calls.ts'
 
 // Polling that `useCall` cannot handle, because each request depends on the previous response.
@@ -13,6 +13,13 @@ export const POLL_MS = 1000
  * the time.
  */
 const SEARCH_BACKOFF_FACTOR = 500
+
+/** Sizes take a scan of all keys with the prefix. Repeating it covers at most this many keys per second, on average. */
+const MEASURED_KEYS_PER_SECOND = 10_000
+const MIN_MEASURE_INTERVAL_MS = 5000
+
+/** The number of folders whose sizes are kept, so that going back up does not scan again. */
+const MAX_CACHED_MEASUREMENTS = 32
 
 interface Live<Shown> {
   readonly shown?: Shown | undefined
@@ -86,6 +93,49 @@ export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: numb
       }
     },
   )
+}
+
+interface Measurement {
+  readonly sizes: Sizes
+  readonly applied: number
+  readonly writes: number
+  /** In milliseconds since the Unix epoch. */
+  readonly startedAt: number
+}
+
+/** Measures the keys with a prefix, the less often the more there are. `asOf` is set if the sizes may be old. */
+export function useSizes(
+  prefix: Bytes,
+  writes: number,
+): { sizes?: Sizes | undefined; asOf?: Date | undefined } {
+  const cache = useRef(new Map<Bytes, Measurement>()).current
+  const { shown = cache.get(prefix), error } = useLive<Measurement>(
+    [prefix],
+    writes,
+    async (show, signal) => {
+      const last = cache.get(prefix)
+      if (last !== undefined && !isDue(last, writes)) return show(last)
+      const startedAt = Date.now()
+      let step = await call('measureKeys', { prefix, applied: last?.applied }, signal)
+      const { applied } = step
+      while (step.resume !== undefined)
+        step = await call('measureKeys', { prefix, resume: step.resume }, signal)
+      const sizes = step.sizes ?? last!.sizes
+      cache.delete(prefix)
+      cache.set(prefix, { sizes, applied, writes, startedAt })
+      if (cache.size > MAX_CACHED_MEASUREMENTS) cache.delete(cache.keys().next().value!)
+      show(cache.get(prefix)!)
+    },
+  )
+  const isOld = shown && (error !== undefined || Date.now() - shown.startedAt > 2 * MIN_MEASURE_INTERVAL_MS)
+  return { sizes: shown?.sizes, asOf: isOld ? new Date(shown.startedAt) : undefined }
+}
+
+/** In a small folder, the user's own writes show immediately. */
+function isDue({ startedAt, sizes, writes }: Measurement, currentWrites: number): boolean {
+  const intervalMs = (1000 * sizes.scanned) / MEASURED_KEYS_PER_SECOND
+  if (writes !== currentWrites && intervalMs <= MIN_MEASURE_INTERVAL_MS) return true
+  return Date.now() - startedAt >= Math.max(MIN_MEASURE_INTERVAL_MS, intervalMs)
 }
 
 /** Polls a key. Its value is sent only when it has changed. */

@@ -1,10 +1,12 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Bytes, KeyPage } from '../../keys/types.ts'
+import type { Bytes, KeyPage, Sizes } from '../../keys/types.ts'
 import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
-import { useKeyPage, useLeaseTimes } from './live.ts'
+import { useKeyPage, useLeaseTimes, useSizes } from './live.ts'
 import { folderOf, linkTo, type UrlState } from './url-state.ts'
+import { Name } from './name.tsx'
 import { QuotaBadge, Quotas } from './quotas.tsx'
+import { folderSize, totalSize } from './sizes.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
 import { pluralize, timeLeft } from './labels.ts'
 
@@ -23,6 +25,7 @@ export function Tree({
 }) {
   const { prefix, part, from } = place
   const { shown: page, error } = useKeyPage(prefix, part, from, writes)
+  const { sizes, asOf } = useSizes(prefix, writes)
   const [action, setAction] = useState<{ Dialog: typeof CopyTree; prefix: Bytes }>()
   const currentUrl = linkTo({ prefix, part, from })
   // Maps each page to the start of the page before it.
@@ -52,7 +55,7 @@ export function Tree({
       <ErrorNotice error={error} />
       {page && <Quotas quotas={page.quotas} />}
       {page && page.rows.length > 0 ? (
-        <Rows key={currentUrl} page={page} place={place} />
+        <Rows key={currentUrl} page={page} sizes={sizes} place={place} />
       ) : (
         <p class="keys-empty">
           {page === undefined || page.searched !== undefined
@@ -70,6 +73,13 @@ export function Tree({
       <div class="keys-bar">
         <span class="muted keys-grow" aria-live={part === '' ? 'off' : 'polite'}>
           {page && summary(page, place)}
+          {page && sizes && part === '' && (
+            <span>
+              {' '}
+              · {totalSize(sizes)}
+              {asOf && ` (sizes as of ${asOf.toLocaleTimeString()})`}
+            </span>
+          )}
         </span>
         {(from !== '' || page?.next !== undefined) && (
           <>
@@ -111,7 +121,15 @@ function Path({ prefix }: { prefix: Bytes }) {
   )
 }
 
-function Rows({ page: { rows, quotas }, place }: { page: KeyPage; place: UrlState }) {
+function Rows({
+  page: { rows, quotas },
+  sizes,
+  place,
+}: {
+  page: KeyPage
+  sizes: Sizes | undefined
+  place: UrlState
+}) {
   const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
   const [initialRows] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
   const list = useRef<HTMLUListElement>(null)
@@ -136,12 +154,17 @@ function Rows({ page: { rows, quotas }, place }: { page: KeyPage; place: UrlStat
               aria-current={!isFolder && row.key === place.key}
             >
               <code class="keys-grow">
-                {name.length > MAX_NAME_LENGTH ? `${name.slice(0, MAX_NAME_LENGTH)}…` : name}
+                <Name text={name.length > MAX_NAME_LENGTH ? `${name.slice(0, MAX_NAME_LENGTH)}…` : name} />
               </code>
-              {quota && <QuotaBadge quota={quota} />}
-              {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
-              <span key={detail} class="muted" data-changed={!initialRows.has(JSON.stringify(row))}>
-                {detail}
+              <span class="keys-figures">
+                {quota && <QuotaBadge quota={quota} />}
+                {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
+                <span key={detail} class="muted" data-changed={!initialRows.has(JSON.stringify(row))}>
+                  {detail}
+                </span>
+                {isFolder && (
+                  <span class="muted keys-size">{sizes && folderSize(sizes, place.prefix, row.key)}</span>
+                )}
               </span>
             </a>
           </li>
