@@ -35,8 +35,17 @@ type Poll<Shown> = (
   last: Shown | undefined,
 ) => Promise<number | void>
 
-/** Polls as long as `subject` is unchanged, and immediately whenever the user's `writes` count changes. */
-function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | undefined): Live<Shown> {
+/**
+ * Polls as long as `subject` is unchanged, and immediately whenever the user's `writes` count changes.
+ *
+ * @param retryMs an extra delay after a failure
+ */
+function useLive<Shown>(
+  subject: unknown[],
+  writes: number,
+  poll: Poll<Shown> | undefined,
+  retryMs = 0,
+): Live<Shown> {
   const id = JSON.stringify(subject)
   const [state, setState] = useState<Live<Shown> & { id: string }>({ id })
   const live: Live<Shown> = state.id === id ? state : {}
@@ -49,7 +58,10 @@ function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | 
     }
     const run = async (): Promise<void> => {
       while (poll !== undefined && !controller.signal.aborted) {
-        const delayMs = await poll(show, controller.signal, last).catch((error: Error) => show(last, error))
+        const delayMs = await poll(show, controller.signal, last).catch((error: Error) => {
+          show(last, error)
+          return retryMs
+        })
         await pause(delayMs ?? 0)
         await nextPoll(POLL_MS)
       }
@@ -103,11 +115,8 @@ interface Measurement {
   readonly startedAt: number
 }
 
-/** Measures the keys with a prefix, the less often the more there are. `asOf` is set if the sizes may be old. */
-export function useSizes(
-  prefix: Bytes,
-  writes: number,
-): { sizes?: Sizes | undefined; asOf?: Date | undefined } {
+/** Measures the keys with a prefix, the less often the more there are. The note says if sizes are missing or old. */
+export function useSizes(prefix: Bytes, writes: number): { sizes: Sizes | undefined; note: string } {
   const cache = useRef(new Map<Bytes, Measurement>()).current
   const { shown = cache.get(prefix), error } = useLive<Measurement>(
     [prefix],
@@ -120,15 +129,21 @@ export function useSizes(
       const { applied } = step
       while (step.resume !== undefined)
         step = await call('measureKeys', { prefix, resume: step.resume }, signal)
-      const sizes = step.sizes ?? last!.sizes
+      const measurement = { sizes: step.sizes ?? last!.sizes, applied, writes, startedAt }
       cache.delete(prefix)
-      cache.set(prefix, { sizes, applied, writes, startedAt })
+      cache.set(prefix, measurement)
       if (cache.size > MAX_CACHED_MEASUREMENTS) cache.delete(cache.keys().next().value!)
-      show(cache.get(prefix)!)
+      show(measurement)
     },
+    MIN_MEASURE_INTERVAL_MS,
   )
-  const isOld = shown && (error !== undefined || Date.now() - shown.startedAt > 2 * MIN_MEASURE_INTERVAL_MS)
-  return { sizes: shown?.sizes, asOf: isOld ? new Date(shown.startedAt) : undefined }
+  if (shown === undefined)
+    return { sizes: undefined, note: error ? `no sizes: ${error.message}` : 'measuring…' }
+  const isOld = error !== undefined || Date.now() - shown.startedAt > 2 * MIN_MEASURE_INTERVAL_MS
+  return {
+    sizes: shown.sizes,
+    note: isOld ? `sizes as of ${new Date(shown.startedAt).toLocaleTimeString()}` : '',
+  }
 }
 
 /** In a small folder, the user's own writes show immediately. */

@@ -25,7 +25,7 @@ export function Tree({
 }) {
   const { prefix, part, from } = place
   const { shown: page, error } = useKeyPage(prefix, part, from, writes)
-  const { sizes, asOf } = useSizes(prefix, writes)
+  const { sizes, note } = useSizes(prefix, writes)
   const [action, setAction] = useState<{ Dialog: typeof CopyTree; prefix: Bytes }>()
   const currentUrl = linkTo({ prefix, part, from })
   // Maps each page to the start of the page before it.
@@ -73,13 +73,7 @@ export function Tree({
       <div class="keys-bar">
         <span class="muted keys-grow" aria-live={part === '' ? 'off' : 'polite'}>
           {page && summary(page, place)}
-          {page && sizes && part === '' && (
-            <span>
-              {' '}
-              · {totalSize(sizes)}
-              {asOf && ` (sizes as of ${asOf.toLocaleTimeString()})`}
-            </span>
-          )}
+          {page && part === '' && [sizes && totalSize(sizes), note].map((text) => text && ` · ${text}`)}
         </span>
         {(from !== '' || page?.next !== undefined) && (
           <>
