@@ -148,6 +148,10 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     const parts = await page.getByRole('navigation', { name: 'Path' }).getByRole('link').all()
     const heights = await Promise.all(parts.map(async (part) => (await part.boundingBox())!.height))
     assert.deepEqual([parts.length, new Set(heights).size], [7, 1])
+    await client.put(`${prefix}web-0`, Buffer.from(kubernetesPod().replace('1.27', '1.28'), 'latin1'))
+    await see(page, 'Version 2')
+    await follow(page, 'History')
+    assert.equal(await page.locator('ins').textContent(), '+   nginx:1.28')
   })
 
   it('shows sizes and quotas, and explains a write that exceeds one', async () => {
