@@ -1,11 +1,13 @@
 // The console's requests and responses. The browser also imports this file, so it contains only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
+import type { ClientsApi } from './clients/types.ts'
 import type { ClusterRequest, ClusterResponse } from './cluster/messages.ts'
 import type { KeysApi } from './keys/types.ts'
+import type { LocksApi } from './locks/types.ts'
 import type { NodeAction, RaftResponse } from './raft/types.ts'
 
 /** The methods by name. Each is served at `POST /console/api/NAME`, with a JSON request and response. */
-export interface Api extends KeysApi {
+export interface Api extends KeysApi, ClientsApi, LocksApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
   cluster(request: ClusterRequest): ClusterResponse

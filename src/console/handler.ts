@@ -1,5 +1,6 @@
 import { BalsaError, InvalidArgumentError } from '../errors.ts'
 import { ANY_USER } from '../kv/access-control.ts'
+import { isLocalCall } from '../rpc/caller-headers.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
 import type { Account } from '../services/rate-limits/account.ts'
 import { toError } from '../wire/error-detail.ts'
@@ -94,6 +95,7 @@ async function callerOf(
     user,
     isSecure,
     isLoopback,
+    isLocal: isLoopback && isOwnLocalPage(request),
     signal,
     onCancel: (run) => void (onCanceled = run),
   }
@@ -105,6 +107,20 @@ async function callerOf(
  */
 function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): boolean {
   return LOOPBACK.test(origin.replace(/^https?:\/\//, '')) && LOOPBACK.test(host)
+}
+
+/**
+ * True for this node's own page in a browser on the same machine, which may do what a local program may. Any remote
+ * program can send loopback headers, so the socket must agree.
+ */
+function isOwnLocalPage(request: PlainRequest): boolean {
+  const { origin, ...headers } = request.headers
+  const remoteAddress = accountOf(request)?.socket?.remoteAddress
+  return (
+    remoteAddress !== undefined &&
+    origin?.replace(/^https?:\/\//, '') === headers.host &&
+    isLocalCall({ remoteAddress }, { get: (name) => headers[name]?.toString() })
+  )
 }
 
 async function readJson(

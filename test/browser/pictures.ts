@@ -14,7 +14,7 @@ const KEY = 'shop/checkout.json'
 await using browser = await launchBrowser()
 await using cluster = await npmStart()
 const endpoints = [...cluster.addresses.values()]
-await using client = new BalsaClient({ endpoints, timeoutMs: 30_000 })
+await using client = new BalsaClient({ endpoints, name: 'checkout', timeoutMs: 30_000 })
 
 await fill()
 await take('keys', `keys?prefix=shop/&key=${KEY}`, (page) => page.getByText('currency').waitFor())
@@ -23,6 +23,19 @@ await take('history', `keys?prefix=shop/&key=${KEY}&view=history`, async (page) 
   await page.locator('ins').first().waitFor()
 })
 await take('cluster', 'cluster', load)
+await take('clients', 'clients', async (page) => {
+  await using lister = new BalsaClient({ endpoints, name: 'cart-report' })
+  for (const until = performance.now() + 5000; performance.now() < until;)
+    await Promise.all([lister.scan({ prefix: 'shop/carts/' }).toArray(), client.get(KEY)])
+  await page.getByRole('button', { name: 'Pause' }).click()
+})
+await take('locks', 'locks', async (page) => {
+  await client.elect('shop/scheduler', { value: '10.0.4.17:8080' })
+  await client.lock('shop/migration')
+  // It is still waiting when the client closes.
+  client.lock('shop/migration').catch(() => {})
+  await page.getByText('1 waiting').click()
+})
 await take('raft', 'raft', async (page) => {
   await page.getByRole('button', { name: 'Crash n1' }).waitFor()
   await client.transferLeader()

@@ -1,6 +1,8 @@
 import type { ComponentType } from 'preact'
+import { ClientsPage } from './clients/page.tsx'
 import { ClusterPage } from './cluster/page.tsx'
 import { KeysPage } from './keys/page.tsx'
+import { LocksPage } from './locks/page.tsx'
 import { RaftPage } from './raft/page.tsx'
 import type { PageProps } from './route.ts'
 
@@ -18,5 +20,7 @@ export interface Page {
 export const PAGES: readonly Page[] = [
   { name: 'cluster', title: 'Cluster', key: 'c', View: ClusterPage },
   { name: 'keys', title: 'Keys', key: 'k', View: KeysPage },
+  { name: 'clients', title: 'Clients', key: 'i', View: ClientsPage },
+  { name: 'locks', title: 'Locks', key: 'l', View: LocksPage },
   { name: 'raft', title: 'Raft', key: 'r', View: RaftPage },
 ]

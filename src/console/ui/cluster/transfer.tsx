@@ -27,8 +27,8 @@ export function TransferLeadership({
           ? `${leader} is the leader. Writes pause briefly while another node takes over.`
           : 'A transfer needs a leader and another reachable voter.'}
       </p>
-      <label>
-        New leader{' '}
+      <label class="cluster-successor">
+        New leader
         <select value={to} onChange={(event) => setTo(event.currentTarget.value)}>
           <option value="">Any ready node</option>
           {candidates.map(({ id }) => (

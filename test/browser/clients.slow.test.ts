@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Browser } from 'playwright-core'
+import { BalsaClient } from '../../src/index.ts'
+import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+
+const MARKUP = '<img src=x>'
+
+describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let cluster: LiveCluster
+  before(async () => {
+    browser = await launchBrowser()
+    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'operators', { electionMs: '1500' })
+    await allFeatures(cluster.nodes)
+  })
+  after(() => Promise.all([browser.close(), cluster[Symbol.asyncDispose]()]))
+
+  it('names a busy client and its key, and kills it after confirmation', async () => {
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'clients')
+    const { page } = tab
+    await using busy = new BalsaClient({ endpoints: cluster.addresses, name: MARKUP })
+    let isBusy = true
+    const load = (async () => {
+      while (isBusy) await Promise.all(Array.from({ length: 10 }, () => busy.get(`hot/${MARKUP}`)))
+    })()
+    const rows = page.getByRole('table', { name: 'Connections' }).locator('tbody tr')
+    const hotKeys = page.getByRole('table', { name: 'Hot keys' })
+    try {
+      await rows.first().getByText(MARKUP).waitFor()
+      await hotKeys.getByRole('link', { name: `hot/${MARKUP}` }).waitFor()
+      await page.getByRole('button', { name: 'Pause' }).click()
+    } finally {
+      isBusy = false
+      await load
+    }
+    assert.equal(await page.locator('main img').count(), 0)
+    await assertAccessible(page)
+
+    await hotKeys.getByRole('button', { name: MARKUP }).click()
+    await page.getByText(/^1 of \d+ in the cluster/).waitFor()
+    const id = await page.getByLabel('Filter clients').inputValue()
+    await page.getByRole('button', { name: 'Requests/s' }).click()
+    await page.locator('th[aria-sort=descending]').getByText('Requests/s').waitFor()
+    await page.setViewportSize({ width: 320, height: 640 })
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
+    await page.getByRole('button', { name: `Kill ${id}` }).click()
+    await page.getByRole('dialog').getByText(`balsa clients kill ${id}`).waitFor()
+    await page.getByRole('dialog').getByRole('button', { name: 'Kill' }).click()
+    await page.getByText(`Killed ${id}.`).waitFor()
+  })
+
+  it("shows a lock's holder, its waiter and their leases", async () => {
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'clients')
+    const { page } = tab
+    await page.getByRole('heading', { name: 'Clients' }).waitFor()
+    const lock = await cluster.client.lock(MARKUP)
+    const waiting = cluster.client.lock(MARKUP, () => {})
+    await page.keyboard.type('gl')
+    const locks = page.getByRole('table', { name: 'Locks and elections' })
+    await locks.getByRole('link', { name: MARKUP }).waitFor()
+    await locks.getByText('1 waiting').click()
+    assert.equal(await locks.getByText(`(pid ${process.pid})`).count(), 2)
+    await page.getByRole('table', { name: 'Leases' }).getByRole('link').nth(1).waitFor()
+    await assertAccessible(page)
+    await page.setViewportSize({ width: 320, height: 640 })
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
+    await page.getByLabel('Lock name begins with').fill('other')
+    await page.getByText('No lock with this prefix').waitFor()
+    await lock.release()
+    await waiting
+  })
+
+  it('transfers leadership after confirmation', async () => {
+    await cluster.client.transferLeader('n1')
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'cluster')
+    const { page } = tab
+    await page.getByRole('region', { name: 'Access control' }).getByText('off').waitFor()
+    await page.getByRole('button', { name: 'Transfer leadership' }).click()
+    await page.getByLabel('New leader').selectOption('n2')
+    await page.getByText('balsa transfer-leader n2').waitFor()
+    await assertAccessible(page)
+    await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click()
+    await page.getByText('Transferred leadership to n2.').waitFor()
+    await page.getByText(/^n2 is the leader in term/).waitFor()
+  })
+})
