@@ -1,4 +1,4 @@
-import type { ClientInfo, ClientsReport, HotKey, SlowRequest } from '../client/client-report.ts'
+import type { ClientInfo, ClientsReport, HotKey, HotKeyClient, SlowRequest } from '../client/client-report.ts'
 import { formatBytes, formatCount, formatDuration, formatMetric } from '../overview.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'
 import { escapeField } from './escape.ts'
@@ -76,28 +76,31 @@ function sortClients(clients: readonly ClientInfo[], order: ClientOrder): Client
 }
 
 interface Activity {
-  readonly action: 'lists' | 'reads' | 'writes' | 'uses'
+  readonly action: 'lists' | 'reads' | 'writes'
   readonly hot: HotKey
   readonly isPrefix: boolean
 }
 
 /** The hot key, or else the hot prefix, that receives at least half of a client's requests. */
 function mainActivity(client: ClientInfo, { hotKeys, hotPrefixes }: ClientsReport): Activity | undefined {
-  const rateOf = (hot: HotKey) => hot.clients.find(({ id }) => id === client.id)?.requestsPerSecond ?? 0
   for (const candidates of [hotKeys, hotPrefixes]) {
-    const [hot] = candidates.filter((each) => rateOf(each) > 0).sort((a, b) => rateOf(b) - rateOf(a))
-    if (hot !== undefined && rateOf(hot) >= client.requestsPerSecond / 2)
-      return { action: actionOn(hot, rateOf(hot)), hot, isPrefix: candidates === hotPrefixes }
+    const [top] = candidates
+      .flatMap((hot) => hot.clients.filter(({ id }) => id === client.id).map((part) => ({ hot, part })))
+      .sort((a, b) => b.part.requestsPerSecond - a.part.requestsPerSecond)
+    if (top !== undefined && top.part.requestsPerSecond >= client.requestsPerSecond / 2)
+      return { action: actionOf(top.part), hot: top.hot, isPrefix: candidates === hotPrefixes }
   }
   return undefined
 }
 
-/** The kinds of requests are counted per key, not per client, so one is named only if it must be the client's main one. */
-function actionOn(hot: HotKey, clientRate: number): Activity['action'] {
-  const { readsPerSecond: reads, writesPerSecond: writes, listsPerSecond: lists } = hot
-  if (reads - lists + writes < clientRate / 2) return 'lists'
-  if (writes < clientRate / 2) return 'reads'
-  return reads < clientRate / 2 ? 'writes' : 'uses'
+/** Only the first page of a list counts as one, so a list outweighs the reads that come with it. */
+function actionOf({
+  requestsPerSecond,
+  writesPerSecond = 0,
+  listsPerSecond = 0,
+}: HotKeyClient): Activity['action'] {
+  if (writesPerSecond >= requestsPerSecond / 2) return 'writes'
+  return listsPerSecond > 0 ? 'lists' : 'reads'
 }
 
 function describeActivity({ requestsPerSecond, watches }: ClientInfo, mostly: Activity | undefined): string {

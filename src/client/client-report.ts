@@ -5,7 +5,7 @@ import { clientHeaders, dialTls, withoutScheme } from './credentials.ts'
 import { callAsOperator, type OperatorOptions } from './operator-call.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
-export type { ClientInfo, ClientsReport, HotKey, SlowRequest } from '../wire/clients.ts'
+export type { ClientInfo, ClientsReport, HotKey, HotKeyClient, SlowRequest } from '../wire/clients.ts'
 
 /** How long an endpoint has before the next one is tried as well. The report matters most when a node is stuck. */
 const NEXT_ENDPOINT_MS = 500

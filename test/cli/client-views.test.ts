@@ -14,7 +14,13 @@ function client(name: string, fields: Partial<ClientInfo> = {}): ClientInfo {
 
 function hot(key: string | Buffer, clients: readonly ClientInfo[], fields: Partial<HotKey>): HotKey {
   const rates = { readsPerSecond: 0, writesPerSecond: 0, listsPerSecond: 0, bytesPerSecond: 0 }
-  return { key: Buffer.from(key), truncated: false, ...rates, clients, ...fields }
+  return {
+    key: Buffer.from(key),
+    truncated: false,
+    ...rates,
+    clients: clients.map((each) => ({ ...each, ...fields })),
+    ...fields,
+  }
 }
 
 function reportOf(clients: readonly ClientInfo[], fields: Partial<ClientsReport> = {}): ClientsReport {

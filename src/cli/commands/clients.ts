@@ -13,7 +13,7 @@ const DEFAULT_ROWS = 20
 /** Loads are shares of the fetched clients' total, so even a short list is chosen from this many. */
 const MIN_FETCHED = 1000
 
-const MAX_LIMIT = 100_000
+const MAX_LIMIT = 10_000
 
 interface Flags {
   readonly sort: ClientOrder
