@@ -36,7 +36,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
         replace: 'if (recordedAt > index + Infinity) return true',
       },
     ],
-    caughtBy: selfRepair(200, ['wipe', 'absence', 'transfer']),
+    caughtBy: tests('replica/self-repair'),
   },
   {
     name: 'founder-trusts-one-peer',
