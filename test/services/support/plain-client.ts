@@ -1,6 +1,7 @@
 import {
   credentials,
   loadPackageDefinition,
+  type ChannelOptions,
   type Client,
   type ClientDuplexStream,
   type ClientReadableStream,
@@ -23,12 +24,13 @@ export class PlainClient {
     definition: PackageDefinition,
     service: string,
     headers: Readonly<Record<string, string>> = {},
+    options: ChannelOptions = {},
   ) {
     for (const [name, value] of Object.entries(headers)) this.#metadata.set(name, value)
     let found: unknown = loadPackageDefinition(definition)
     for (const part of service.split('.')) found = (found as Record<string, unknown>)[part]
     const Service = found as ServiceClientConstructor
-    this.#client = new Service(address, credentials.createInsecure())
+    this.#client = new Service(address, credentials.createInsecure(), options)
   }
 
   async call(method: string, request: object): Promise<Record<string, unknown>> {
