@@ -106,12 +106,15 @@ describe('the clients of a cluster', () => {
       const command = encodeCommand(commandOf(NO_SESSION, { type: 'put', key: bytes('far/k'), value: bytes('v') }))
       stream.send(encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: true, clusterId: bytes('') }))
       stream.send(encodeClientFrame(Array.from({ length: 600 }, (_, i) => ({ id: i + 1, body: { type: 'command', command } }))))
-      await until('the writes', async () => (await cluster.client.get('far/k'))?.version === 600)
-      const all = await report()
+      const all = await until('the requests', async () => {
+        const latest = await report()
+        return named(latest, 'far')[0]?.requests ? latest : undefined
+      })
       const [client] = named(all, 'far')
       assert.equal(client!.requests, 600)
       assert.equal(all.hotKeys.find(({ key }) => text(key) === 'far/k')?.clients[0]?.id, client!.id)
-      assert.equal(lines.find(({ keys }) => String(keys) === 'far/k')?.['address'], client!.address)
+      const audited = await until('the writes', () => lines.find(({ keys }) => String(keys) === 'far/k'))
+      assert.equal(audited['address'], client!.address)
     } finally {
       channel.close()
     }

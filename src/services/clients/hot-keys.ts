@@ -7,7 +7,7 @@ import { Sketch, type Tally } from './sketch.ts'
 const GENERATION_MS = 2500
 
 /** The mean gap between samples grows by one after this many samples. */
-const SAMPLES_PER_STEP = 16
+const SAMPLES_PER_STEP = 8
 
 /** The maximum number of keys recorded for one request. */
 const MAX_KEYS_PER_SAMPLE = 8
@@ -16,7 +16,7 @@ const MAX_KEYS_PER_SAMPLE = 8
 const MIN_SAMPLES = 3
 
 /**
- * Picks requests at random gaps, which widen with the load: n requests in a generation yield about √(32 n) samples.
+ * Picks requests at random gaps, which widen with the load: n requests in a generation yield about 4√n samples.
  * The gaps come from a fixed sequence, so that simulations are repeatable.
  */
 export class Sampler {

@@ -1,6 +1,6 @@
 import type { ClientAccount } from '../../rpc/client-accounts.ts'
 
-/** The number of keys per generation. A key with more than 1/CAPACITY of the load is never evicted. */
+/** The number of keys per generation. A key with more than 2/CAPACITY of the load is never evicted. */
 export const CAPACITY = 256
 
 /** The number of clients tracked per key. */
@@ -18,7 +18,7 @@ export interface Tally {
   lists: number
   bytes: number
   samples: number
-  /** Includes the load of the key that it replaced, so it is an upper bound. */
+  /** Includes what the key may have had before it entered, so it is an upper bound. */
   load: number
   readonly clients: ClientTally[]
 }
@@ -33,16 +33,19 @@ interface ClientTally {
 }
 
 /**
- * Finds the busiest keys in constant memory with the Space-Saving algorithm (Metwally et al., 2005): a new key replaces
- * the least busy one and inherits its rank. The clients of each key are tracked in the same way.
+ * Finds the busiest keys in constant memory with the Space-Saving algorithm (Metwally et al., 2005): new keys replace
+ * the least busy ones and inherit their rank. The clients of each key are tracked in the same way.
  */
 export class Sketch {
   readonly tallies = new Map<string, Tally>()
+  /** No key outside the sketch has had more load than this. */
+  #evictedLoad = 0
 
   add(key: string, access: Access, requests: number, bytes: number, account: ClientAccount): void {
     let tally = this.tallies.get(key)
     if (tally === undefined) {
-      tally = { reads: 0, writes: 0, lists: 0, bytes: 0, samples: 0, load: this.#makeRoom(), clients: [] }
+      if (this.tallies.size >= CAPACITY) this.#evict()
+      tally = { reads: 0, writes: 0, lists: 0, bytes: 0, samples: 0, load: this.#evictedLoad, clients: [] }
       this.tallies.set(key, tally)
     }
     if (access === 'write') tally.writes += requests
@@ -54,17 +57,11 @@ export class Sketch {
     addClient(tally.clients, account, access, requests)
   }
 
-  /** Returns the load of the evicted key, or 0 if there was room. */
-  #makeRoom(): number {
-    if (this.tallies.size < CAPACITY) return 0
-    let [leastKey, leastLoad] = ['', Infinity]
-    this.tallies.forEach(({ load }, key) => {
-      if (load >= leastLoad) return
-      leastKey = key
-      leastLoad = load
-    })
-    this.tallies.delete(leastKey)
-    return leastLoad
+  /** Evicts the less busy half at once, so that a new key rarely needs a search. */
+  #evict(): void {
+    const loads = Float64Array.from(this.tallies.values(), ({ load }) => load).sort()
+    this.#evictedLoad = loads[CAPACITY / 2 - 1]!
+    for (const [key, { load }] of this.tallies) if (load <= this.#evictedLoad) this.tallies.delete(key)
   }
 }
 
