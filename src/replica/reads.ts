@@ -18,6 +18,9 @@ const NO_REST = Object.freeze({ more: false, count: 0 })
 /** How long to serve reads before yielding to other work, in milliseconds. Heartbeats must go out on time. */
 const TURN_MS = 5
 
+/** The most that a client is charged for a small read, in milliseconds. Anything longer was a pause of the process. */
+const MAX_SMALL_COST_MS = 0.25
+
 export interface WaitingReadsDeps {
   readonly state: CurrentState
   readonly clock: Clock
@@ -230,7 +233,9 @@ export class WaitingReads {
         this.#respond(request)
         const now = clock.now()
         if (isQueued) backlog.charge(now - last)
-        if (request.account !== undefined) request.account.costMs += now - last
+        const { account, body } = request
+        const isSmall = body.keys.length === 1 || body.leases?.renew === true
+        if (account !== undefined) account.costMs += Math.min(now - last, isSmall ? MAX_SMALL_COST_MS : Infinity)
         this.#servedMs += now - last
         last = now
       }

@@ -19,6 +19,13 @@ const CHUNK_BYTES = 16 * 1024
 const MAX_WAITING_BYTES = 64 * 1024
 
 /**
+ * The most that an account is charged for a chunk: this many milliseconds, plus one per `BYTES_PER_MS`. Anything longer
+ * was a pause of the whole process, which would make a small client look expensive.
+ */
+const MAX_CHUNK_COST_MS = 0.25
+const BYTES_PER_MS = 1024
+
+/**
  * Shares the time that a node spends on client input fairly between connections. Work runs immediately while there is
  * time left in this event loop turn. The rest waits for later turns, in which the connections that have used the
  * least time go first.
@@ -29,6 +36,8 @@ export class Turns {
   /** The time spent since other work last had a turn, in milliseconds. */
   #spentMs = 0
   #endedAt = -Infinity
+  /** The running task may set this limit on its cost. */
+  #maxCostMs = Infinity
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -72,6 +81,7 @@ export class Turns {
           waitingBytes -= chunk.length
           if (waitingBytes === 0 && socket.isPaused()) socket.resume()
           receive(chunk)
+          this.#maxCostMs = MAX_CHUNK_COST_MS + chunk.length / BYTES_PER_MS
         }
         this.run(connection, deliver, isUrgent)
       }
@@ -85,8 +95,10 @@ export class Turns {
     const startedAt = this.#clock.now()
     work()
     const milliseconds = this.#clock.now() - startedAt
-    // Replaces what `work` has charged itself, which is part of the same time.
-    if (account !== undefined) account.costMs = costMs + milliseconds
+    // What `work` has charged itself is part of the same time.
+    if (account !== undefined)
+      account.costMs = Math.max(account.costMs, costMs + Math.min(milliseconds, this.#maxCostMs))
+    this.#maxCostMs = Infinity
     const gapMs = startedAt - this.#endedAt
     this.#spentMs += milliseconds + (gapMs < GAP_MS ? gapMs : 0)
     this.#endedAt = startedAt + milliseconds

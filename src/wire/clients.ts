@@ -56,6 +56,7 @@ export interface HotKeyClient {
   /** The writes and the lists among those requests. Absent if there are none. */
   readonly writesPerSecond?: number | undefined
   readonly listsPerSecond?: number | undefined
+  readonly bytesPerSecond?: number | undefined
 }
 
 /** A busy key or prefix, summed over all nodes. The rates are estimated from samples. */
@@ -69,7 +70,7 @@ export interface HotKey {
   readonly listsPerSecond: number
   /** The keys and values that were read or written. */
   readonly bytesPerSecond: number
-  /** The busiest few, busiest first. */
+  /** The busiest few, by requests and bytes together. */
   readonly clients: readonly HotKeyClient[]
 }
 
@@ -168,6 +169,7 @@ const hotKeyClient = message<HotKeyClient>({
   requestsPerSecond: [5, uint],
   writesPerSecond: [6, unlessZero(uint)],
   listsPerSecond: [7, unlessZero(uint)],
+  bytesPerSecond: [8, unlessZero(uint)],
 })
 
 const hotKey = message<HotKey>({

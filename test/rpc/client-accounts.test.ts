@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
+import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
 import { type ClientAccount, ClientAccounts } from '../../src/rpc/client-accounts.ts'
 import { Turns } from '../../src/rpc/turns.ts'
@@ -58,6 +59,12 @@ describe('a client account', () => {
     assert.deepEqual([account.costMs, other.costMs], [5, 0])
     await clock.settle()
     assert.deepEqual([account.costMs, other.costMs], [5, 1])
+  })
+
+  it('is not charged for a pause of the process during a small request', () => {
+    const { clock, account } = setUp()
+    new Turns(clock).reader(new PassThrough(), () => clock.spend(80), account)(Buffer.alloc(256))
+    assert.equal(account.costMs, 0.5)
   })
 
   it('is named by its header or its user agent, in bounded plain text', () => {

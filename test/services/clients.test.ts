@@ -10,7 +10,7 @@ import { type Method, Request } from '../../src/services/request.ts'
 import { clientsReport, type ClientsReport, type HotKey } from '../../src/wire/clients.ts'
 import { decodeCommand, encodeCommand, readAddress, withAddress, withoutUnknownFields } from '../../src/wire/command.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import type { ReadRequest } from '../../src/wire/reads.ts'
+import { EncodedEntries, type ReadRequest } from '../../src/wire/reads.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { commandOf, NO_SESSION } from '../../src/wire/unary/header.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -39,8 +39,8 @@ class Node {
     return Object.assign(account, { name })
   }
 
-  read(account: ClientAccount, body: ReadRequest): Request {
-    return this.#finish(account, methodOfRead(body), body)
+  read(account: ClientAccount, body: ReadRequest, result?: unknown): Request {
+    return this.#finish(account, methodOfRead(body), body, result)
   }
 
   get(account: ClientAccount, key: string): Request {
@@ -58,8 +58,9 @@ class Node {
     return clientsReport.decode(clientsReport.encode(mergeReports([own], limit)))
   }
 
-  #finish(account: ClientAccount, method: Method<unknown, unknown>, body: unknown): Request {
+  #finish(account: ClientAccount, method: Method<unknown, unknown>, body: unknown, result?: unknown): Request {
     const request = new Request(IGNORED, method, body, { account, address: account.address }, IGNORED, 0, undefined)
+    request.result = result
     this.activity.finished(request, account, this.clock.now())
     return request
   }
@@ -85,6 +86,16 @@ describe('hot keys', () => {
     assert.deepEqual(hotPrefixes.map(({ key }) => text(key)), ['users/', 'flags:', 'pods/'])
     assert.deepEqual([named(hotPrefixes[2]!), hotPrefixes[2]!.listsPerSecond], [['pods/', 'lister'], 4])
     assert.ok(node.activity.hotKeys.recent('keys', node.clock.now()).tallies.length <= CAPACITY)
+  })
+
+  it('name a rare lister of a prefix before its many small readers', () => {
+    const node = new Node()
+    const lister = node.connect('lister')
+    const others = Array.from({ length: 150 }, (_, i) => node.connect(`app ${i}`))
+    const page = { revision: 1, entries: EncodedEntries.of([Buffer.alloc(1 << 20)], 1) }
+    node.read(lister, rangeRead('orders/', 'orders0'), page)
+    for (let i = 0; i < 3000; i++) node.get(others[i % 150]!, `orders/${i}`)
+    assert.deepEqual(named(node.report().hotPrefixes[0]!), ['orders/', 'lister'])
   })
 
   it('are forgotten after a few seconds', () => {

@@ -150,6 +150,7 @@ function throwIf(error: ErrorDetail | undefined): void {
   if (error !== undefined) throw toError(error, { write: false })
 }
 
+/** `invoke` reports a missing method as UNAVAILABLE, with a message that differs between releases. */
 function reasonOf(error: unknown): string {
-  return /Unknown method|does not implement/.test(String(error)) ? 'runs an older release' : 'unreachable'
+  return /Unknown method|There is no method|does not implement/.test(String(error)) ? 'runs an older release' : 'unreachable'
 }

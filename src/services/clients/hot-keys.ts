@@ -12,6 +12,9 @@ const SAMPLES_PER_STEP = 8
 /** The maximum number of keys recorded for one request. */
 const MAX_KEYS_PER_SAMPLE = 8
 
+/** The library reads this key to check a connection. */
+const PROBE_KEY = '\0'
+
 /** With fewer samples, a key that was merely lucky would look hot. */
 const MIN_SAMPLES = 3
 
@@ -78,6 +81,7 @@ export class HotKeys {
       const { key, isPrefix, access } = use
       // One more byte than is shown marks a key as truncated.
       const name = keyString(key.subarray(0, MAX_KEY_BYTES + 1))
+      if (name === PROBE_KEY) continue
       const bytes = (key.length + use.bytes) * weight
       if (!isPrefix) keys.add(name, access, weight, bytes, account)
       const prefix = isPrefix ? name : parentOf(name)

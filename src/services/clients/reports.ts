@@ -68,6 +68,7 @@ export function nodeReport({ node, now, accounts, activity, watches }: NodeClien
         requestsPerSecond: client.requests / seconds,
         writesPerSecond: client.writes / seconds,
         listsPerSecond: client.lists / seconds,
+        bytesPerSecond: client.bytes / seconds,
       })),
     }))
   }
@@ -158,14 +159,16 @@ function mergeHotKeys(all: readonly HotKey[]): HotKey[] {
 }
 
 function mergeClients(all: readonly HotKeyClient[]): HotKeyClient[] {
-  const rateOf = (client: HotKeyClient): number => client.requestsPerSecond
+  const loadOf = ({ requestsPerSecond, bytesPerSecond = 0 }: HotKeyClient): number =>
+    requestsPerSecond + bytesPerSecond / BYTES_PER_REQUEST
   const merged = groupBy(all, ({ id }) => id).map((parts) => ({
     ...parts[0]!,
-    requestsPerSecond: sum(parts, rateOf),
+    requestsPerSecond: sum(parts, (part) => part.requestsPerSecond),
+    bytesPerSecond: sum(parts, (part) => part.bytesPerSecond ?? 0) || undefined,
     writesPerSecond: sum(parts, (part) => part.writesPerSecond ?? 0) || undefined,
     listsPerSecond: sum(parts, (part) => part.listsPerSecond ?? 0) || undefined,
   }))
-  return descending(merged, rateOf).slice(0, MAX_CLIENTS_PER_KEY)
+  return descending(merged, loadOf).slice(0, MAX_CLIENTS_PER_KEY)
 }
 
 /** Rounded up, so that any activity is visible. */

@@ -28,7 +28,8 @@ interface ClientTally {
   requests: number
   writes: number
   lists: number
-  /** Includes the requests of the client that it replaced. */
+  bytes: number
+  /** Its load, including that of the client that it replaced. */
   rank: number
 }
 
@@ -54,7 +55,7 @@ export class Sketch {
     tally.bytes += bytes
     tally.samples++
     tally.load += requests + bytes / BYTES_PER_REQUEST
-    addClient(tally.clients, account, access, requests)
+    addClient(tally.clients, account, access, requests, bytes)
   }
 
   /** Evicts the less busy half at once, so that a new key rarely needs a search. */
@@ -65,22 +66,23 @@ export class Sketch {
   }
 }
 
-function addClient(clients: ClientTally[], account: ClientAccount, access: Access, requests: number): void {
+function addClient(clients: ClientTally[], account: ClientAccount, access: Access, requests: number, bytes: number): void {
   let client = clients.find((each) => each.account === account)
   if (client === undefined) {
     mergeClosed(clients)
     if (clients.length < MAX_CLIENTS)
-      clients.push((client = { account, requests: 0, writes: 0, lists: 0, rank: 0 }))
+      clients.push((client = { account, requests: 0, writes: 0, lists: 0, bytes: 0, rank: 0 }))
     else {
       client = clients.reduce((a, b) => (b.rank < a.rank ? b : a))
       client.account = account
-      client.requests = client.writes = client.lists = 0
+      client.requests = client.writes = client.lists = client.bytes = 0
     }
   }
   client.requests += requests
   if (access === 'write') client.writes += requests
   else if (access === 'list') client.lists += requests
-  client.rank += requests
+  client.bytes += bytes
+  client.rank += requests + bytes / BYTES_PER_REQUEST
 }
 
 /** Replaces closed connections with their groups, so that many short connections add up. */
@@ -92,7 +94,7 @@ function mergeClosed(clients: ClientTally[]): void {
     const merged = clients.find(({ account }) => account === group)
     if (merged === undefined) closed.account = group
     else {
-      for (const count of ['requests', 'writes', 'lists', 'rank'] as const) merged[count] += closed[count]
+      for (const count of ['requests', 'writes', 'lists', 'bytes', 'rank'] as const) merged[count] += closed[count]
       clients.splice(i, 1)
     }
   }
