@@ -235,7 +235,8 @@ export class WaitingReads {
         if (isQueued) backlog.charge(now - last)
         const { account, body } = request
         const isSmall = body.keys.length === 1 || body.leases?.renew === true
-        if (account !== undefined) account.costMs += Math.min(now - last, isSmall ? MAX_SMALL_COST_MS : Infinity)
+        if (account !== undefined)
+          account.costMs += Math.min(now - last, isSmall ? MAX_SMALL_COST_MS : Infinity)
         this.#servedMs += now - last
         last = now
       }

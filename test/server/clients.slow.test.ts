@@ -4,7 +4,12 @@ import { BalsaClient } from '../../src/client/client.ts'
 import type { Login } from '../../src/client/credentials.ts'
 import { callAsOperator } from '../../src/client/operator-call.ts'
 import { Channel } from '../../src/rpc/channel.ts'
-import { type ClientInfo, clientsMethod, type ClientsReport, killClientMethod } from '../../src/wire/clients.ts'
+import {
+  type ClientInfo,
+  clientsMethod,
+  type ClientsReport,
+  killClientMethod,
+} from '../../src/wire/clients.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { encodeClientFrame, encodeClientHello } from '../../src/wire/frames.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
@@ -33,10 +38,12 @@ describe('the clients of a cluster', () => {
   let third: string
 
   const options = (login?: Login) => ({ endpoints: [third], timeoutMs: 10_000, login })
-  const report = (login?: Login): Promise<ClientsReport> => callAsOperator(clientsMethod, { limit: 0 }, options(login))
+  const report = (login?: Login): Promise<ClientsReport> =>
+    callAsOperator(clientsMethod, { limit: 0 }, options(login))
   const kill = async (id: string, login?: Login): Promise<boolean> =>
     (await callAsOperator(killClientMethod, { id }, options(login))).killed
-  const named = ({ clients }: ClientsReport, name: string): ClientInfo[] => clients.filter((each) => each.name === name)
+  const named = ({ clients }: ClientsReport, name: string): ClientInfo[] =>
+    clients.filter((each) => each.name === name)
 
   function connect(address: string, service: string, name: string): PlainClient {
     const protos = service.startsWith('balsa') ? loadProtos() : ETCD_PROTOS
@@ -79,13 +86,19 @@ describe('the clients of a cluster', () => {
   })
 
   it('are charged once for a forwarded write, which the audit log attributes to them', async () => {
-    const [etcd, unary] = [connect(follower, 'etcdserverpb.KV', 'etcd'), connect(third, 'balsa.v1.Kv', 'unary')]
+    const [etcd, unary] = [
+      connect(follower, 'etcdserverpb.KV', 'etcd'),
+      connect(third, 'balsa.v1.Kv', 'unary'),
+    ]
     for (let i = 0; i < 3; i++) await etcd.call('Put', { key: bytes('fw/etcd'), value: bytes('v') })
     // Too large for the shared stream, so it is forwarded in a call of its own.
     await unary.call('Put', { key: bytes('fw/unary'), value: Buffer.alloc(300_000) })
     const all = await report()
     assert.deepEqual(all.missingNodes, [])
-    for (const [name, api, count] of [['etcd', 'etcd', 3], ['unary', 'balsa', 1]] as const) {
+    for (const [name, api, count] of [
+      ['etcd', 'etcd', 3],
+      ['unary', 'balsa', 1],
+    ] as const) {
       const [client, ...others] = named(all, name)
       assert.deepEqual([client!.api, client!.requests, others], [api, count, []])
       const audited = () => lines.filter(({ audit, keys }) => audit === true && String(keys) === `fw/${name}`)
@@ -101,11 +114,19 @@ describe('the clients of a cluster', () => {
 
   it('are charged at their own node for a stream that is relayed to the leader', async () => {
     const channel = new Channel(follower, {})
-    const stream = channel.stream(exchangeMethod.path, { message() {}, closed() {} }, [['balsa-client-name', 'far']])
+    const stream = channel.stream(exchangeMethod.path, { message() {}, closed() {} }, [
+      ['balsa-client-name', 'far'],
+    ])
     try {
-      const command = encodeCommand(commandOf(NO_SESSION, { type: 'put', key: bytes('far/k'), value: bytes('v') }))
+      const command = encodeCommand(
+        commandOf(NO_SESSION, { type: 'put', key: bytes('far/k'), value: bytes('v') }),
+      )
       stream.send(encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: true, clusterId: bytes('') }))
-      stream.send(encodeClientFrame(Array.from({ length: 600 }, (_, i) => ({ id: i + 1, body: { type: 'command', command } }))))
+      stream.send(
+        encodeClientFrame(
+          Array.from({ length: 600 }, (_, i) => ({ id: i + 1, body: { type: 'command', command } })),
+        ),
+      )
       const all = await until('the requests', async () => {
         const latest = await report()
         return named(latest, 'far')[0]?.requests ? latest : undefined
@@ -123,7 +144,9 @@ describe('the clients of a cluster', () => {
   it("include etcd's streams, the JSON API and the console", async () => {
     using watching = new Watching(third)
     for (const key of ['w/1', 'w/2', 'w/3']) await watching.create({ key: bytes(key) })
-    const { ID } = (await connect(leader, 'etcdserverpb.Lease', 'granter').call('LeaseGrant', { TTL: 60 })) as { ID: string }
+    const { ID } = (await connect(leader, 'etcdserverpb.Lease', 'granter').call('LeaseGrant', {
+      TTL: 60,
+    })) as { ID: string }
     await connect(follower, 'etcdserverpb.Lease', 'renewer').stream('LeaseKeepAlive', [{ ID }, { ID }])
     const body = JSON.stringify({ key: btoa('json/k'), value: btoa('v') })
     const headers = { 'user-agent': 'script/1' }
@@ -131,14 +154,22 @@ describe('the clients of a cluster', () => {
     await callConsole(leader, 'session', {})
     const all = await report()
     assert.equal(all.clients.filter(({ api, watches }) => api === 'etcd' && watches === 3).length, 1)
-    assert.deepEqual(['granter', 'renewer'].map((name) => named(all, name)[0]?.leases), [1, 1])
-    assert.deepEqual(named(all, 'script/1').map(({ api, requests }) => [api, requests]), [['http', 1]])
+    assert.deepEqual(
+      ['granter', 'renewer'].map((name) => named(all, name)[0]?.leases),
+      [1, 1],
+    )
+    assert.deepEqual(
+      named(all, 'script/1').map(({ api, requests }) => [api, requests]),
+      [['http', 1]],
+    )
     assert.ok(all.clients.some(({ api }) => api === 'console'))
   })
 
   it('show a lister by its cost and bytes, and a hammer by its rate', async () => {
     for (let batch = 0; batch < 4; batch++)
-      await cluster.client.putMany(Array.from({ length: 1000 }, (_, i) => [`pods/${batch}-${i}`, 'v'.repeat(500)] as const))
+      await cluster.client.putMany(
+        Array.from({ length: 1000 }, (_, i) => [`pods/${batch}-${i}`, 'v'.repeat(500)] as const),
+      )
     const lister = connect(follower, 'etcdserverpb.KV', 'lister')
     await using hammer = new BalsaClient({ endpoints: [leader], name: 'hammer' })
     for (let round = 0; round < 10; round++) {
@@ -150,20 +181,26 @@ describe('the clients of a cluster', () => {
       all.clients.reduce((a, b) => (b[rate] > a[rate] ? b : a)).name
     assert.deepEqual([top('requestsPerSecond'), top('bytesOutPerSecond')], ['hammer', 'lister'])
     const costPerRequest = (name: string): number => {
-      const { costMicrosPerSecond, requestsPerSecond } = named(all, name).find(({ requests }) => requests >= 10)!
+      const { costMicrosPerSecond, requestsPerSecond } = named(all, name).find(
+        ({ requests }) => requests >= 10,
+      )!
       return costMicrosPerSecond / requestsPerSecond
     }
     assert.equal(named(all, 'lister')[0]!.requests, 10)
     assert.ok(costPerRequest('lister') > costPerRequest('hammer'))
     assert.deepEqual([text(all.hotKeys[0]!.key), all.hotKeys[0]!.clients[0]!.name], ['flags/dark', 'hammer'])
     assert.equal(text(all.hotPrefixes[0]!.key), 'pods/')
-    assert.ok(all.hotPrefixes[0]!.clients.some(({ name, listsPerSecond }) => name === 'lister' && listsPerSecond))
+    assert.ok(
+      all.hotPrefixes[0]!.clients.some(({ name, listsPerSecond }) => name === 'lister' && listsPerSecond),
+    )
   })
 
   it('can be killed through any node, but not through a proxy', async () => {
     await connect(follower, 'etcdserverpb.KV', 'doomed').call('Range', { key: bytes('k') })
     const { id } = named(await report(), 'doomed')[0]!
-    const proxied = new PlainClient(third, loadProtos(), 'balsa.v1.Cluster', { 'x-forwarded-for': '192.0.2.1' })
+    const proxied = new PlainClient(third, loadProtos(), 'balsa.v1.Cluster', {
+      'x-forwarded-for': '192.0.2.1',
+    })
     plainClients.push(proxied)
     await assert.rejects(proxied.call('KillClient', { id }), /only allowed from the node's own machine/)
     assert.equal(await kill(id), true)
@@ -173,18 +210,30 @@ describe('the clients of a cluster', () => {
 
   it('are visible only to their user and to root', async () => {
     await logInAsRootAndReader(cluster.client, leader)
-    const [root, reader] = [{ user: 'root', password: PASSWORD }, { user: 'reader', password: PASSWORD }]
+    const [root, reader] = [
+      { user: 'root', password: PASSWORD },
+      { user: 'reader', password: PASSWORD },
+    ]
     await using admin = new BalsaClient({ endpoints: [leader], name: 'admin', login: root })
     await using app = new BalsaClient({ endpoints: [leader], name: 'app', login: reader })
     await admin.put('secret/k', 'v')
-    await Promise.all(Array.from({ length: 500 }, () => [admin.get('secret/k'), admin.get('open/k'), app.get('open/k')]).flat())
+    await Promise.all(
+      Array.from({ length: 500 }, () => [
+        admin.get('secret/k'),
+        admin.get('open/k'),
+        app.get('open/k'),
+      ]).flat(),
+    )
     await assert.rejects(report(), { code: 'UNAUTHENTICATED' })
 
     const own = await report(reader)
     const everyone = [...own.clients, ...own.slowRequests, ...own.hotKeys.flatMap(({ clients }) => clients)]
     assert.deepEqual(new Set(everyone.map(({ user }) => user)), new Set(['reader']))
     assert.equal(own.totalClients, own.clients.length)
-    assert.deepEqual([...own.hotKeys, ...own.hotPrefixes].map(({ key }) => text(key)), ['open/k', 'open/'])
+    assert.deepEqual(
+      [...own.hotKeys, ...own.hotPrefixes].map(({ key }) => text(key)),
+      ['open/k', 'open/'],
+    )
     const asRoot = await callAsOperator(clientsMethod, { limit: 0, user: 'root' }, options(reader))
     assert.deepEqual(named(asRoot, 'admin'), [])
 
@@ -197,9 +246,14 @@ describe('the clients of a cluster', () => {
   })
 
   it('are listed without a majority, along with the nodes that are missing', async () => {
-    await Promise.all(cluster.nodes.filter(({ clientAddress }) => clientAddress !== third).map((node) => node.kill()))
+    await Promise.all(
+      cluster.nodes.filter(({ clientAddress }) => clientAddress !== third).map((node) => node.kill()),
+    )
     const { clients, missingNodes } = await report({ user: 'root', password: PASSWORD })
     assert.ok(clients.length > 0)
-    assert.deepEqual(missingNodes.map(({ reason }) => reason), ['unreachable', 'unreachable'])
+    assert.deepEqual(
+      missingNodes.map(({ reason }) => reason),
+      ['unreachable', 'unreachable'],
+    )
   })
 })

@@ -8,7 +8,13 @@ import { CAPACITY } from '../../src/services/clients/sketch.ts'
 import { methodOfRead, methodOfWrite } from '../../src/services/kv-methods.ts'
 import { type Method, Request } from '../../src/services/request.ts'
 import { clientsReport, type ClientsReport, type HotKey } from '../../src/wire/clients.ts'
-import { decodeCommand, encodeCommand, readAddress, withAddress, withoutUnknownFields } from '../../src/wire/command.ts'
+import {
+  decodeCommand,
+  encodeCommand,
+  readAddress,
+  withAddress,
+  withoutUnknownFields,
+} from '../../src/wire/command.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { EncodedEntries, type ReadRequest } from '../../src/wire/reads.ts'
 import type { Operation } from '../../src/wire/types.ts'
@@ -29,7 +35,11 @@ class Node {
   readonly clock = new ManualClock()
   readonly leases = new Set<bigint>()
   readonly accounts = new ClientAccounts(this.clock)
-  readonly activity = new ClientActivity({ id: 'n1', clock: this.clock, hasLease: (id) => this.leases.has(id) })
+  readonly activity = new ClientActivity({
+    id: 'n1',
+    clock: this.clock,
+    hasLease: (id) => this.leases.has(id),
+  })
   #port = 0
 
   connect(name: string): ClientAccount {
@@ -54,12 +64,31 @@ class Node {
   /** Encodes and decodes it too, which fails unless all numbers are integers. */
   report(limit = 0): ClientsReport {
     const { activity, accounts, clock } = this
-    const own = nodeReport({ node: 'n1', now: clock.now(), accounts: accounts.all(), activity, watches: new Map() })
+    const own = nodeReport({
+      node: 'n1',
+      now: clock.now(),
+      accounts: accounts.all(),
+      activity,
+      watches: new Map(),
+    })
     return clientsReport.decode(clientsReport.encode(mergeReports([own], limit)))
   }
 
-  #finish(account: ClientAccount, method: Method<unknown, unknown>, body: unknown, result?: unknown): Request {
-    const request = new Request(IGNORED, method, body, { account, address: account.address }, IGNORED, 0, undefined)
+  #finish(
+    account: ClientAccount,
+    method: Method<unknown, unknown>,
+    body: unknown,
+    result?: unknown,
+  ): Request {
+    const request = new Request(
+      IGNORED,
+      method,
+      body,
+      { account, address: account.address },
+      IGNORED,
+      0,
+      undefined,
+    )
     request.result = result
     this.activity.finished(request, account, this.clock.now())
     return request
@@ -83,7 +112,10 @@ describe('hot keys', () => {
     assert.deepEqual(named(hotKeys[0]!), ['flags:dark', 'hammer'])
     assert.ok(Math.abs(hotKeys[0]!.readsPerSecond - 10_000) < 1500, String(hotKeys[0]!.readsPerSecond))
     assert.ok(hotKeys.slice(1).every(({ readsPerSecond }) => readsPerSecond <= 1))
-    assert.deepEqual(hotPrefixes.map(({ key }) => text(key)), ['users/', 'flags:', 'pods/'])
+    assert.deepEqual(
+      hotPrefixes.map(({ key }) => text(key)),
+      ['users/', 'flags:', 'pods/'],
+    )
     assert.deepEqual([named(hotPrefixes[2]!), hotPrefixes[2]!.listsPerSecond], [['pods/', 'lister'], 4])
     assert.ok(node.activity.hotKeys.recent('keys', node.clock.now()).tallies.length <= CAPACITY)
   })
@@ -148,7 +180,8 @@ describe('the report of clients', () => {
     const node = new Node()
     const holder = node.connect('holder')
     node.leases.add(1n).add(2n)
-    for (let i = 0; i < 2; i++) node.read(holder, { ...LATEST, leases: { leases: [1n, 2n, 3n], renew: true, keys: false } })
+    for (let i = 0; i < 2; i++)
+      node.read(holder, { ...LATEST, leases: { leases: [1n, 2n, 3n], renew: true, keys: false } })
     assert.equal(node.report().clients[0]!.leases, 2)
     node.leases.delete(1n)
     assert.equal(node.report().clients[0]!.leases, 1)
@@ -161,7 +194,13 @@ describe('the report of clients', () => {
       node.activity.slow(node.get(account, 'k'), { method: 'Get', error: '' }, [{ name: 'read', micros: 7 }])
     slow(victim)
     for (let i = 0; i < 500; i++) slow(flood)
-    assert.deepEqual(node.report().slowRequests.map(({ name }) => name).sort(), ['flood', 'flood', 'victim'])
+    assert.deepEqual(
+      node
+        .report()
+        .slowRequests.map(({ name }) => name)
+        .sort(),
+      ['flood', 'flood', 'victim'],
+    )
     for (let i = 0; i < 200; i++) {
       node.clock.pass(1000)
       slow(flood)

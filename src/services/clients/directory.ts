@@ -152,5 +152,7 @@ function throwIf(error: ErrorDetail | undefined): void {
 
 /** `invoke` reports a missing method as UNAVAILABLE, with a message that differs between releases. */
 function reasonOf(error: unknown): string {
-  return /Unknown method|There is no method|does not implement/.test(String(error)) ? 'runs an older release' : 'unreachable'
+  return /Unknown method|There is no method|does not implement/.test(String(error))
+    ? 'runs an older release'
+    : 'unreachable'
 }

@@ -66,7 +66,13 @@ export class Sketch {
   }
 }
 
-function addClient(clients: ClientTally[], account: ClientAccount, access: Access, requests: number, bytes: number): void {
+function addClient(
+  clients: ClientTally[],
+  account: ClientAccount,
+  access: Access,
+  requests: number,
+  bytes: number,
+): void {
   let client = clients.find((each) => each.account === account)
   if (client === undefined) {
     mergeClosed(clients)
@@ -94,7 +100,8 @@ function mergeClosed(clients: ClientTally[]): void {
     const merged = clients.find(({ account }) => account === group)
     if (merged === undefined) closed.account = group
     else {
-      for (const count of ['requests', 'writes', 'lists', 'bytes', 'rank'] as const) merged[count] += closed[count]
+      for (const count of ['requests', 'writes', 'lists', 'bytes', 'rank'] as const)
+        merged[count] += closed[count]
       clients.splice(i, 1)
     }
   }
