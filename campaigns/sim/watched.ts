@@ -133,6 +133,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.leases
   }
 
+  get inspector(): StateMachine['inspector'] {
+    return this.#machine.inspector
+  }
+
   keysOf(lease: HeldLease): readonly Uint8Array[] {
     return this.#machine.keysOf(lease)
   }
