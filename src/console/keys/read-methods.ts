@@ -67,7 +67,7 @@ export function keyReadMethods({
     const found = machine.isBusy ? undefined : machine.readRange(query, 0, config.maxRequestBytes).advance(0)
     if (found === undefined) return store.range(caller, query)
     if ('code' in found) throw toError(found, { write: false })
-    return { entries: [...found.entries] as KeyEntry[], more: false, count: 0, ...found.rest }
+    return { entries: [...found.entries] as KeyEntry[], ...found.rest }
   }
 
   async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
