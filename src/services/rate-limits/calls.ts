@@ -1,6 +1,7 @@
 import { sizeOf } from '../../rpc/message-framing.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
 import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
+import { clientsMethod, killClientMethod } from '../../wire/clients.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { kvMethods, limitsMethod, setLimitMethod } from '../../wire/services.ts'
@@ -8,8 +9,10 @@ import type { Callers } from '../callers.ts'
 import { type Account, REFUSAL_MS } from './account.ts'
 import type { RateLimiter } from './limiter.ts'
 
-/** The methods that list and change limits. They always pass for a caller who may change limits. */
-const OPERATOR_PATHS: ReadonlySet<string> = new Set([limitsMethod.path, setLimitMethod.path])
+/** The methods that find, kill and limit clients. They always pass for a caller who may change limits. */
+const OPERATOR_PATHS: ReadonlySet<string> = new Set(
+  [limitsMethod, setLimitMethod, clientsMethod, killClientMethod].map(({ path }) => path),
+)
 
 /**
  * Puts unary handlers under the rate limits.
