@@ -72,7 +72,9 @@ describe('balsa du and balsa lock ls', () => {
     // This is how etcd's clients and older Balsa clients join.
     await using lease = await client.lease({ ttlMs: 60_000 })
     await client.put(`ls/job/${BigInt(lease.id).toString(16)}`, '', { leaseId: lease.id })
-    const { locks } = JSON.parse((await run('lock', 'ls', 'ls/', '--json')).text) as { locks: ListedLock[] }
+    const { locks } = JSON.parse((await run('lock', 'ls', '--prefix', 'ls/', '--json')).text) as {
+      locks: ListedLock[]
+    }
     assert.deepEqual(
       locks.map(({ key, kind, holder: { host, pid, token, value } }) => [key, kind, host, pid, token, value]),
       [
@@ -95,7 +97,7 @@ describe('balsa du and balsa lock ls', () => {
   })
 
   it('a lock can be named ls, and LOCKED names the holder', async () => {
-    assert.equal((await run('lock', 'ls', '--', 'false')).exitCode, 1)
+    assert.equal((await run('lock', 'ls', 'false')).exitCode, 1)
     await using _lock = await cluster.client.lock('ls')
     const { exitCode, errors } = await run('lock', 'ls', '--wait', '0s', '--', 'true')
     assert.equal(exitCode, 75)

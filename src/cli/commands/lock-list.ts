@@ -23,7 +23,7 @@ const COLUMNS: readonly Omit<FittedColumn, 'cells'>[] = [
   { title: 'value', minWidth: 8, rank: 1 },
 ]
 
-/** `balsa lock ls [PREFIX]`: lists the holders and waiters of locks and elections. */
+/** `balsa lock ls`: lists the holders and waiters of locks and elections. */
 export async function listLocks(
   call: Call,
   prefix: string,
@@ -37,9 +37,7 @@ export async function listLocks(
   )
   const { locks, more } = await client.locks({ prefix: Buffer.from(prefix), limit, waiters })
   if (locks.length === 0 && !options.json) {
-    // `balsa lock ls COMMAND` would otherwise look as if it had run the command.
-    const detail = ` start with "${prefix}"; to run a command under a lock named ls, put -- before it`
-    await printExitReason(call, `no locks or elections${prefix === '' ? '' : detail}`)
+    await printExitReason(call, `no locks or elections${prefix === '' ? '' : ` start with "${prefix}"`}`)
     return ExitCode.Ok
   }
   const now = Date.now()

@@ -18,7 +18,7 @@ interface HoldOptions {
 
 /**
  * `balsa lock NAME -- CMD …`: runs a command while holding a lock, and exits with the command's exit code.
- * `balsa lock ls [PREFIX]` is not a subcommand, because that would capture a lock named "ls".
+ * `balsa lock ls` is not a subcommand and takes no argument, because that would capture a lock named "ls".
  */
 export function addLock(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('lock'))
@@ -26,9 +26,10 @@ export function addLock(program: Command, invocation: Invocation): void {
       'run a command while holding a lock, or list locks; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing ' +
         "token, and returns the command's exit code. `balsa lock ls` lists the holders and waiters of locks and elections",
     )
-    .usage('[options] <name> -- <command> [arguments...]\n       balsa lock ls [options] [prefix]')
+    .usage('[options] <name> -- <command> [arguments...]\n       balsa lock ls [options]')
     .argument('<name>')
     .argument('[command...]')
+    .option('--prefix <prefix>', 'with ls: only locks whose names start with this')
     .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
     .option(
       '--waiters <count>',
@@ -36,28 +37,31 @@ export function addLock(program: Command, invocation: Invocation): void {
       integerParser(0, MAX_LISTED),
       10,
     )
-  command.action(async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags) => {
-    const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
-    const hasDashes = (program as Command & { readonly rawArgs: readonly string[] }).rawArgs.includes('--')
-    if (name === 'ls' && commandArgs.length <= 1 && !hasDashes && !isGiven('ttl') && !isGiven('wait')) {
-      const { listLocks } = await import('./lock-list.ts')
-      return withClient(command, invocation, (call) =>
-        interruptible(invocation.context.signals, (signal) =>
-          listLocks(call, commandArgs[0] ?? '', flags, signal),
-        ),
-      )
-    }
-    if (commandArgs.length === 0)
-      throw new UsageError(
-        "missing required argument 'command': use `balsa lock NAME -- COMMAND` or `balsa lock ls`",
-      )
-    if (isGiven('limit') || isGiven('waiters'))
-      throw new UsageError('--limit and --waiters apply only to `balsa lock ls`; put -- before the command')
-    return withInterruptibleClient(command, invocation, flags, async (call, options) => {
-      await using lock = await call.client.lock(name, options)
-      return await run(call, commandArgs, lock, options)
-    })
-  })
+  command.action(
+    async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags & { prefix?: string }) => {
+      const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
+      if (name === 'ls' && commandArgs.length === 0 && !isGiven('ttl') && !isGiven('wait')) {
+        const { listLocks } = await import('./lock-list.ts')
+        return withClient(command, invocation, (call) =>
+          interruptible(invocation.context.signals, (signal) =>
+            listLocks(call, flags.prefix ?? '', flags, signal),
+          ),
+        )
+      }
+      if (commandArgs.length === 0)
+        throw new UsageError(
+          "missing required argument 'command': use `balsa lock NAME -- COMMAND` or `balsa lock ls`",
+        )
+      if (isGiven('prefix') || isGiven('limit') || isGiven('waiters'))
+        throw new UsageError(
+          '--prefix, --limit and --waiters apply only to `balsa lock ls`; put -- before the command',
+        )
+      return withInterruptibleClient(command, invocation, flags, async (call, options) => {
+        await using lock = await call.client.lock(name, options)
+        return await run(call, commandArgs, lock, options)
+      })
+    },
+  )
 }
 
 /**
@@ -67,7 +71,7 @@ export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
       'campaign in a leader election; once elected, runs the command as `balsa lock` does, or stays leader until Ctrl-C; ' +
-        '`balsa lock ls NAME` lists all candidates',
+        '`balsa lock ls` lists all candidates',
     )
     .usage('[options] <name> [-- <command> [arguments...]]')
     .argument('<name>')
