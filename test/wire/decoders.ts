@@ -33,6 +33,7 @@ import { decodeSnapshotFrame } from '../../src/wire/snapshot-frame.ts'
 import { changeRightsRequest, changeRightsResponse } from '../../src/wire/unary/access-control.ts'
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
+import { emptyMessage, limitsResponse } from '../../src/wire/limits.ts'
 import { rights } from '../recorded/rights.ts'
 import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
@@ -174,7 +175,9 @@ export const DECODERS: readonly Decoder[] = [
   ]),
   onWire('rightsTable', rightsTable.decode, [rights.encoded]),
   onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [rights.encoded]),
-  onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights/)),
+  onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights|^limits: set/)),
+  onWire('limitsResponse', limitsResponse.decode, recorded(/^limits: the list/)),
+  onWire('emptyMessage', emptyMessage.decode, recorded(/^Put/)),
   onWire('changeRightsRequest', changeRightsRequest.decode, recorded(/^command .*: rights/)),
   onWire('changeRightsResponse', changeRightsResponse.decode, recorded(/^Put/)),
   onWire('closeSessionResponse', closeSessionResponse.decode, recorded(/^Put/)),
