@@ -88,7 +88,12 @@ describe("the console's methods for clients, locks and leases", () => {
     assert.equal(mayKill, true)
 
     const origin = `http://${node.clientAddress}`
-    for (const headers of [{}, { origin: 'http://other.test' }, { origin, 'x-forwarded-for': '192.0.2.1' }]) {
+    const refused: Record<string, string>[] = [
+      {},
+      { origin: 'http://other.test' },
+      { origin, 'x-forwarded-for': '192.0.2.1' },
+    ]
+    for (const headers of refused) {
       const status = await new Promise((resolve, reject) => {
         httpRequest(
           `${origin}/console/api/killClient`,

@@ -37,7 +37,8 @@ describe("the Cluster page's totals and leadership transfer", () => {
   })
 
   it("refuses a transfer from another site's page", async () => {
-    for (const headers of [{}, { origin: 'http://other.test' }]) {
+    for (const origin of [undefined, 'http://other.test']) {
+      const headers = new Headers(origin === undefined ? [] : [['origin', origin]])
       const url = `http://${cluster.addresses[0]}/console/api/transferLeader`
       assert.equal((await fetch(url, { method: 'POST', headers, body: '{"to":"n2"}' })).status, 403)
     }
