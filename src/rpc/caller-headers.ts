@@ -76,10 +76,3 @@ export function isLocalCall(
   const isSameHost = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
   return isSameHost && RELAY_HEADERS.every((name) => headers.get(name) === undefined)
 }
-
-let lastConnection = 0
-
-/** Returns a new value for `Caller.connection`. */
-export function nextConnectionNumber(): number {
-  return ++lastConnection
-}

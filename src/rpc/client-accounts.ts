@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net'
 import type { Clock, Timer } from '../clock.ts'
 import { CLIENT_NAME_HEADER, type ClientApi, MAX_CLIENT_NAME_LENGTH } from '../wire/clients.ts'
-import { nextConnectionNumber } from './caller-headers.ts'
 import type { Headers } from './http2/headers.ts'
 
 /** The totals of active accounts are marked at this interval. Rates cover the time since the oldest mark. */
@@ -203,6 +202,13 @@ export class ClientAccounts {
     for (const [key, group] of this.#groups) if (!this.#active.has(group)) this.#groups.delete(key)
     this.#timer = this.#active.size > 0 ? this.#clock.after(MARK_INTERVAL_MS, this.#mark) : undefined
   }
+}
+
+let lastConnection = 0
+
+/** Returns a new value for `Caller.connection`. */
+export function nextConnectionNumber(): number {
+  return ++lastConnection
 }
 
 function ipOf({ remoteAddress = '' }: AccountSocket): string {

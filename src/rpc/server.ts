@@ -7,13 +7,12 @@ import {
   authorizationIn,
   CALLER_ADDRESS_HEADER,
   callerOf,
-  nextConnectionNumber,
   isFromNode,
   isLocalCall,
   needsLeader,
   traceIn,
 } from './caller-headers.ts'
-import type { ClientAccount, ClientAccounts } from './client-accounts.ts'
+import { type ClientAccount, type ClientAccounts, nextConnectionNumber } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
 import { Connection } from './http2/connection.ts'
 import { ErrorCode, PREFACE } from './http2/frames.ts'
