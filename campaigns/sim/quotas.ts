@@ -41,10 +41,13 @@ export class SimulatedQuotas {
     this.#rng = Rng.of(world.plan.seed, 'quotas')
   }
 
+  get count(): number {
+    return this.#quotas.size
+  }
+
   start(): void {
     this.#world.events.after(this.#rng.exponential(CHANGE_MS), () => {
       const isOver = !this.#world.isInjectingFaults
-      // The final checks need room for their writes.
       if (isOver) for (const prefix of this.#quotas.keys()) this.#change(prefix, true)
       else this.#change(this.#rng.pick(PREFIXES), this.#rng.chance(0.3))
       this.start()

@@ -108,6 +108,7 @@ class Run {
       return this.#result(performance.now() - startedAt)
     }
     this.#expectLeader()
+    this.#expectNoQuota()
     this.#expectLocks()
     this.#expectService()
     this.#expectNoLease()
@@ -164,6 +165,16 @@ class Run {
     const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
     const found = this.#until(events.now + limit, () => this.#agreedLeader() !== undefined)
     if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
+  }
+
+  /** The checks that follow need room for their writes. */
+  #expectNoQuota(): void {
+    const { events, quotas } = this.#world
+    if (quotas === undefined) return
+    // The last change before the faults ended may still be in progress.
+    this.#until(events.now + 2 * WRITE_MS)
+    if (!this.#until(events.now + 2 * RECOVERY_MS, () => quotas.count === 0))
+      this.#world.broken('liveness', 'a quota could not be removed after the faults ended')
   }
 
   /** The leader that all nodes follow, if there is one. */

@@ -4,7 +4,7 @@ import type { NodeConfig } from '../config/config.ts'
 import type { NodeId } from '../raft/types.ts'
 import { memberChange } from '../wire/members.ts'
 import type { MemberChanges } from './member-changes.ts'
-import { whileLeader } from './while-leader.ts'
+import { type LeaderSource, whileLeader } from './while-leader.ts'
 
 /**
  * While this node is the leader, removes voters that have been disconnected for `removeAfterMs`, as long as more than
@@ -12,7 +12,7 @@ import { whileLeader } from './while-leader.ts'
  * election, so the wait can only get longer.
  */
 export function removeLostVoters(
-  replica: Parameters<typeof whileLeader>[0] & { readonly memberChanges: MemberChanges },
+  replica: LeaderSource & { readonly memberChanges: MemberChanges },
   { electionMs, removeAfterMs, voters }: Pick<NodeConfig, 'electionMs' | 'removeAfterMs' | 'voters'>,
   { clock, logger }: { readonly clock: Clock; readonly logger: Pick<Logger, 'warn'> },
 ): void {

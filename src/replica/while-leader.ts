@@ -1,5 +1,15 @@
+import type { StateMachine } from '../kv/types.ts'
+import type { RoleStatus } from '../raft/boundary.ts'
 import type { Mirroring } from '../wire/mirroring.ts'
-import type { Replica } from './replica.ts'
+import type { ReplicaEvents } from './events.ts'
+
+/** The parts of a replica that reveal whether it leads. */
+export interface LeaderSource {
+  readonly events: ReplicaEvents
+  readonly isStopping: boolean
+  readonly machine: StateMachine
+  readonly status: RoleStatus
+}
 
 /**
  * Runs `task` while this node is the leader and a setting is enabled. The task starts once the node has applied an
@@ -11,7 +21,7 @@ import type { Replica } from './replica.ts'
  * @returns a function that stops the task permanently
  */
 export function whileLeader<Setting>(
-  replica: Pick<Replica, 'events' | 'isStopping' | 'machine' | 'status'>,
+  replica: LeaderSource,
   settingOf: (mirroring: Mirroring) => Setting | undefined,
   task: (signal: AbortSignal, setting: Setting) => void,
 ): () => void {
