@@ -11,6 +11,7 @@ import {
 } from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
 import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
+import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
@@ -61,7 +62,7 @@ export async function callAsOperator<Request, Response>(
       return await unaryCall(withoutScheme(endpoint), method, request, timeoutMs, dial)
     } catch (error) {
       if (error instanceof PermissionDeniedError) failure = error
-      else if (error instanceof UnreachedError) failure ??= error
+      else if (error instanceof UnreachedError || error instanceof UnknownMethodError) failure ??= error
       else throw error
     }
   }

@@ -4,6 +4,9 @@ import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import type { Addresses } from './dispatch/endpoints.ts'
 
+/** The endpoint does not have the method, though another node may. */
+export class UnknownMethodError extends InvalidArgumentError {}
+
 /**
  * Returns the error for a call or stream that would fail the same way again, because a proxy refuses it or the
  * endpoint is not a Balsa node. Returns undefined if a retry may succeed.
@@ -15,7 +18,7 @@ export function refusalOf(endpoint: string, { code, details }: StreamStatus): Ba
     case status.PERMISSION_DENIED:
       return new PermissionDeniedError(`${endpoint}: ${details}`)
     case status.UNIMPLEMENTED:
-      return new InvalidArgumentError(`${endpoint} is not a Balsa client endpoint: ${details}`)
+      return new UnknownMethodError(`${endpoint} is not a Balsa client endpoint, or runs an older release: ${details}`)
     default:
       return undefined
   }
