@@ -18,7 +18,9 @@ export function refusalOf(endpoint: string, { code, details }: StreamStatus): Ba
     case status.PERMISSION_DENIED:
       return new PermissionDeniedError(`${endpoint}: ${details}`)
     case status.UNIMPLEMENTED:
-      return new UnknownMethodError(`${endpoint} is not a Balsa client endpoint, or runs an older release: ${details}`)
+      return new UnknownMethodError(
+        `${endpoint} is not a Balsa client endpoint, or runs an older release: ${details}`,
+      )
     default:
       return undefined
   }
