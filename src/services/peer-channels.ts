@@ -6,7 +6,7 @@ import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import { startTimer } from '../rpc/timeouts.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
-import { type ErrorDetail, errorIn } from '../wire/error-detail.ts'
+import { type ErrorDetail, errorIn, refusal } from '../wire/error-detail.ts'
 import type { UnaryMethod } from '../wire/services.ts'
 
 /** A channel to another node, over gRPC or a simulated network. */
@@ -87,6 +87,8 @@ export class PeerChannels {
  * arrive.
  */
 export function unreachableError(cause: StreamStatus, leader: NodeId): ErrorDetail {
+  if (cause.code === status.UNIMPLEMENTED && /^(Unknown|There is no) method /.test(cause.details))
+    return refusal('UNAVAILABLE', `the leader, ${leader}, runs an older release: ${cause.details}`)
   const timedOut = cause.code === status.DEADLINE_EXCEEDED
   return {
     code: timedOut ? 'TIMEOUT' : 'UNAVAILABLE',
