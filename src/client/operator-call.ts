@@ -15,6 +15,7 @@ import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
+export { DEFAULT_SUBJECT, type Quota, type QuotaUsage, type RateLimit, usageRatio } from '../wire/limits.ts'
 
 /** The cluster to call, and how to connect to it. */
 export interface OperatorOptions {

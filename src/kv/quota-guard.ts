@@ -5,20 +5,13 @@ import type { KeySpace } from './key-space.ts'
 import { quotePrefix } from './limit-changes.ts'
 import type { LongWork } from './long-work.ts'
 import type { QuotaMeter, QuotaMeters } from './quota-meters.ts'
+import type { QuotaViolations } from './types.ts'
 
 /** A put, as far as quotas are concerned. */
 export interface SizedPut {
   readonly key: Uint8Array
   readonly value: Uint8Array
   readonly keepsValue?: boolean | undefined
-}
-
-/** The writes that exceeded a quota, whether they were rejected or only logged. */
-export interface QuotaViolations {
-  readonly quota: Quota
-  readonly count: number
-  /** Describes the last one. */
-  readonly message: string
 }
 
 /** How much a write would add to a quota's usage. Negative if it shrinks. */

@@ -59,9 +59,14 @@ function transaction(parts: Partial<Transaction>): Extract<Operation, { type: 't
   return { type: 'transaction', conditions: [], then: [], otherwise: [], maxAnswerBytes: 1 << 20, ...parts }
 }
 
-const putStep = (key: string, value: string): Step => ({ type: 'put', key: bytes(key), value: bytes(value) })
+const putStep = (key: string, value: string): Step => ({
+  type: 'put',
+  key: bytes(key),
+  value: bytes(value),
+  previous: false,
+})
 const rangeOf = (prefix: string) => ({ from: bytes(prefix), to: prefixEnd(bytes(prefix)) })
-const deleteStep = (prefix: string): Step => ({ type: 'delete', ...rangeOf(prefix) })
+const deleteStep = (prefix: string): Step => ({ type: 'delete', ...rangeOf(prefix), previous: false })
 
 describe('a quota', () => {
   it('rejects every kind of write that would exceed it, and changes nothing', async () => {
@@ -229,7 +234,7 @@ describe('a quota', () => {
     const simple = fc.oneof(
       putting,
       putting,
-      range.map((span): Step => ({ type: 'delete', ...span })),
+      range.map((span): Step => ({ type: 'delete', ...span, previous: false })),
     )
     const branches = (step: fc.Arbitrary<Step>) => {
       const steps = fc.array(step, { maxLength: 3 })

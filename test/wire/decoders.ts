@@ -33,6 +33,9 @@ import { decodeSnapshotFrame } from '../../src/wire/snapshot-frame.ts'
 import { changeRightsRequest, changeRightsResponse } from '../../src/wire/unary/access-control.ts'
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
+import { leaseListRequest, leaseListResponse, locksRequest, locksResponse } from '../../src/wire/locks.ts'
+import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/usage.ts'
+import type { Codec } from '../../src/wire/codec.ts'
 import { emptyMessage, limitsResponse } from '../../src/wire/limits.ts'
 import { rights } from '../recorded/rights.ts'
 import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
@@ -60,6 +63,22 @@ const onWire = (name: string, decode: Decoder['decode'], valid: readonly Bytes[]
   ...{ name, decode, valid },
   throws: [WireError],
 })
+
+const withExample = <Message>(name: string, codec: Codec<Message>, example: Message): Decoder =>
+  onWire(name, codec.decode, [codec.encode(example)])
+
+const NAME = Buffer.from('jobs/')
+const LEASE_TIMES = { ttlMs: 10_000, leftMs: 900, owner: undefined }
+const CHILD = { ...NO_USAGE, keys: 2, name: NAME, isKey: false, isTruncated: false }
+const USAGE = {
+  total: NO_USAGE,
+  children: [CHILD],
+  rest: NO_USAGE,
+  restCount: 1,
+  largest: [{ name: NAME, isTruncated: false, bytes: 9 }],
+  isFiltered: true,
+  cursor: { next: NAME, keysLeft: 4, child: CHILD },
+}
 
 /**
  * A decoder of checksummed records. Every body gets a correct checksum: another node could send that, and a checksum
@@ -177,6 +196,32 @@ export const DECODERS: readonly Decoder[] = [
   onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [rights.encoded]),
   onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights|^limits: set/)),
   onWire('limitsResponse', limitsResponse.decode, recorded(/^limits: the list/)),
+  withExample('locksRequest', locksRequest, { prefix: NAME, after: NAME, limit: 5, waiters: 2 }),
+  withExample('locksResponse', locksResponse, {
+    locks: [
+      {
+        name: NAME,
+        waiters: 1,
+        queue: [{ ...LEASE_TIMES, lease: 7n, token: 3, value: NAME, valueBytes: 5 }],
+      },
+    ],
+    more: true,
+  }),
+  withExample('leaseListRequest', leaseListRequest, { after: 7n, limit: 5, expiringKeys: true }),
+  withExample('leaseListResponse', leaseListResponse, {
+    leases: [{ ...LEASE_TIMES, id: 7n, keyCount: 1, keys: [NAME], isExpiringKey: false }],
+    more: false,
+    granted: 1,
+    expiringKeys: 2,
+  }),
+  withExample('usageReport', usageReport, USAGE),
+  withExample('usageRequest', usageRequest, {
+    prefix: NAME,
+    separators: [NAME],
+    children: 9,
+    largest: 3,
+    resume: USAGE,
+  }),
   onWire('emptyMessage', emptyMessage.decode, recorded(/^Put/)),
   onWire('changeRightsRequest', changeRightsRequest.decode, recorded(/^command .*: rights/)),
   onWire('changeRightsResponse', changeRightsResponse.decode, recorded(/^Put/)),

@@ -72,7 +72,7 @@ interface KeyLinkProps {
 /** A key or prefix that opens in the Keys page. */
 export function KeyLink({ name, isPrefix = false, isTruncated = false }: KeyLinkProps) {
   const text = escapeKey(name)
-  const place =
+  const place: Record<string, string> =
     isPrefix || isTruncated
       ? { prefix: text }
       : { prefix: escapeKey(name.slice(0, name.lastIndexOf('/') + 1)), key: text }
