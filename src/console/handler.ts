@@ -13,6 +13,9 @@ const API = '/console/api/'
 
 const PUBLIC_METHODS: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
 
+/** What the Clients page needs. No rate limit applies to these for a caller who may change limits. */
+const OPERATOR_METHODS: ReadonlySet<string> = new Set<keyof Api>(['session', 'clients', 'killClient'])
+
 /** The HTTP status for each error code. All others map to 503. */
 const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
   INVALID_ARGUMENT: 400,
@@ -58,7 +61,8 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
         (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
       const { limiter } = deps
-      const account = limiter.accountOf(caller, caller.user)
+      const isExempt = OPERATOR_METHODS.has(name) && limiter.isOperator(caller, caller.user)
+      const account = isExempt ? undefined : limiter.accountOf(caller, caller.user)
       if (account !== undefined && !limiter.admit(account, 0)) {
         await limiter.delayRefusal(account)
         throw toError(limiter.refusalOf(account), { write: false })

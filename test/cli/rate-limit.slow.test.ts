@@ -43,6 +43,16 @@ describe('balsa rate-limit', () => {
     assert.deepEqual(revisions, [...revisions.keys()])
   })
 
+  it('stores addresses as nodes see them, and rejects ports and masks', async () => {
+    await using node = await startNode()
+    assert.match(await rateLimit(node, 'set', '2001:DB8:0:0::1', '--requests', '1'), / for 2001:db8::1:/)
+    assert.match(await rateLimit(node, 'set', '::ffff:192.0.2.1', '--requests', '1'), / for 192\.0\.2\.1:/)
+    for (const subject of ['192.0.2.1:5040', '192.0.2.0/24', '[::1]:5040', '2001:db8::/32']) {
+      const args = ['set', subject, '--requests', '1', '--endpoints', node.clientAddress]
+      assert.match((await balsa('rate-limit', ...args)).errors, /without a port or mask/)
+    }
+  })
+
   it('refuses every API after a large response, except for renewals and lifting the limit', async () => {
     await using node = await startNode()
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
@@ -58,6 +68,7 @@ describe('balsa rate-limit', () => {
       reason: 'RATE_LIMITED',
     })
     await assert.rejects(callConsole(node.clientAddress, 'raft', {}), { reason: 'RATE_LIMITED' })
+    assert.deepEqual(await callConsole(node.clientAddress, 'killClient', { id: 'n1-0' }), { killed: false })
     await assert.rejects(client.put('k', 'v', { timeoutMs: 2500 }), {
       code: 'TIMEOUT',
       outcomeUnknown: false,

@@ -1,4 +1,4 @@
-import { isIP } from 'node:net'
+import { isIP, SocketAddress } from 'node:net'
 import type { Command } from 'commander'
 import { DEFAULT_SUBJECT, listLimits, type RateLimit, setLimit } from '../../client/operator-call.ts'
 import { parseBytes } from '../../config/setting-kinds.ts'
@@ -46,7 +46,8 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
       (text) => withOptionErrors(() => parseBytes(text, 0, 2 ** 40)),
     )
     .option('--log-only', 'log requests over the limit instead of refusing them')
-  set.action(async (subject: string, { requests, bytes, logOnly = false }: SetOptions) => {
+  set.action(async (text: string, { requests, bytes, logOnly = false }: SetOptions) => {
+    const subject = parseSubject(text)
     if (requests === undefined && bytes === undefined)
       throw new UsageError('specify --requests, --bytes or both')
     const rateLimit: RateLimit = {
@@ -77,6 +78,16 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
       return ExitCode.Ok
     }),
   )
+}
+
+/** Nodes compare subjects as text, so an address in any other form than theirs would never match. */
+function parseSubject(text: string): string {
+  if (isIP(text) === 6 && !text.includes('%'))
+    return new SocketAddress({ address: text, family: 'ipv6' }).address.replace(/^::ffff:(?=\d+\.)/, '')
+  const host = /^\[?(.+?)\]?(?:[:/]\d+)?$/.exec(text)?.[1] ?? ''
+  if (isIP(text) === 0 && isIP(host) !== 0)
+    throw new UsageError(`a rate limit applies to one IP address, without a port or mask, such as ${host}`)
+  return text
 }
 
 function ratesOf({ requestsPerSecond, bytesPerSecond }: RateLimit): [string, string] {
