@@ -234,9 +234,10 @@ export class WaitingReads {
         const now = clock.now()
         if (isQueued) backlog.charge(now - last)
         const { account, body } = request
-        const isSmall = body.keys.length === 1 || body.leases?.renew === true
-        if (account !== undefined)
+        if (account !== undefined) {
+          const isSmall = body.keys.length === 1 || body.leases?.renew === true
           account.costMs += Math.min(now - last, isSmall ? MAX_SMALL_COST_MS : Infinity)
+        }
         this.#servedMs += now - last
         last = now
       }
