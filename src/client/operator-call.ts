@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { toRightsChange } from '../wire/access-control.ts'
@@ -9,13 +10,15 @@ import {
   setLimitMethod,
   type UnaryMethod,
 } from '../wire/services.ts'
-import { PermissionDeniedError } from '../errors.ts'
+import { PermissionDeniedError, UnavailableError } from '../errors.ts'
 import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
 import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
 export { DEFAULT_SUBJECT, type Quota, type QuotaUsage, type RateLimit, usageRatio } from '../wire/limits.ts'
+
+const RETRY_MS = 100
 
 /** The cluster to call, and how to connect to it. */
 export interface OperatorOptions {
@@ -38,12 +41,29 @@ export function callFollow(request: FollowRequest, options: OperatorOptions): Pr
 
 /** Sets or removes a quota or a rate limit. Rejects like `unaryCall`. */
 export async function setLimit(change: LimitChange, options: OperatorOptions): Promise<void> {
-  await callAsOperator(setLimitMethod, toRightsChange(change), options)
+  await retryDuringElection(options, () => callAsOperator(setLimitMethod, toRightsChange(change), options))
 }
 
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
 export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
-  return callAsOperator(limitsMethod, {}, options, false)
+  return retryDuringElection(options, () => callAsOperator(limitsMethod, {}, options, false))
+}
+
+/** Repeats a call that a node has refused for lack of a leader, until the timeout. */
+async function retryDuringElection<Response>(
+  { timeoutMs }: OperatorOptions,
+  call: () => Promise<Response>,
+): Promise<Response> {
+  for (const deadline = performance.now() + timeoutMs; ; await sleep(RETRY_MS)) {
+    try {
+      return await call()
+    } catch (error) {
+      const isRefused =
+        error instanceof UnavailableError && !error.outcomeUnknown && error.reason === undefined
+      const isFinal = error instanceof UnreachedError || error instanceof UnknownMethodError
+      if (!isRefused || isFinal || performance.now() + RETRY_MS > deadline) throw error
+    }
+  }
 }
 
 /**

@@ -2,7 +2,7 @@ import { ADMIN_ONLY, ANY_USER } from '../kv/access-control.ts'
 import { notLeader } from '../replica/refusals.ts'
 import type { Replica } from '../replica/replica.ts'
 import { rightsChange } from '../wire/access-control.ts'
-import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
+import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import {
   DEFAULT_SUBJECT,
   emptyMessage,
@@ -41,6 +41,8 @@ export function limitMethods(replica: Replica, callers: Callers): Method<unknown
     execute(request) {
       if (replica.status.role !== 'leader')
         return request.fail(notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? ''))
+      if (replica.machine.applied.term !== replica.status.term)
+        return request.fail(refusal('UNAVAILABLE', 'the new leader has not caught up with its log yet'))
       const denied = replica.rights.refusalOf(request.user, ANY_USER)
       if (denied !== undefined) request.fail(denied)
       else request.succeed(visibleLimits(replica.machine, request.user))
