@@ -163,8 +163,7 @@ export class InvalidArgumentError extends BalsaError {
 /** A limit was reached, such as on pending writes, sessions or bytes. */
 export class ResourceExhaustedError extends BalsaError {
   readonly code = 'RESOURCE_EXHAUSTED'
-  /** False for an exceeded quota, which lasts until keys are deleted or the quota is raised. */
-  readonly retryable: boolean = this.reason !== 'QUOTA_EXCEEDED'
+  readonly retryable = true
 }
 
 /** The session is unknown or has expired, so there is no way to know whether an earlier attempt was applied. */

@@ -87,6 +87,8 @@ async function serveTerm(
 
 function isTransient(error: unknown): boolean {
   if (!(error instanceof BalsaError)) return false
+  // A quota stays exceeded until somebody deletes keys or raises it.
+  if (error.reason === 'QUOTA_EXCEEDED') return false
   if (error.retryable || error.outcomeUnknown || error.reason === 'LEASE_NOT_FOUND') return true
   return ['ABORTED', 'COMPACTED', 'RESTORED', 'SESSION_EXPIRED'].includes(error.code)
 }

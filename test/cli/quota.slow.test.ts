@@ -15,7 +15,6 @@ import { fakeWorld } from './support/fake-context.ts'
 const OVER_QUOTA = {
   code: 'RESOURCE_EXHAUSTED',
   reason: 'QUOTA_EXCEEDED',
-  retryable: false,
   outcomeUnknown: false,
 }
 

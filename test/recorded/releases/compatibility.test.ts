@@ -9,6 +9,21 @@ const ROOT = join(RELEASES, '../../..')
 
 /** Types that have changed incompatibly since a release. CHANGELOG.md must explain each of them. */
 const KNOWN_CONFLICTS: Readonly<Record<string, readonly string[]>> = {
+  // `ErrorReason` has more members.
+  '0a3e9326': [
+    ...[
+      'Aborted',
+      'Balsa',
+      'Compacted',
+      'Damaged',
+      'InvalidArgument',
+      'Locked',
+      'NotLeader',
+      'OutcomeUnknown',
+    ],
+    ...['PermissionDenied', 'ResourceExhausted', 'Restored', 'SessionExpired', 'Timeout', 'Unauthenticated'],
+    ...['Unavailable', 'WrongCluster'],
+  ].map((name) => `${name}Error.reason`),
   '6a6adbf': [
     // `ErrorCode` has more members.
     ...['BalsaError.code', 'Watch.close', 'MirrorEvents'],
