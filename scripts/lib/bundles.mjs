@@ -71,7 +71,7 @@ const require = createRequire(import.meta.url)`,
  * @param {'cjs' | 'esm'} format
  */
 export async function bundleClient(dist, file, format) {
-  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format })
+  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true })
 }
 
 /**
