@@ -219,14 +219,22 @@ export const killClientResponse: MessageType<KillClientResponse> = message<KillC
   killed: [1, bool],
 })
 
-/** @internal Cluster.Clients. Any node responds for the whole cluster, even without a leader. Its type would make the published declarations depend on grpc-js. */
+/**
+ * Cluster.Clients. Any node responds for the whole cluster, even without a leader.
+ *
+ * @internal Its type would make the published declarations depend on grpc-js.
+ */
 export const clientsMethod: UnaryMethod<ClientsRequest, ClientsReport> = Object.freeze({
   path: '/balsa.v1.Cluster/Clients',
   requestSerialize: clientsRequest.encode,
   responseDeserialize: clientsReport.decode,
 })
 
-/** @internal Cluster.KillClient. Any node passes it to the one that has the connection. Its type would make the published declarations depend on grpc-js. */
+/**
+ * Cluster.KillClient. Any node passes it to the one that has the connection.
+ *
+ * @internal Its type would make the published declarations depend on grpc-js.
+ */
 export const killClientMethod: UnaryMethod<KillClientRequest, KillClientResponse> = Object.freeze({
   path: '/balsa.v1.Cluster/KillClient',
   requestSerialize: killClientRequest.encode,
