@@ -14,7 +14,7 @@ export interface SizedPut {
   readonly keepsValue?: boolean | undefined
 }
 
-/** How much a write would add to a quota's usage. Negative if it shrinks. */
+/** The change in a quota's usage that a write would cause. Negative if it shrinks. */
 interface Growth {
   bytes: number
   keys: number

@@ -26,7 +26,7 @@ const QUIT_KEYS = ['q', '\u0003', '\u0004'] as const
 /** Seconds of history kept for the plots: enough for a wide terminal. */
 const HISTORY_SECONDS = 300
 
-/** What `--by` accepts, and the key that switches to each. */
+/** The values of `--by`, each with its shortcut key. */
 const VIEW_KEYS = Object.freeze({ node: 'n', client: 'c', key: 'k', prefix: 'p' })
 
 type ViewName = keyof typeof VIEW_KEYS

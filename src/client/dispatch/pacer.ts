@@ -17,7 +17,7 @@ const GROWTH = 1.25
 export class Pacer {
   /** The latest refusal; undefined while the client is not being paced. */
   refusal: ErrorDetail | undefined = undefined
-  /** How many more calls may be sent before the next tick. */
+  /** The number of calls that may still be sent before the next tick. */
   allowance = 0
   readonly #clock: Clock
   readonly #random: () => number

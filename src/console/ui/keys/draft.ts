@@ -14,7 +14,7 @@ interface JsonDraft {
   readonly notation: 'JSON'
   readonly text: string
   readonly original: string
-  /** What follows each comma and colon. Python, for one, writes a space. */
+  /** The whitespace after each comma and colon. Python, for example, writes a space. */
   readonly space: '' | ' '
   /** False if the user chose to save the text as it is shown. */
   readonly savesOneLine: boolean

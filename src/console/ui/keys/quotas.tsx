@@ -44,7 +44,7 @@ function quotaLine(quota: QuotaState) {
   )
 }
 
-/** How full a quota is. */
+/** A quota's usage. */
 export function QuotaBadge({ quota: { ratio } }: { quota: QuotaState }) {
   const severity = ratio >= 1 ? 'bad' : ratio >= WARNING_RATIO ? 'warn' : 'accent'
   // Rounded down, so that 100% means full. The small addend makes up for 0.29 * 100 being less than 29.
