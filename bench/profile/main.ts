@@ -11,7 +11,7 @@ import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { eventually, fill } from '../etcd/system.ts'
 import { oneOf, wholeNumber } from '../option-parsers.ts'
 import { RANGE_KEYS } from '../workload.ts'
-import { selfTimes, type CpuProfile } from './top.ts'
+import { selfTimes, shareOf, type CpuProfile } from './top.ts'
 
 interface Options {
   readonly op: Op
@@ -22,6 +22,7 @@ interface Options {
   readonly warmUp: number
   readonly seconds: number
   readonly top: number
+  readonly files?: RegExp
   readonly basePort: number
   readonly out: string
   readonly json?: boolean
@@ -37,6 +38,9 @@ const program = new Command('npm run bench -- profile')
   .option('--warm-up <s>', 'warm-up before profiling, in seconds', wholeNumber, 3)
   .option('--seconds <s>', 'duration of the profile in seconds', wholeNumber, 10)
   .option('--top <n>', 'number of functions to print', wholeNumber, 30)
+  .option('--files <pattern>', 'also print the share of these files and what they call', (text) =>
+    RegExp(text),
+  )
   .option('--base-port <port>', 'first port to try for the cluster', wholeNumber, 21_001)
   .option('--out <file>', 'output file for the profile', '.cache/profile/leader.cpuprofile')
   .option('--json', 'print one JSON object instead of a table')
@@ -113,7 +117,8 @@ async function load(
 
 function print(options: Options, opsPerSecond: number, profile: CpuProfile): void {
   const top = selfTimes(profile).slice(0, options.top)
-  if (options.json) return console.log(JSON.stringify({ op: options.op, opsPerSecond, top }))
+  const share = options.files && shareOf(profile, options.files)
+  if (options.json) return console.log(JSON.stringify({ op: options.op, opsPerSecond, top, share }))
   const table = new Table({
     head: ['self time (ms)', '%', 'function', 'location'],
     colAligns: ['right', 'right', 'left', 'left'],
@@ -123,6 +128,8 @@ function print(options: Options, opsPerSecond: number, profile: CpuProfile): voi
     table.push([ms.toFixed(0), (share * 100).toFixed(1), name, where])
   }
   console.log(table.toString())
+  if (share !== undefined)
+    console.log(`The chosen files and what they call take ${(share * 100).toFixed(1)}%.`)
   console.log(
     `${options.op} at ${options.inFlight} in flight, ${opsPerSecond.toLocaleString('en-US')} per second with the profiler on. ` +
       'Percentages are of non-idle time on the main thread.\n' +

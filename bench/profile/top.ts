@@ -11,6 +11,7 @@ export interface CpuProfile {
 
 interface ProfileNode {
   readonly id: number
+  readonly children?: readonly number[]
   readonly callFrame: {
     readonly functionName: string
     readonly url: string
@@ -59,6 +60,15 @@ export function selfTimes(profile: CpuProfile): SelfTime[] {
       ms: (samples * medianInterval) / 1000,
       share: samples / busy,
     }))
+}
+
+/** Returns the fraction of non-idle time spent in the files whose URLs match, including what they call. */
+export function shareOf({ nodes, samples }: CpuProfile, files: RegExp): number {
+  const byId = new Map(nodes.map((node) => [node.id, node]))
+  const inside = new Set(nodes.filter(({ callFrame }) => files.test(callFrame.url)).map(({ id }) => id))
+  for (const id of inside) for (const child of byId.get(id)?.children ?? []) inside.add(child)
+  const busy = samples.filter((id) => byId.get(id)?.callFrame.functionName !== IDLE)
+  return busy.filter((id) => inside.has(id)).length / busy.length
 }
 
 /** Strips everything before the package name or `dist`. */
