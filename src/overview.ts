@@ -303,3 +303,13 @@ export function describeStandby({
   const progress = copying ? 'the copy is incomplete' : `revision ${revision}, ${lag}`
   return `Read-only, following ${target}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
 }
+
+type ClientRates = Readonly<Record<'costMicrosPerSecond' | 'requestsPerSecond', number>>
+
+/** Returns a function for a client's load: its share of the total cost or of all requests, whichever is larger. */
+export function loadAmong(clients: readonly ClientRates[]): (client: ClientRates) => number {
+  const totalCost = clients.reduce((sum, client) => sum + client.costMicrosPerSecond, 0) || 1
+  const totalRequests = clients.reduce((sum, client) => sum + client.requestsPerSecond, 0) || 1
+  return (client) =>
+    Math.max(client.costMicrosPerSecond / totalCost, client.requestsPerSecond / totalRequests)
+}

@@ -1,5 +1,5 @@
 import type { ClientInfo, ClientsReport, HotKey, HotKeyClient, SlowRequest } from '../client/client-report.ts'
-import { formatBytes, formatCount, formatDuration, formatMetric } from '../overview.ts'
+import { formatBytes, formatCount, formatDuration, formatMetric, loadAmong } from '../overview.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'
 import { escapeField } from './escape.ts'
 import { type Colors, wrap } from './terminal.ts'
@@ -20,7 +20,6 @@ const MEASURES = Object.freeze({
   leases: (client) => client.leases,
 } satisfies Record<string, (client: ClientInfo) => number>)
 
-/** `load` is a client's share of the total cost or of all requests, whichever is larger. */
 export type ClientOrder = 'load' | keyof typeof MEASURES
 
 export const CLIENT_ORDERS = ['load', ...Object.keys(MEASURES)] as readonly ClientOrder[]
@@ -67,10 +66,8 @@ export function clientsView(report: ClientsReport, order: ClientOrder, limit: nu
 }
 
 function sortClients(clients: readonly ClientInfo[], order: ClientOrder): ClientInfo[] {
-  const { cost, requests, bytes } = MEASURES
-  const totalCost = clients.reduce((sum, client) => sum + cost(client), 0) || 1
-  const totalRequests = clients.reduce((sum, client) => sum + requests(client), 0) || 1
-  const load = (client: ClientInfo) => Math.max(cost(client) / totalCost, requests(client) / totalRequests)
+  const { bytes } = MEASURES
+  const load = loadAmong(clients)
   const measure = order === 'load' ? load : MEASURES[order]
   return clients.toSorted((a, b) => measure(b) - measure(a) || load(b) - load(a) || bytes(b) - bytes(a))
 }

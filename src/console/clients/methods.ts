@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { ADMIN_ONLY } from '../../kv/access-control.ts'
+import { loadAmong } from '../../overview.ts'
 import type { ClientInfo } from '../../wire/clients.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ConsoleDeps, Methods, Unchecked } from '../method.ts'
@@ -21,7 +22,7 @@ export function clientMethods({
     async clients(request, caller) {
       const { filter, sort, reverse, limit } = parseQuery(request)
       const words = filter.toLowerCase().match(/\S+/g) ?? []
-      const isLoad = LOAD_COLUMNS.some((column) => column === sort)
+      const isLoad = sort === 'load' || LOAD_COLUMNS.some((column) => column === sort)
       // The directory ranks clients by the sum of both directions.
       const isRanked = isLoad && sort !== 'bytesInPerSecond' && sort !== 'bytesOutPerSecond'
       const wantsBusiest = isRanked && !reverse && words.length === 0
@@ -31,10 +32,11 @@ export function clientMethods({
         caller,
       )
       const direction = isLoad === reverse ? 1 : -1
+      const valueOf = sort === 'load' ? loadAmong(report.clients) : (client: ClientInfo) => client[sort]
       const matching = report.clients
         .filter((client) => words.every((word) => matches(client, word)))
         // The id keeps idle clients from changing places on every refresh.
-        .sort((a, b) => direction * compare(a[sort], b[sort]) || compare(a.id, b.id))
+        .sort((a, b) => direction * compare(valueOf(a), valueOf(b)) || compare(a.id, b.id))
       const { rights } = replica
       const seesAll = rights.refusalOf(caller.user, ADMIN_ONLY) === undefined
       return {
@@ -58,7 +60,7 @@ export function clientMethods({
 }
 
 function parseQuery({ filter, sort, reverse, limit }: Unchecked<ClientsQuery>): ClientsQuery {
-  const columns = [...LOAD_COLUMNS, ...OTHER_COLUMNS]
+  const columns = [...LOAD_COLUMNS, ...OTHER_COLUMNS, 'load' as const]
   const column = columns.find((each) => each === sort)
   if (column === undefined) throw new InvalidArgumentError(`"sort" must be one of: ${columns.join(', ')}`)
   if (typeof filter !== 'string' || filter.length > MAX_FILTER_LENGTH)

@@ -29,7 +29,8 @@ export const MAX_CLIENT_ROWS = 500
 export interface ClientsQuery {
   /** Words that must each be a client's id or node, or occur in its name, address, user or API. Ignores case. */
   readonly filter: string
-  readonly sort: ClientColumn
+  /** `load` is the default order of `balsa clients`. */
+  readonly sort: ClientColumn | 'load'
   /** Reverses the column's natural order. */
   readonly reverse: boolean
   readonly limit: number

@@ -1,7 +1,7 @@
 import { useRef, useState } from 'preact/hooks'
 import { formatBytes, formatCount, formatDuration } from '../../../overview.ts'
 import type { ClientInfo } from '../../../wire/clients.ts'
-import { type ClientColumn, LOAD_COLUMNS } from '../../clients/types.ts'
+import { type ClientColumn, type ClientsQuery, LOAD_COLUMNS } from '../../clients/types.ts'
 import { call } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'
 import { Confirm, type DialogCallbacks } from '../keys/confirm.tsx'
@@ -19,7 +19,7 @@ const HIGH_COST = 100_000
 /** The Clients page: who is connected, and what keeps the cluster busy. */
 export function ClientsPage({ session }: PageProps) {
   const [filter, setFilter] = useState('')
-  const [order, setOrder] = useState({ sort: 'costMicrosPerSecond' as ClientColumn, reverse: false })
+  const [order, setOrder] = useState({ sort: 'load' as ClientsQuery['sort'], reverse: false })
   const [limit, setLimit] = useState<number>(ROW_STEPS[0])
   const [victim, setVictim] = useState<ClientInfo>()
   const [message, setMessage] = useState('')
