@@ -91,6 +91,14 @@ describe('the rate limiter', () => {
     assert.ok(delays.slice(10).every((delay, i) => delay - delays[i]! > 5))
   })
 
+  it('refuses the unary calls of a flood in groups, over five seconds', () => {
+    const account = setUp([{ requestsPerSecond: 1 }]).limiter.accountOf(CALLER, undefined)!
+    const delays = Array.from({ length: 1000 }, () => account.callDelayMs(0))
+    assert.equal(delays[0], 0)
+    assert.equal(Math.max(...delays), 5000)
+    assert.equal(new Set(delays).size, 251)
+  })
+
   it('does not charge forwarded requests', () => {
     const { limiter } = setUp([{ requestsPerSecond: 1 }])
     assert.equal(limiter.accountOf({ ...CALLER, forwarded: true }, undefined), undefined)

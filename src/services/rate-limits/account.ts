@@ -17,6 +17,15 @@ export const REFUSAL_MS = Object.freeze({ call: 5, batched: 0.2, perByte: 1000 /
 
 const MAX_REFUSAL_DELAY_MS = 2000
 
+/** A client that ignores errors repeats each of its concurrent calls after this time. */
+const MAX_CALL_DELAY_MS = 5000
+
+/**
+ * Refusals of unary calls leave together at this interval. Their retries then arrive together, and the writes among
+ * them share one round of replication instead of taking one each.
+ */
+const CALL_GROUP_MS = 20
+
 /** Multiples of this, modulo 1, are spread evenly however many there are. */
 const GOLDEN_RATIO = 0.618_033_988_75
 
@@ -100,15 +109,21 @@ export class Account {
     return Math.max(this.requests.waitMs(1), this.bytes.waitMs(0))
   }
 
+  /** Like `refusalDelayMs`, for a unary call of this size. */
+  callDelayMs(bytes: number): number {
+    const delayMs = this.refusalDelayMs(REFUSAL_MS.call + bytes * REFUSAL_MS.perByte, MAX_CALL_DELAY_MS)
+    return delayMs < 1 ? 0 : Math.ceil((this.#now + delayMs) / CALL_GROUP_MS) * CALL_GROUP_MS - this.#now
+  }
+
   /** Returns how long to hold a refusal, in milliseconds. It is 0 unless earlier ones are still taking their turns. */
-  refusalDelayMs(durationMs: number): number {
+  refusalDelayMs(durationMs: number, maxMs = MAX_REFUSAL_DELAY_MS): number {
     const delayMs = Math.max(0, this.#refusalsEndAt - this.#now)
-    if (delayMs < MAX_REFUSAL_DELAY_MS) {
-      this.#refusalsEndAt = this.#now + Math.min(delayMs + durationMs, 2 * MAX_REFUSAL_DELAY_MS)
+    if (delayMs < maxMs) {
+      this.#refusalsEndAt = this.#now + Math.min(delayMs + durationMs, 2 * maxMs)
       return delayMs
     }
     // With equal delays, the retries would all arrive at the same moment, again and again.
     this.#spread = (this.#spread + GOLDEN_RATIO) % 1
-    return (MAX_REFUSAL_DELAY_MS * (1 + this.#spread)) / 2
+    return (maxMs * (1 + this.#spread)) / 2
   }
 }

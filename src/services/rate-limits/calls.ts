@@ -6,7 +6,7 @@ import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { kvMethods, limitsMethod, setLimitMethod } from '../../wire/services.ts'
 import type { Callers } from '../callers.ts'
-import { type Account, REFUSAL_MS } from './account.ts'
+import type { Account } from './account.ts'
 import type { RateLimiter } from './limiter.ts'
 
 /** The methods that find, kill and limit clients. They always pass for a caller who may change limits. */
@@ -34,10 +34,7 @@ export function limitCalls(
       return handler(account.bytes.isLimited ? metered(call, account) : call)
     const failure = statusOf(limiter.refusalOf(account))
     // Respond well before the deadline, or the client could not tell that nothing was executed.
-    const delayMs = Math.min(
-      account.refusalDelayMs(REFUSAL_MS.call + length * REFUSAL_MS.perByte),
-      (call.deadline - Date.now()) / 2,
-    )
+    const delayMs = Math.min(account.callDelayMs(length), (call.deadline - Date.now()) / 2)
     if (delayMs < 1) return call.fail(failure)
     call.request = NO_BYTES
     limiter.clock.after(delayMs, () => call.fail(failure))
