@@ -23,8 +23,8 @@ const MEASURED_SECONDS = 5
 /** The start of a flood is not measured: the limit allows a burst, and the flood's own process is still warming up. */
 const RAMP_SECONDS = 2
 const WARM_UP_SECONDS = 5
-/** One 99th percentile varies by a factor of two, so the loads alternate and their medians are compared. */
-const ROUNDS = 5
+/** One 99th percentile varies by a factor of four with the disk, so the loads alternate and their medians are compared. */
+const ROUNDS = 15
 const MAX_SETTLE_MS = 2000
 
 const loginOf = (user: string) => ({ user, password: `${user}-password` })
@@ -67,10 +67,12 @@ export async function measureRateLimit(scale: number, checksLatency: boolean): P
   await setFloodLimit('setRateLimit')
   const rounds = checksLatency ? ROUNDS : 1
   for (let round = 1; round <= rounds; round++) {
-    console.error(`rate limit: round ${round} of ${rounds}`)
     await record('none')
     for (const [name, api] of Object.entries(FLOODS))
       await record(`${api}, limited to ${REQUESTS_PER_SECOND}/s`, name, true)
+    const latest = Array.from(rows.values(), (row) => row.at(-1)!.p99)
+    const figures = latest.map(({ put, get }) => `${put.toFixed(1)}/${get.toFixed(1)}`)
+    console.error(`round ${round} of ${rounds}, put/get p99 in ms: ${figures.join(', ')}`)
   }
   const limited = [...rows.keys()]
   await setFloodLimit('removeRateLimit')

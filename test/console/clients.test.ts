@@ -22,7 +22,12 @@ describe("the Clients page's list of 5,000 clients", () => {
       user: '',
       api: 'balsa',
     }
-    return { ...names, costMicrosPerSecond: 5000 - i, ageMs: 9000 - i } as ClientInfo
+    return {
+      ...names,
+      costMicrosPerSecond: 5000 - i,
+      requestsPerSecond: i === 7 ? 900 : 1,
+      ageMs: 9000 - i,
+    } as ClientInfo
   })
   const methods = clientMethods({
     clients: {
@@ -43,6 +48,7 @@ describe("the Clients page's list of 5,000 clients", () => {
 
   it('sends only the first rows, in any order', async () => {
     assert.deepEqual(await list({}), [5000, 'n1-0', 'n1-1'])
+    assert.deepEqual(await list({ sort: 'load' }), [5000, 'n1-7', 'n1-0'])
     assert.deepEqual(await list({ reverse: true }), [5000, 'n1-4999', 'n1-4998'])
     assert.deepEqual(await list({ sort: 'ageMs' }), [5000, 'n1-4999', 'n1-4998'])
   })
