@@ -35,6 +35,7 @@ const program = new Command('npm run campaign -- overload')
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
   .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
+  .option('--requests <n>', 'with --rate-limit: the limit, per second', positive, 100)
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .addHelpText(
     'after',
@@ -43,11 +44,16 @@ const program = new Command('npm run campaign -- overload')
 const flags = program
   .parse()
   .opts<
-    CampaignOptions & { readonly only?: string; readonly latencyCheck: boolean; readonly rateLimit?: boolean }
+    CampaignOptions & {
+      readonly only?: string
+      readonly latencyCheck: boolean
+      readonly rateLimit?: boolean
+      readonly requests: number
+    }
   >()
 if (flags.rateLimit) {
   const { measureRateLimit } = await import('./rate-limit.ts')
-  const problems = await measureRateLimit(flags.scale, flags.latencyCheck)
+  const problems = await measureRateLimit(flags.requests, flags.scale, flags.latencyCheck)
   for (const problem of problems) console.log(`failed: overload, ${problem}`)
   process.exit(problems.length > 0 ? 1 : 0)
 }

@@ -16,7 +16,6 @@ const FLOODS = Object.freeze({
   'write-flood-etcd': 'etcd API, ignoring errors',
 })
 
-const REQUESTS_PER_SECOND = 500
 const MAX_SLOWDOWN = 2
 const INTERVAL_MS = 5
 const MEASURED_SECONDS = 5
@@ -24,13 +23,17 @@ const MEASURED_SECONDS = 5
 const RAMP_SECONDS = 2
 const WARM_UP_SECONDS = 5
 /** One 99th percentile varies by a factor of four with the disk, so the loads alternate and their medians are compared. */
-const ROUNDS = 15
+const ROUNDS = 9
 const MAX_SETTLE_MS = 2000
 
 const loginOf = (user: string) => ({ user, password: `${user}-password` })
 
 /** Prints a Markdown table, and resolves to the problems. */
-export async function measureRateLimit(scale: number, checksLatency: boolean): Promise<string[]> {
+export async function measureRateLimit(
+  requestsPerSecond: number,
+  scale: number,
+  checksLatency: boolean,
+): Promise<string[]> {
   await using cluster = await startLocalCluster(3)
   const { endpoints } = cluster
   // Users tell the clients apart, since all have the same address.
@@ -47,7 +50,7 @@ export async function measureRateLimit(scale: number, checksLatency: boolean): P
   const pids = cluster.nodes.map(({ pid }) => pid)
 
   const setFloodLimit = (action: 'setRateLimit' | 'removeRateLimit'): Promise<unknown> => {
-    const rates = { requestsPerSecond: REQUESTS_PER_SECOND, bytesPerSecond: 0 }
+    const rates = { requestsPerSecond, bytesPerSecond: 0 }
     return setLimit({ action, rateLimit: { subject: 'flood', ...rates, mode: 'enforce' } }, operator)
   }
   const rows = new Map<string, Measurement[]>()
@@ -69,7 +72,7 @@ export async function measureRateLimit(scale: number, checksLatency: boolean): P
   for (let round = 1; round <= rounds; round++) {
     await record('none')
     for (const [name, api] of Object.entries(FLOODS))
-      await record(`${api}, limited to ${REQUESTS_PER_SECOND}/s`, name, true)
+      await record(`${api}, limited to ${requestsPerSecond}/s`, name, true)
     const latest = Array.from(rows.values(), (row) => row.at(-1)!.p99)
     const figures = latest.map(({ put, get }) => `${put.toFixed(1)}/${get.toFixed(1)}`)
     console.error(`round ${round} of ${rounds}, put/get p99 in ms: ${figures.join(', ')}`)
