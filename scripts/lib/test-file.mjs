@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import './no-cloud.mjs'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
 
 const REPORTER = new URL('./test-events.mjs', import.meta.url).href
