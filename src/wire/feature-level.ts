@@ -43,9 +43,11 @@ export const Level = Object.freeze({
   Identity: 7,
   /** Quotas and rate limits, which are stored with the users and roles. */
   Limits: 8,
+  /** Encrypted archives. An older leader would ignore the recipients and write plaintext. */
+  Encryption: 9,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Limits
+export const NEWEST_LEVEL = Level.Encryption

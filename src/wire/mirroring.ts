@@ -31,6 +31,8 @@ export interface ArchiveSettings {
   readonly folder: string
   readonly lagMs: number
   readonly keepMs: number
+  /** The age public keys that the archive is encrypted to, sorted. Empty if it is not encrypted. */
+  readonly recipients: readonly string[]
 }
 
 /**
@@ -131,6 +133,7 @@ const archive = leveled<ArchiveSettings>({
   folder: [2, string, First],
   lagMs: [3, uint, First],
   keepMs: [4, uint, First],
+  recipients: [5, list(string, 'recipients'), Level.Encryption],
 })
 
 const clusterRef = leveled<ClusterRef>({

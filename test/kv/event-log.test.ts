@@ -9,7 +9,10 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
 import { bytes, Replica, restore, succeeded } from './support.ts'
 
-const ARCHIVE = { type: 'setArchive', archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2 } } as const
+const ARCHIVE = {
+  type: 'setArchive',
+  archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] },
+} as const
 
 const mirror = (replica: Replica, change: MirroringChange) =>
   succeeded(replica.apply(EntryKind.Mirroring, mirroringChange.encode(change)))

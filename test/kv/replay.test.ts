@@ -129,7 +129,10 @@ describe('a replay', () => {
   it('gives a restored cluster the history, but no archive or source', async () => {
     const replica = await standby()
     succeeded(
-      mirror(replica, { type: 'setArchive', archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2 } }),
+      mirror(replica, {
+        type: 'setArchive',
+        archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] },
+      }),
     )
     succeeded(replay(replica, recordOf(5, 'a'), { ...EMPTY_RECORD, revision: 9 }))
     replica.checkpoint()

@@ -11,8 +11,16 @@ import type * as Runtime from './runtime.ts'
 
 const DAY_MS = 86_400_000
 const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
-const OFF = Object.freeze({ location: '', folder: '', lagMs: 0, keepMs: 0 })
-const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error: '', warning: '' })
+const OFF = Object.freeze({ location: '', folder: '', lagMs: 0, keepMs: 0, recipients: [] })
+const NO_PROGRESS = Object.freeze({
+  revision: 0,
+  behindMs: 0,
+  baseAtMs: 0,
+  error: '',
+  warning: '',
+  endpoint: '',
+  credentials: '',
+})
 
 /**
  * How long a client's compaction waits for the archive, and how often it polls. `etcdctl` times out after five
@@ -133,6 +141,7 @@ export class ArchiveManager {
       ...(await runtime.tryTarget(request.location, current, { ...this.#deps, ...runtime })),
       lagMs,
       keepMs,
+      recipients: [],
     }
     return this.#propose(archive, { ...archive, ...NO_PROGRESS })
   }

@@ -119,6 +119,8 @@ export class Archiver {
       baseAtMs: this.#baseAtMs,
       error: this.#changes.error || this.#maintenance.error,
       warning: this.#warning,
+      endpoint: '',
+      credentials: '',
     }
   }
 
