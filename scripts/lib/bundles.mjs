@@ -1,6 +1,12 @@
 import { execFileSync } from 'node:child_process'
-import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+
+/**
+ * The modules that import devDependencies, of which they use a small fraction. That fraction is inlined. Other modules
+ * must load them with `import()`, and other bundles leave them out.
+ */
+const INLINED = ['./server/open-telemetry.js', './archive/stores/aws-sdk.js', './storage/backup/age.js']
 
 /**
  * Adds what the `balsa` command needs besides the compiler's output.
@@ -8,20 +14,20 @@ import { basename, join } from 'node:path'
  * @param {string} dist
  */
 export async function bundleProgram(dist) {
-  await bundleOpenTelemetry(dist)
+  for (const file of INLINED) if (existsSync(join(dist, file))) await inlinePackages(dist, file)
   await bundleStoreCommands(dist)
   await bundleConsole(dist)
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
 }
 
 /**
- * Inlines the parts of OpenTelemetry that a node uses, which are a small fraction of its packages, and writes their
- * licenses next to the bundle.
+ * Inlines the packages that a module imports, and writes their licenses next to it.
  *
  * @param {string} dist
+ * @param {string} file
  */
-async function bundleOpenTelemetry(dist) {
-  const file = join('server', 'open-telemetry.js')
+async function inlinePackages(dist, file) {
+  const licenseFile = file.replace(/\.js$/, '.LICENSE.txt')
   const { metafile } = await bundle(dist, {
     entryPoints: [file],
     outfile: file,
@@ -30,10 +36,11 @@ async function bundleOpenTelemetry(dist) {
     // Unused code can be dropped only from ES modules.
     mainFields: ['module', 'main'],
     conditions: ['module'],
-    external: ['@grpc/grpc-js'],
+    // The proxy agent loads `kerberos` only for an option that is not used.
+    external: ['@grpc/grpc-js', 'kerberos'],
     metafile: true,
     banner: {
-      js: `// Includes OpenTelemetry: see open-telemetry.LICENSE.txt.
+      js: `// Includes other packages: see ${basename(licenseFile)}.
 import { createRequire } from 'node:module'
 const require = createRequire(import.meta.url)`,
     },
@@ -42,7 +49,7 @@ const require = createRequire(import.meta.url)`,
         name: 'only-packages',
         setup: (build) =>
           build.onResolve({ filter: /^\./ }, ({ importer, kind }) =>
-            kind !== 'entry-point' && importer.endsWith(file) ? { external: true } : undefined,
+            kind !== 'entry-point' && importer.endsWith(join(file)) ? { external: true } : undefined,
           ),
       },
     ],
@@ -53,13 +60,15 @@ const require = createRequire(import.meta.url)`,
   /** @type {Map<string, string[]>} */
   const licenses = new Map()
   for (const directory of [...packages].sort()) {
-    const { name, version } = JSON.parse(readFileSync(join(dist, directory, 'package.json'), 'utf8'))
-    const text = readFileSync(join(dist, directory, 'LICENSE'), 'utf8')
+    const path = join(dist, directory)
+    const { name, version, license } = JSON.parse(readFileSync(join(path, 'package.json'), 'utf8'))
+    const own = readdirSync(path).find((it) => /^licen[sc]e/i.test(it))
+    const text = own ? readFileSync(join(path, own), 'utf8') : `License: ${license}\n`
     licenses.set(text, [...(licenses.get(text) ?? []), `${name} ${version}`])
   }
   const notices = Array.from(licenses, ([text, names]) => `${names.join('\n')}\n\n${text}`)
-  const heading = 'open-telemetry.js includes these packages. Copyright The OpenTelemetry Authors.'
-  writeFileSync(join(dist, 'server', 'open-telemetry.LICENSE.txt'), [heading, ...notices].join('\n\n'))
+  const heading = `${basename(file)} includes these packages. Copyright their authors.`
+  writeFileSync(join(dist, licenseFile), [heading, ...notices].join('\n\n'))
 }
 
 /**
@@ -86,7 +95,7 @@ export async function bundleTesting(dist) {
     outfile: 'testing/host.bundle.js',
     format: 'esm',
     packages: 'external',
-    external: ['./server/open-telemetry.js'],
+    external: INLINED,
   })
   const library = { path: '../index.cjs', external: true }
   await bundle(dist, {
@@ -145,7 +154,7 @@ async function bundleStoreCommands(dist) {
     outfile: 'cli/store-commands.cjs',
     bundle: true,
     packages: 'external',
-    external: ['./server/node.js', './client/backup.js'],
+    external: ['./server/node.js', './client/backup.js', ...INLINED],
     plugins: [withoutOtherCommands],
     // A script that is loaded from bytecode cannot use `import()`.
     supported: { 'dynamic-import': false },

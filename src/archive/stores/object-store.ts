@@ -29,6 +29,11 @@ export interface ObjectStore {
   directories(): Promise<string[]>
   /** Deletes an object, if it exists. */
   delete(name: string): Promise<void>
+  /**
+   * For a remote store: the server's URL, and a short name for the source of the credentials, such as `environment`,
+   * `profile backup` or `instance role`. Contains no secrets, and sends no request.
+   */
+  describe?(): Promise<{ endpoint: string; credentials: string }>
 }
 
 /** The object does not exist. It may have been merged into another one since it was listed. */
