@@ -33,7 +33,7 @@ export class Sampler {
   take(): number {
     const weight = this.#gap
     const spread = 2 * Math.floor(this.#samples++ / SAMPLES_PER_STEP)
-    this.countdown = this.#gap = 1 + this.below(spread + 1)
+    this.countdown = this.#gap = spread === 0 ? 1 : 1 + this.below(spread + 1)
     return weight
   }
 

@@ -26,6 +26,7 @@ export function usesOfRead({ keys, range }: ReadRequest, response?: ReadResponse
   const entries = response?.entries ?? []
   const isEncoded = entries instanceof EncodedEntries
   if (range !== undefined) return [rangeUse(range, 'read', isEncoded ? entries.size : 0)]
+  if (keys.length === 1) return [keyUse(keys[0]!, 'read', isEncoded ? 0 : entries[0]?.value.length)]
   return lazily(keys, (key, i) => keyUse(key, 'read', isEncoded ? 0 : entries[i]?.value.length))
 }
 

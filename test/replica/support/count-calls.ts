@@ -10,6 +10,7 @@ import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
 import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
 import { loadReplica } from '../../../src/replica/loading.ts'
 import { Replica } from '../../../src/replica/replica.ts'
+import { ClientAccount } from '../../../src/rpc/client-accounts.ts'
 import { Callers } from '../../../src/services/callers.ts'
 import { transferAtLeader } from '../../../src/services/cluster-service.ts'
 import { ExchangeService } from '../../../src/services/exchange-service.ts'
@@ -200,6 +201,7 @@ class SteadyNetwork extends Network {
 }
 
 const ignore = (): void => {}
+const account = new ClientAccount('10.0.0.1:50000', undefined, 0, () => 0)
 const counter = new CallCounter()
 const events = new Events()
 const network = new SteadyNetwork(events, new Rng(1), NETWORK_MS, { delivered: ignore, lost: ignore })
@@ -237,6 +239,8 @@ function send(node: Node, method: string, request: Uint8Array, milliseconds = RE
     node.etcd.unary.get(path)!({
       path,
       request,
+      account,
+      address: account.address,
       forwarded: false,
       deadline: Infinity,
       congested: false,
