@@ -26,6 +26,9 @@ const WARM_UP_SECONDS = 5
 const ROUNDS = 9
 const MAX_SETTLE_MS = 2000
 
+/** Otherwise the flood's compiler and garbage collector would occupy every CPU of a small machine at times. */
+const FLOOD_FLAGS = ['--single-threaded', '--min-semi-space-size=64', '--max-semi-space-size=64']
+
 const loginOf = (user: string) => ({ user, password: `${user}-password` })
 
 /** Prints a Markdown table, and resolves to the problems. */
@@ -111,7 +114,7 @@ async function measureDuring(
   isLimited: boolean,
 ): Promise<Measurement> {
   const program = fileURLToPath(new URL('heavy-client.ts', import.meta.url))
-  const child = fork(program, [JSON.stringify(options)], { execArgv: RUN_TYPESCRIPT })
+  const child = fork(program, [JSON.stringify(options)], { execArgv: [...FLOOD_FLAGS, ...RUN_TYPESCRIPT] })
   const receive = async (): Promise<string> =>
     String((await once(child, 'message', { signal: AbortSignal.timeout(30_000) }))[0])
   try {
