@@ -1,6 +1,6 @@
 import type { StoredObject } from './stores/object-store.ts'
 
-/** A compressed backup. */
+/** A compressed backup, which may be encrypted. */
 export interface Base extends StoredObject {
   readonly revision: number
   /** The wall-clock time by which the cluster had reached that revision, in milliseconds since the Unix epoch. */
@@ -31,12 +31,17 @@ export interface Catalog {
   readonly segments: readonly Segment[]
 }
 
-const BASE = /(?:^|\/)base-(\d{16})-(\d{13})-[\da-f]{12}\.gz$/
+const BASE = /(?:^|\/)base-(\d{16})-(\d{13})-[\da-f]{12}\.(?:gz|enc)$/
 const SEGMENT = /(?:^|\/)changes-(\d{16})-(\d{16})-(\d{13})-[\da-f]{12}\.seg$/
 
 /** Builds a unique name for a base from six random bytes. */
-export function baseName(revision: number, timeMs: number, random: Uint8Array): string {
-  return `base-${zeroPad(revision, 16)}-${uniqueSuffix(timeMs, random)}.gz`
+export function baseName(revision: number, timeMs: number, random: Uint8Array, encrypted = false): string {
+  return `base-${zeroPad(revision, 16)}-${uniqueSuffix(timeMs, random)}.${encrypted ? 'enc' : 'gz'}`
+}
+
+/** Encrypted bases have their own suffix, so that older releases ignore them instead of reporting damage. */
+export function isEncrypted({ name }: Base): boolean {
+  return name.endsWith('.enc')
 }
 
 /** Builds a unique name for a segment from six random bytes. */

@@ -1,10 +1,7 @@
 import { DamagedDataError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
-import { readParts } from '../storage/backup/format.ts'
-import type { RevisionRecord } from '../wire/revision-record.ts'
 import type { Archive } from './archive.ts'
-import type { Base, Catalog, Segment } from './catalog.ts'
-import { readRevisions } from './overlaps.ts'
+import { type Base, type Catalog, isEncrypted, type Segment } from './catalog.ts'
 import { MissingObjectError } from './stores/object-store.ts'
 
 // An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
@@ -47,7 +44,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
     const last = run.reduce((max, segment) => Math.max(max, segment.last), 0)
     const timeMs = run.reduce((max, segment) => Math.max(max, segment.timeMs), 0)
     try {
-      await archive.writeSegment({ first: run[0]!.first, last, timeMs }, recordsOf(archive, run))
+      await archive.writeMerged({ first: run[0]!.first, last, timeMs }, run)
       for (const { name } of run) await archive.delete(name)
     } catch (error) {
       // Damage must not block the merging of later segments. A missing segment has been merged by another writer.
@@ -59,24 +56,33 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
 }
 
 /** Finds gapless runs of small segments that belong to the same past period. */
-function runsOf({ segments }: Catalog, nowMs: number): Segment[][] {
-  const runs: { segments: Segment[]; endMs: number; last: number; bytes: number }[] = []
+function runsOf({ bases, segments }: Catalog, nowMs: number): Segment[][] {
+  // A segment that spans a base outlives what came before the base, and would keep a retired key or plaintext around.
+  const boundaries = bases.some(isEncrypted) ? bases : []
+  const runs: { segments: Segment[]; endMs: number; era: number; last: number; bytes: number }[] = []
   for (const segment of segments) {
     const ends = [HOUR_MS, MINUTE_MS].map((period) => (Math.floor(segment.timeMs / period) + 1) * period)
     const endMs = ends.find((end) => end <= nowMs)
     if (endMs === undefined || segment.bytes >= SMALL_BYTES) continue
     const run = runs.at(-1)
-    if (run?.endMs === endMs && segment.first <= run.last + 1 && run.bytes < MERGED_BYTES) {
+    const era = boundaries.findIndex((base) => segment.last < base.revision || endsAt(segment, base))
+    if (
+      run?.endMs === endMs &&
+      run.era === era &&
+      segment.first <= run.last + 1 &&
+      run.bytes < MERGED_BYTES
+    ) {
       run.segments.push(segment)
       run.last = Math.max(run.last, segment.last)
       run.bytes += segment.bytes
-    } else runs.push({ segments: [segment], endMs, last: segment.last, bytes: segment.bytes })
+    } else runs.push({ segments: [segment], endMs, era, last: segment.last, bytes: segment.bytes })
   }
   return runs.map((run) => run.segments).filter((run) => run.length > 1)
 }
 
-async function* recordsOf(archive: Archive, run: readonly Segment[]): AsyncGenerator<RevisionRecord> {
-  for await (const records of readRevisions(run, (segment) => archive.readSegment(segment))) yield* records
+/** True if a segment ends at a base's revision and was written before it. */
+function endsAt({ last, timeMs }: Segment, base: Base): boolean {
+  return last === base.revision && timeMs < base.timeMs
 }
 
 /**
@@ -94,11 +100,10 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
   // Delete bases first, so that a crash never leaves a base without its changes.
   const obsolete = [...old, ...segments.filter(({ last }) => last < kept.revision)]
   try {
-    const ending = segments.filter(({ last, timeMs }) => last === kept.revision && timeMs < kept.timeMs)
+    const ending = segments.filter((segment) => endsAt(segment, kept))
     for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
     if (obsolete.length === 0) return
-    const parts = readParts(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
-    while (!(await parts.next()).done);
+    await archive.verifyBase(kept)
   } catch (error) {
     // Another writer has already pruned past this base.
     if (error instanceof MissingObjectError) return
@@ -117,16 +122,16 @@ async function* supersededBy(
   segments: readonly Segment[],
 ): AsyncGenerator<Segment> {
   if (segments.length === 0) return
-  const { featureLevel, mirroring } = await archive.metaOf(base)
+  const { events, featureLevel } = await archive.summaryOf(base)
   if (featureLevel < Level.Identity) return
   for (const segment of segments) {
     let last = 0
     try {
-      for await (const { sequence = 0 } of archive.readSegment(segment)) last = Math.max(last, sequence)
+      last = await archive.lastEventOf(segment)
     } catch (error) {
       // A damaged segment is of no use to any restore.
       if (!(error instanceof DamagedDataError)) throw error
     }
-    if (last <= mirroring.events.count) yield segment
+    if (last <= events) yield segment
   }
 }

@@ -1,5 +1,5 @@
 import { hasChanges, hasEvent, revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
-import type { Segment } from './catalog.ts'
+import type { Span } from './catalog.ts'
 
 interface Cursor {
   readonly rest: AsyncIterator<RevisionRecord, undefined>
@@ -7,13 +7,13 @@ interface Cursor {
 }
 
 /**
- * Reads possibly overlapping segments as one sequence, yielding all records of one revision at a time.
+ * Reads possibly overlapping segments, or pieces, as one sequence, yielding all records of one revision at a time.
  *
  * @param segments in catalog order
  */
-export async function* readRevisions(
-  segments: readonly Segment[],
-  read: (segment: Segment) => AsyncIterator<RevisionRecord, undefined>,
+export async function* readRevisions<Part extends Span>(
+  segments: readonly Part[],
+  read: (segment: Part) => AsyncIterator<RevisionRecord, undefined>,
 ): AsyncGenerator<RevisionRecord[]> {
   let cursors: Cursor[] = []
   for (let opened = 0; ;) {

@@ -3,10 +3,13 @@ import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../
 import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
 import type { Span } from './catalog.ts'
 import { ZLIB } from './compression.ts'
+import type { Content } from './stores/object-store.ts'
 
 export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
 
-const FORMAT = 1
+/** Format 1 holds records. Format 2 holds pieces, and is written only once an archive has been encrypted. */
+export const Format = Object.freeze({ Records: 1, Pieces: 2 })
+
 const HASH_BYTES = 32
 
 /**
@@ -20,16 +23,19 @@ const BLOCK_BYTES = 128 * 1024
  * everything before it. Blocks and records are length-prefixed. The records must be in order, and every revision must
  * be complete.
  */
-export async function* encodeSegment(
-  span: Span,
-  records: Records,
-  compression = ZLIB,
-): AsyncGenerator<Uint8Array> {
-  const header = headerOf(span)
+export function encodeSegment(span: Span, records: Records, compression = ZLIB): AsyncGenerator<Uint8Array> {
+  async function* frames(): AsyncGenerator<Buffer> {
+    for await (const block of blocksOf(span, records)) yield toFrame(await compression.deflate(block))
+  }
+  return wrapSegment(Format.Records, span, frames())
+}
+
+/** Adds the header and the checksum, which all formats have. */
+export async function* wrapSegment(format: number, span: Span, body: Content): AsyncGenerator<Uint8Array> {
+  const header = headerOf(format, span)
   const hash = createHash('sha256').update(header)
   yield header
-  for await (const block of blocksOf(span, records)) {
-    const bytes = toFrame(await compression.deflate(block))
+  for await (const bytes of body) {
     hash.update(bytes)
     yield bytes
   }
@@ -58,51 +64,66 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
   if (bytes > 0) yield Buffer.concat(frames)
 }
 
-/**
- * Verifies a whole segment, then decodes it. Throws DamagedDataError, or WrongDirectoryError if a newer version wrote
- * it in an unknown format.
- *
- * @param name the object name, for messages
- */
+/** Verifies a whole segment in format 1, then decodes it. Throws like `unwrapSegment`. */
 export async function* decodeSegment(
   bytes: Buffer,
   span: Span,
   name: string,
   compression = ZLIB,
 ): AsyncGenerator<RevisionRecord, undefined> {
-  const format = Number(/^balsa changes (\d+)\n/.exec(bytes.toString('latin1', 0, 32))?.[1])
-  if (format > FORMAT) {
-    throw new WrongDirectoryError(
-      `${name} is in format ${format}; this version of Balsa reads formats up to ${FORMAT}. ` +
-        'Use the version of Balsa that wrote it, or a newer one.',
-    )
-  }
-  const content = bytes.subarray(0, -HASH_BYTES)
-  const damaged = (reason: string): Error =>
-    new DamagedDataError(
-      `${name} is damaged: ${reason}. Choose a revision before ${span.first - 1}, or one at or after a later base.`,
-    )
-  if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
-    throw damaged('SHA-256 mismatch')
-  const header = headerOf(span)
-  if (!header.equals(content.subarray(0, header.length))) throw damaged('its revisions do not match its name')
-  for (const block of framesOf(content.subarray(header.length))) {
+  const { format, body } = unwrapSegment(bytes, span, name)
+  if (format !== Format.Records) throw damagedSegment(name, span, 'it does not contain records')
+  for (const block of framesOf(body)) {
     const records = await compression.inflate(block)
     for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
   }
 }
 
-function headerOf({ first, last }: Span): Buffer {
-  return Buffer.from(`balsa changes ${FORMAT}\n${first} ${last}\n`)
+/**
+ * Verifies the header and the checksum, and returns what is between them. Throws DamagedDataError, or
+ * WrongDirectoryError if a newer version wrote the segment in an unknown format.
+ *
+ * @param name the object name, for messages
+ */
+export function unwrapSegment(bytes: Buffer, span: Span, name: string): { format: number; body: Buffer } {
+  const format = formatOf(bytes)
+  if (format > Format.Pieces) {
+    throw new WrongDirectoryError(
+      `${name} is in format ${format}; this version of Balsa reads formats up to ${Format.Pieces}. ` +
+        'Use the version of Balsa that wrote it, or a newer one.',
+    )
+  }
+  const content = bytes.subarray(0, -HASH_BYTES)
+  if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
+    throw damagedSegment(name, span, 'SHA-256 mismatch')
+  const header = headerOf(format, span)
+  if (!header.equals(content.subarray(0, header.length)))
+    throw damagedSegment(name, span, 'its revisions do not match its name')
+  return { format, body: content.subarray(header.length) }
 }
 
-function toFrame(content: Uint8Array): Buffer {
+/** The format that a segment claims to have, or NaN. */
+export function formatOf(bytes: Buffer): number {
+  return Number(/^balsa changes (\d+)\n/.exec(bytes.toString('latin1', 0, 32))?.[1])
+}
+
+export function damagedSegment(name: string, { first }: Span, reason: string): DamagedDataError {
+  return new DamagedDataError(
+    `${name} is damaged: ${reason}. Choose a revision before ${first - 1}, or one at or after a later base.`,
+  )
+}
+
+function headerOf(format: number, { first, last }: Span): Buffer {
+  return Buffer.from(`balsa changes ${format}\n${first} ${last}\n`)
+}
+
+export function toFrame(content: Uint8Array): Buffer {
   const frame = Buffer.allocUnsafe(4 + content.length)
   frame.set(content, frame.writeUInt32BE(content.length))
   return frame
 }
 
-function* framesOf(bytes: Buffer): Generator<Buffer> {
+export function* framesOf(bytes: Buffer): Generator<Buffer> {
   for (let offset = 0; offset < bytes.length;) {
     const start = offset + 4
     offset = start + bytes.readUInt32BE(offset)

@@ -62,8 +62,7 @@ export class Replay {
   *apply(change: MirroringChange, index: number): LongWork<ErrorDetail | undefined> {
     switch (change.type) {
       case 'setArchive':
-        this.#set({ archive: change.archive })
-        return undefined
+        return this.#setArchive(change)
       case 'replay':
         return yield* this.#replay(change.records)
       case 'follow':
@@ -91,6 +90,14 @@ export class Replay {
     if (!(next instanceof AccessControl)) return next
     yield* keys.trackQuotas(next.limits.quotas)
     store.rights = next
+    return undefined
+  }
+
+  #setArchive({ archive }: MirroringChangeOf<'setArchive'>): ErrorDetail | undefined {
+    // Settings that were derived from older ones must not bring back a retired key, or plaintext.
+    if (archive && (archive.keyChanges ?? 0) < (this.#deps.store.mirroring.archive?.keyChanges ?? 0))
+      return invalid("the archive's keys were changed at the same time: try again")
+    this.#set({ archive })
     return undefined
   }
 

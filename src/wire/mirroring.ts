@@ -9,6 +9,7 @@ import {
   string,
   uint,
   union,
+  unlessZero,
 } from './codec.ts'
 import { Level } from './feature-level.ts'
 import { leaseId } from './leases.ts'
@@ -33,6 +34,11 @@ export interface ArchiveSettings {
   readonly keepMs: number
   /** The age public keys that the archive is encrypted to, sorted. Empty if it is not encrypted. */
   readonly recipients: readonly string[]
+  /**
+   * How often the recipients have changed; undefined for never. It tells any leader that a new base is due, even if
+   * the keys were changed and changed back.
+   */
+  readonly keyChanges?: number | undefined
 }
 
 /**
@@ -134,6 +140,7 @@ const archive = leveled<ArchiveSettings>({
   lagMs: [3, uint, First],
   keepMs: [4, uint, First],
   recipients: [5, list(string, 'recipients'), Level.Encryption],
+  keyChanges: [6, unlessZero(uint), Level.Encryption],
 })
 
 const clusterRef = leveled<ClusterRef>({

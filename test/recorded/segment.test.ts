@@ -55,6 +55,6 @@ describe('a recorded archive segment', () => {
       await assert.rejects(decoded(Buffer.from(recorded).fill(recorded[at]! ^ 2, at, at + 1)), StopError)
     }
     await assert.rejects(decoded(recorded, { first: 7, last: 9 }), /revisions do not match its name/)
-    await assert.rejects(decoded(Buffer.from('balsa changes 2\n')), /is in format 2/)
+    await assert.rejects(decoded(Buffer.from('balsa changes 3\n')), /is in format 3/)
   })
 })

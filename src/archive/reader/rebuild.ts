@@ -47,7 +47,7 @@ export function openRestorePoint(
   async function* batches(): AsyncGenerator<RevisionRecord[]> {
     const batch: RevisionRecord[] = []
     let bytes = 0
-    for await (const record of archive.records(base.revision, revision, base.timeMs)) {
+    for await (const record of archive.records(base.revision, revision, base)) {
       const { changes, offset, timeMs = 0 } = record
       if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) {
         // Numbered events are ordered, so all the remaining ones are also too late.

@@ -99,7 +99,7 @@ export class Timeline {
     let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
     let undated = 0
     let hasUndatedAccessChange = false
-    for await (const record of this.archive.records(revision, reach, base.timeMs)) {
+    for await (const record of this.archive.records(revision, reach, base)) {
       const { changes, rights, sequence, timeMs } = record
       if (timeMs === undefined) {
         if (changes.length > 0) undated = record.revision
@@ -132,9 +132,9 @@ export class Timeline {
    */
   async *changes(sinceMs: number, untilMs: number): AsyncGenerator<RevisionRecord> {
     for (const span of spansOf(this.catalog)) {
-      for await (const record of this.archive.records(this.#reachedBy(sinceMs - 1, span), span.last)) {
-        const { changes, timeMs = sinceMs } = record
-        if (changes.length === 0 || timeMs < sinceMs) continue
+      for await (const record of this.archive.changes(this.#reachedBy(sinceMs - 1, span), span.last)) {
+        const { timeMs = sinceMs } = record
+        if (timeMs < sinceMs) continue
         if (timeMs > untilMs) return
         yield record
       }

@@ -136,14 +136,24 @@ export class ArchiveManager {
     const lagMs = request.lagMs || (current ?? DEFAULTS).lagMs
     const keepMs = request.keepMs || (current ?? DEFAULTS).keepMs
     if (lagMs < 100 || lagMs > DAY_MS) return invalid('the archive lag must be between 100 ms and one day')
+    const { recipients: requested = [], plaintext = false } = request
+    if (plaintext && requested.length > 0)
+      return invalid('specify either public keys or no encryption, not both')
     const runtime = await this.#load()
-    const archive = {
-      ...(await runtime.tryTarget(request.location, current, { ...this.#deps, ...runtime })),
-      lagMs,
-      keepMs,
-      recipients: [],
-    }
-    return this.#propose(archive, { ...archive, ...NO_PROGRESS })
+    const checked = requested.length > 0 ? await runtime.checkRecipients(requested) : undefined
+    const { location, folder, ...description } = await runtime.tryTarget(request.location, current, {
+      ...this.#deps,
+      ...runtime,
+    })
+    // Read again, because the keys may have changed while the target was being tested.
+    const before = this.#setting?.recipients ?? []
+    const keyChanges = this.#setting?.keyChanges
+    const recipients = plaintext ? [] : (checked ?? before)
+    const settings = { location, folder, lagMs, keepMs, recipients }
+    return this.#propose(
+      { ...settings, keyChanges: recipients.join() === before.join() ? keyChanges : (keyChanges ?? 0) + 1 },
+      { ...settings, ...NO_PROGRESS, ...description },
+    )
   }
 
   async #propose(

@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import { waitAtMost, type Clock, timeOfDay } from '../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../errors.ts'
 import type { Replica } from '../../replica/replica.ts'
+import type { Cipher } from '../../storage/backup/encryption.ts'
 import type { ArchiveStatus } from '../../wire/archive.ts'
 import { type ArchiveSettings, type Mirroring, newArchiveDirName } from '../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
@@ -13,7 +14,7 @@ import { isBaseDue, mergeSegments, prune } from '../maintenance.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
-import { findConflict, findResumePosition } from './resume.ts'
+import { findConflict, findResumePosition, hasCurrentKeys } from './resume.ts'
 import { PeriodicTask } from './periodic-task.ts'
 
 /** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
@@ -37,6 +38,7 @@ export interface ArchiverDeps {
   readonly logger: Logger
   readonly openStore: typeof openStore
   readonly compression: Compression
+  readonly cipher: Cipher
 }
 
 /**
@@ -73,6 +75,9 @@ export class Archiver {
   #baseAtMs = 0
   /** The revision of the newest base, which may still be uploading; Infinity while its snapshot is taken. */
   #baseRevision = 0
+  /** The name of the last base that was found to have the current keys. */
+  #keyedBase = ''
+  #description = { endpoint: '', credentials: '' }
   #warning = ''
   #errorLoggedAt: number | undefined
 
@@ -119,8 +124,7 @@ export class Archiver {
       baseAtMs: this.#baseAtMs,
       error: this.#changes.error || this.#maintenance.error,
       warning: this.#warning,
-      endpoint: '',
-      credentials: '',
+      ...this.#description,
     }
   }
 
@@ -151,16 +155,11 @@ export class Archiver {
   // ---- changes ----
 
   async #writeChanges(): Promise<void> {
-    const { location, folder } = this.#settings
-    const { compression, openStore, replica } = this.#deps
-    this.#archive ??= new Archive(await openStore(location, { signal: this.#signal }), folder, {
-      compression,
-      randomBytes: replica.randomBytes,
-    })
+    this.#archive ??= await this.#open()
     if (this.#isCopying) return
     if (this.#position === undefined) await this.#resume(this.#archive)
     const startedAt = this.#now
-    const { revision, mirroring } = replica.machine
+    const { revision, mirroring } = this.#deps.replica.machine
     let outcome
     do outcome = await this.#writeSegment(this.#archive, revision)
     while (outcome === 'full')
@@ -169,6 +168,17 @@ export class Archiver {
     this.#confirm(mirroring.events.hasOlder)
     // The target has recovered, but may now be empty.
     if (this.#changes.error !== '') void this.#maintenance.run()
+  }
+
+  async #open(): Promise<Archive> {
+    const { location, folder, recipients } = this.#settings
+    const { cipher, clock, compression, openStore, replica } = this.#deps
+    const store = await openStore(location, { signal: this.#signal })
+    // Finding credentials can hang or fail. That must not affect the status, and the writes report it anyway.
+    const describe = async (): Promise<void> => void (this.#description = await store.describe!())
+    if (store.describe)
+      void new PeriodicTask(clock, this.#signal, this.#maintenanceMs, describe, () => {}).run()
+    return new Archive(store, folder, { cipher, compression, randomBytes: replica.randomBytes, recipients })
   }
 
   get #isCopying(): boolean {
@@ -284,6 +294,8 @@ export class Archiver {
       this.#signal.throwIfAborted()
       this.#turnEndsAt = clock.now() + TURN_MS
     }
+    // Nothing that happens after a change of keys may be written with the old ones.
+    this.#signal.throwIfAborted()
     return feed.read(replica.machine, upTo)
   }
 
@@ -294,9 +306,10 @@ export class Archiver {
     const { keepMs } = this.#settings
     const archive = this.#archive!
     const catalog = await this.#checkCatalog(archive)
+    const needsNewKeys = await this.#needsNewKeys(archive, catalog)
     const losses = this.#losses
     if (this.#isCopying) return
-    if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, this.#now, keepMs)) {
+    if (this.#broken !== undefined || losses > 0 || needsNewKeys || isBaseDue(catalog, this.#now, keepMs)) {
       this.#baseRevision = Infinity
       const snapshot = await replica.snapshot(0)
       this.#baseRevision = snapshot.meta.revision
@@ -323,6 +336,14 @@ export class Archiver {
     } finally {
       await prune(archive, this.#now, keepMs)
     }
+  }
+
+  async #needsNewKeys(archive: Archive, { bases }: Catalog): Promise<boolean> {
+    const newest = bases.at(-1)
+    if (newest === undefined || newest.name === this.#keyedBase) return false
+    if (!(await hasCurrentKeys(archive, newest, this.#settings))) return true
+    this.#keyedBase = newest.name
+    return false
   }
 
   async #checkCatalog(archive: Archive): Promise<Catalog> {

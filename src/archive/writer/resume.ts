@@ -1,7 +1,8 @@
 import { DamagedDataError } from '../../errors.ts'
 import type { StateMachine } from '../../kv/types.ts'
-import { isSame } from '../../wire/kinship.ts'
+import type { ArchiveSettings } from '../../wire/mirroring.ts'
 import type { Archive } from '../archive.ts'
+import { identityHash } from '../base-format.ts'
 import type { Base, Catalog } from '../catalog.ts'
 import type { FeedPosition } from './feed.ts'
 
@@ -25,12 +26,7 @@ export async function findResumePosition(
   for (const segment of segments
     .filter(({ last }) => last === revision)
     .sort((a, b) => b.timeMs - a.timeMs)) {
-    try {
-      for await (const { sequence = 0 } of archive.readSegment(segment))
-        end.sequence = Math.max(end.sequence, sequence)
-    } catch (error) {
-      if (!(error instanceof DamagedDataError)) throw error
-    }
+    end.sequence = Math.max(end.sequence, (await ignoreDamage(archive.lastEventOf(segment))) ?? 0)
     if (isComplete(end)) break
   }
   if (isComplete(end) || newest.revision < revision) return end
@@ -45,9 +41,8 @@ export async function findConflict(
   machine: StateMachine,
 ): Promise<string | undefined> {
   const newest = bases.at(-1)
-  const identity = newest && (await ignoreDamage(archive.metaOf(newest)))?.lineage.identity
-  const own = machine.lineage.identity
-  if (identity !== undefined && (own === undefined || !isSame(identity, own)))
+  const cluster = newest && (await ignoreDamage(archive.summaryOf(newest)))?.cluster
+  if (cluster && cluster !== identityHash(machine.lineage.identity))
     return 'it was written by another cluster'
   const last = segments.reduce((max, { last }) => Math.max(max, last), newest?.revision ?? 0)
   return last > machine.revision
@@ -55,9 +50,20 @@ export async function findConflict(
     : undefined
 }
 
+/** True if a base was written since the last change of keys, so that restoring from it needs only the current ones. */
+export async function hasCurrentKeys(
+  archive: Archive,
+  base: Base,
+  { keyChanges = 0, recipients }: ArchiveSettings,
+): Promise<boolean> {
+  if (keyChanges === 0 && recipients.length === 0) return true
+  const summary = await ignoreDamage(archive.summaryOf(base))
+  return summary?.keyChanges === keyChanges && summary.recipients.join() === recipients.join()
+}
+
 async function positionOf(archive: Archive, base: Base): Promise<FeedPosition | undefined> {
-  const meta = await ignoreDamage(archive.metaOf(base))
-  return meta && { revision: base.revision, sequence: meta.mirroring.events.count, index: 0 }
+  const summary = await ignoreDamage(archive.summaryOf(base))
+  return summary && { revision: base.revision, sequence: summary.events, index: 0 }
 }
 
 async function ignoreDamage<T>(promise: Promise<T>): Promise<T | undefined> {

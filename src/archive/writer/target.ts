@@ -1,6 +1,7 @@
 import { isAbsolute, resolve, sep } from 'node:path'
 import { waitAtMost, timeOfDay } from '../../clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../../errors.ts'
+import type { ArchiveStatus } from '../../wire/archive.ts'
 import { type ArchiveSettings, newArchiveDirName } from '../../wire/mirroring.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
 import type { ArchiverDeps } from './archiver.ts'
@@ -16,7 +17,7 @@ export async function tryTarget(
   target: string,
   current: ArchiveSettings | undefined,
   { author, clock, dataDir, openStore, replica }: ArchiverDeps & { readonly dataDir: string },
-): Promise<Pick<ArchiveSettings, 'folder' | 'location'>> {
+): Promise<Pick<ArchiveStatus, 'credentials' | 'endpoint' | 'folder' | 'location'>> {
   const controller = new AbortController()
   const store = await openStore(target, { signal: controller.signal })
   const { location } = store
@@ -34,14 +35,19 @@ export async function tryTarget(
   let problem: Error | undefined = new UnavailableError(
     `${location} did not respond within ${PROBE_TIMEOUT_MS / 1000} s.`,
   )
+  let description = { endpoint: '', credentials: '' }
   const probed = probe(store, replica.randomBytes(8)).then(
-    () => void (problem = undefined),
+    async () => {
+      problem = undefined
+      description = (await store.describe?.().catch(() => undefined)) ?? description
+    },
     (error: Error) => void (problem = error),
   )
   await waitAtMost(clock, PROBE_TIMEOUT_MS, probed)
   controller.abort()
   if (problem === undefined)
     return {
+      ...description,
       location,
       folder:
         current?.folder ?? newArchiveDirName(author.clusterName, timeOfDay(clock), replica.randomBytes(4)),
