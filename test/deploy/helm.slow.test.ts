@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { StatefulSet } from 'kubernetes-types/apps/v1.js'
@@ -11,6 +13,7 @@ import { parseAllDocuments } from 'yaml'
 import { resolveConfig } from '../../src/config/config.ts'
 import { flagOf, SETTING_KEYS } from '../../src/config/settings.ts'
 import { environmentName } from '../../src/config/variables.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import {
   type Manifest,
   podEnvironment,
@@ -23,11 +26,23 @@ const CHART = fileURLToPath(new URL('../../deploy/helm/balsa', import.meta.url))
 const skip =
   spawnSync('helm', ['version']).status !== 0 && 'helm is not on the PATH, so the chart is untested'
 
+const KEYS = ['age1first', 'age1second']
+
 const EVERYTHING = {
   readReplicas: 2,
   tls: { enabled: true, clientAuth: true },
   auth: { enabled: true },
-  archive: { target: '/archive', existingClaim: 'archive', existingSecret: 'aws' },
+  archive: {
+    target: '/archive',
+    existingClaim: 'archive',
+    existingSecret: 'aws',
+    encryptTo: KEYS,
+    env: { AWS_REGION: 'eu-west-1' },
+  },
+  serviceAccount: {
+    create: true,
+    annotations: { 'eks.amazonaws.com/role-arn': 'arn:aws:iam::1:role/balsa' },
+  },
   monitoring: { dashboard: true },
 }
 
@@ -66,9 +81,40 @@ function configOf(manifests: readonly Manifest[], pod: string, event = '') {
   return config
 }
 
+/** The pod templates of all StatefulSets and jobs, by name. */
+function podsOf(manifests: readonly Manifest[]) {
+  return manifests
+    .filter(({ kind }) => kind === 'StatefulSet' || kind === 'Job')
+    .map((it) => ({ name: it.metadata.name, pod: (it as StatefulSet | Job).spec!.template.spec! }))
+}
+
+/** Runs the hook that configures the cluster against a fake CLI, and returns the last command that it ran. */
+function lastCommandOf(manifests: readonly Manifest[]): string {
+  const { command, args } = find<Job>(manifests, 'Job', 'balsa-configure').spec!.template.spec!.containers[0]!
+  const dir = temporaryDirectory()
+  const script = [
+    '#!/bin/sh',
+    'echo "$*" >last',
+    `case $2 in members) echo '[{"leader":true}]' ;; *) echo '{"enabled":true}' ;; esac`,
+  ]
+  writeFileSync(join(dir, 'balsa'), script.join('\n'), { mode: 0o755 })
+  const { status, stderr } = spawnSync(process.execPath, [...command!.slice(1), ...args!], {
+    cwd: dir,
+    env: { ...process.env, PATH: dir },
+    encoding: 'utf8',
+  })
+  assert.equal(status, 0, stderr)
+  return readFileSync(join(dir, 'last'), 'utf8').trim()
+}
+
 describe('the Helm chart', { skip }, () => {
   it('matches the API schemas', () => {
-    const maintenance = { task: 'restore', source: '/archive', options: '--revision 811' }
+    const maintenance = {
+      task: 'restore',
+      source: '/archive',
+      options: '--revision 811',
+      identitySecret: 'age',
+    }
     assert.deepEqual(schemaProblems([...render(EVERYTHING), ...render({ ...EVERYTHING, maintenance })]), [])
   })
 
@@ -167,6 +213,54 @@ describe('the Helm chart', { skip }, () => {
     assert.deepEqual(rest.sort(), ['clear data-balsa-0', 'clear data-balsa-2', 'clear data-balsa-read-0'])
   })
 
+  it('starts the archive with its public keys, and never turns encryption off', () => {
+    const start = '--json archive start /archive --keep 30d --archive-lag 5s'
+    assert.equal(lastCommandOf(render(EVERYTHING)), `${start} --encrypt-to age1first --encrypt-to age1second`)
+    for (const encryptTo of [[], null])
+      assert.equal(
+        lastCommandOf(render({ ...EVERYTHING, archive: { ...EVERYTHING.archive, encryptTo } })),
+        start,
+      )
+  })
+
+  it('gives the private key only to the job that restores', () => {
+    const maintenance = { task: 'restore', source: 's3://bucket', identitySecret: 'age' }
+    const holders = podsOf(render({ ...EVERYTHING, maintenance })).filter(({ pod }) =>
+      pod.volumes?.some(({ secret }) => secret?.secretName === 'age'),
+    )
+    assert.deepEqual(
+      holders.map(({ name }) => name),
+      ['balsa-0-maintenance'],
+    )
+    const { args, volumeMounts } = holders[0]!.pod.containers[0]!
+    const { mountPath } = volumeMounts!.find(({ name }) => name === 'identity')!
+    assert.deepEqual(args, ['restore', 's3://bucket', '--identity', `${mountPath}/identity`])
+  })
+
+  it('lets nodes and the restore job reach the bucket through a service account, without a Secret', () => {
+    const archive = { env: { AWS_REGION: 'eu-west-1' } }
+    const maintenance = { task: 'restore', source: 's3://bucket' }
+    for (const [serviceAccount, account, created] of [
+      [EVERYTHING.serviceAccount, 'balsa', 1],
+      [{ name: 'mine' }, 'mine', 0],
+    ] as const) {
+      const manifests = render({ archive, maintenance, serviceAccount })
+      assert.equal(manifests.filter(({ kind }) => kind === 'ServiceAccount').length, created)
+      const users = podsOf(manifests).filter(({ pod }) => pod.serviceAccountName === account)
+      assert.deepEqual(users.map(({ name }) => name).sort(), ['balsa', 'balsa-0-maintenance'])
+      for (const { pod } of users) {
+        const container = pod.containers[0]!
+        assert.equal(podEnvironment(container, 'balsa-0', 'prod').AWS_REGION, 'eu-west-1')
+        assert.ok(!container.envFrom?.some(({ secretRef }) => secretRef))
+      }
+    }
+    const { metadata } = find<Manifest>(render(EVERYTHING), 'ServiceAccount', 'balsa')
+    assert.deepEqual(metadata.annotations, EVERYTHING.serviceAccount.annotations)
+    // With --reuse-values, an upgrade from an older chart has no such section.
+    for (const values of [{}, { serviceAccount: null }])
+      assert.ok(podsOf(render(values)).every(({ pod }) => pod.serviceAccountName === undefined))
+  })
+
   it('installs the alert rules unchanged', () => {
     const manifests = render({ monitoring: { alerts: true, serviceMonitor: true } })
     assert.deepEqual(
@@ -183,6 +277,9 @@ describe('the Helm chart', { skip }, () => {
       [{ replicas: 1, founders: 3 }, /needs all of its 3 founders/],
       [{ tls: { existingSecret: 'mine' } }, /require tls.enabled/],
       [{ archive: { target: 's3://bucket' } }, /requires auth.enabled/],
+      [{ archive: { encryptTo: KEYS } }, /requires archive.target/],
+      [{ ...EVERYTHING, archive: { ...EVERYTHING.archive, encryptTo: ['AGE-SECRET-KEY-1'] } }, /encryptTo/],
+      [{ serviceAccount: { annotations: { a: 'b' } } }, /requires serviceAccount.create/],
       [{ maintenance: { task: 'recover' } }, /maintenance.node must be one of/],
       [{ maintenance: { task: 'restore' } }, /maintenance.source is missing/],
     ] as const)

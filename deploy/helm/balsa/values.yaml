@@ -54,10 +54,22 @@ archive:
   target: ''
   keep: 30d
   lag: 5s
-  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other AWS_… variables.
+  # Public age keys (age1…) to encrypt to. Emptying the list does not turn encryption off.
+  encryptTo: []
+  # Variables for nodes and restore jobs, such as { AWS_REGION: eu-west-1 }.
+  env: {}
+  # A Secret with more of them, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Not needed with a serviceAccount.
   existingSecret: ''
   # A ReadWriteMany claim, which nodes and maintenance jobs mount at /archive.
   existingClaim: ''
+
+# The service account of nodes and restore jobs, through which IRSA or EKS Pod Identity grants access to the bucket.
+serviceAccount:
+  create: false
+  # Default: NAME if it is created, otherwise the namespace's default account.
+  name: ''
+  # For a created account, such as { eks.amazonaws.com/role-arn: 'arn:aws:iam::111122223333:role/balsa' }.
+  annotations: {}
 
 # `required` never puts two voters on one machine or spreads them unevenly across zones. `preferred` tries not to.
 spread:
@@ -112,6 +124,8 @@ maintenance:
   source: ''
   # More options for `balsa restore`, separated by spaces, such as --at 2026-12-24T10:31:00Z.
   options: ''
+  # For an encrypted source: a Secret whose key `identity` is an age identity file. Only the restore job mounts it.
+  identitySecret: ''
 
 # Helm works out the last three from the cluster. Set them if you render the chart offline, as Argo CD does.
 

@@ -13,6 +13,7 @@ const SCHEMAS: Readonly<Record<string, string>> = Object.freeze({
   'v1 Service': 'core/v1',
   'v1 ConfigMap': 'core/v1',
   'v1 Secret': 'core/v1',
+  'v1 ServiceAccount': 'core/v1',
   'v1 Pod': 'core/v1',
   'batch/v1 Job': 'batch/v1',
   'apps/v1 StatefulSet': 'apps/v1',

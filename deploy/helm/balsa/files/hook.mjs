@@ -105,9 +105,10 @@ const TASKS = {
     }
     // A removed node rejoins if it restarts before its pod is deleted.
     await retry(removeDeparting)
-    const { target, keep, lag } = plan.archive
-    // This fails until the rollout has given the leader access to the target.
-    if (target) await retry(() => balsa('archive', 'start', target, '--keep', keep, '--archive-lag', lag))
+    const { target, keep, lag, encryptTo = [] } = plan.archive
+    const flags = ['--keep', keep, '--archive-lag', lag, ...encryptTo.flatMap((key) => ['--encrypt-to', key])]
+    // This fails until the rollout has given the leader access to the target, and all nodes support encryption.
+    if (target) await retry(() => balsa('archive', 'start', target, ...flags))
   },
 
   async test() {

@@ -4,7 +4,7 @@
 {{- with .root -}}
 {{- $name := include "balsa.name" . -}}
 {{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
-{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" .Values.archive -}}
+{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
 {{- $_ := set $plan "isShrinking" (include "balsa.cluster" . | fromYaml).isShrinking -}}
 {{ include "balsa.pod" . }}
 restartPolicy: Never

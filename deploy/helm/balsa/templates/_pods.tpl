@@ -53,6 +53,11 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* Empty for the default account. After `helm upgrade --reuse-values`, the whole section may be missing. */}}
+{{- define "balsa.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (.create | default false | ternary (include "balsa.name" $) "") }}{{ end -}}
+{{- end }}
+
 {{- define "balsa.rootSecret" -}}
 {{ .Values.auth.existingSecret | default (printf "%s-root" (include "balsa.name" .)) }}
 {{- end }}

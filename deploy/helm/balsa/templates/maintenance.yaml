@@ -22,6 +22,7 @@
 {{- /* `stop` has a single job without a volume, which makes Helm wait until the nodes are gone. */}}
 {{- range $node := eq $task "stop" | ternary (list "") $nodes }}
 {{- $step := or (not $chosen) (eq $node $chosen) | ternary $task "clear" }}
+{{- $identity := and (eq $step "restore") $.Values.maintenance.identitySecret }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -42,6 +43,9 @@ spec:
       labels: { app.kubernetes.io/name: {{ $name }}-maintenance }
     spec:
       {{- include "balsa.pod" $ | nindent 6 }}
+      {{- with and (eq $step "restore") (include "balsa.serviceAccount" $) }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       restartPolicy: Never
       affinity:
         podAntiAffinity:
@@ -61,10 +65,17 @@ spec:
             - {{ quote . }}
             {{- end }}
             {{- end }}
+            {{- if $identity }}
+            - --identity
+            - /identity/identity
+            {{- end }}
           env:
             - { name: BALSA_ID, value: {{ quote $node }} }
             - { name: BALSA_DATA, value: /data/balsa }
             - { name: RESTORED_NAME, value: {{ printf "%s-restored" $cluster.clusterName | quote }} }
+            {{- range $key, $value := $.Values.archive.env }}
+            - { name: {{ quote $key }}, value: {{ quote $value }} }
+            {{- end }}
           {{- with $.Values.archive.existingSecret }}
           envFrom:
             - secretRef: { name: {{ quote . }} }
@@ -79,6 +90,9 @@ spec:
             {{- if $archive }}
             - { name: archive, mountPath: /archive }
             {{- end }}
+            {{- if $identity }}
+            - { name: identity, mountPath: /identity, readOnly: true }
+            {{- end }}
       volumes:
         - name: data
           persistentVolumeClaim: { claimName: data-{{ $node }} }
@@ -87,6 +101,10 @@ spec:
         {{- if $archive }}
         - name: archive
           persistentVolumeClaim: { claimName: {{ quote $archive }} }
+        {{- end }}
+        {{- if $identity }}
+        - name: identity
+          secret: { secretName: {{ quote $identity }}, defaultMode: 288 } # 0440
         {{- end }}
       {{- end }}
 {{- end }}

@@ -45,6 +45,9 @@ spec:
       {{- end }}
     spec:
       {{- include "balsa.pod" $ | nindent 6 }}
+      {{- with include "balsa.serviceAccount" $ }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       # After SIGTERM, a node waits until the majority can spare it, drains, and writes a checkpoint.
       terminationGracePeriodSeconds: {{ add (div (add $settings.stopWaitMs ($settings.drainMs | default 0)) 1000) 50 }}
       affinity:
@@ -92,6 +95,9 @@ spec:
             - { name: BALSA_{{ if hasPrefix "tls" $key }}SERVER_{{ end }}{{ snakecase $key | upper }}, value: {{ include "balsa.text" $value | quote }} }
             {{- end }}
             {{- include "balsa.clientEnv" $ | nindent 12 }}
+            {{- range $key, $value := $.Values.archive.env }}
+            - { name: {{ quote $key }}, value: {{ quote $value }} }
+            {{- end }}
           # A node verifies its files before serving, which takes minutes with many gigabytes of data. Allow half an hour.
           startupProbe:
             httpGet: { port: health, path: /livez }
