@@ -50,6 +50,7 @@ export function isArchive(target: string): boolean {
 /** Opens the archive at a location. Throws UsageError unless there is exactly one. */
 export async function openTimeline(
   target: string,
+  identities: readonly string[],
   { env }: CliContext,
   signal: AbortSignal,
 ): Promise<Timeline> {
@@ -58,7 +59,7 @@ export async function openTimeline(
   const { Timeline } = await import('../archive/reader/timeline.ts')
   const store = await openStore(target, { env, signal })
   const timelines = await Promise.all(
-    (await findArchives(store)).map((archive) => Timeline.of(archive, formatTime)),
+    (await findArchives(store, { identities })).map((archive) => Timeline.of(archive, formatTime)),
   )
   if (timelines.length === 1) return timelines[0]!
   if (timelines.length === 0) {

@@ -3,8 +3,9 @@ import { constants, createWriteStream, fstatSync, openSync } from 'node:fs'
 import { link, open, readdir, rename, rm, stat, type FileHandle } from 'node:fs/promises'
 import { Socket } from 'node:net'
 import { basename, dirname, join } from 'node:path'
-import type { Writable } from 'node:stream'
+import { PassThrough, type Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { AGE } from '../storage/backup/encryption.ts'
 import { writeFailure } from '../storage/disk-failure.ts'
 import { PRIVATE_FILE_MODE } from '../storage/private-directory.ts'
 import { syncDirectory } from '../storage/sync.ts'
@@ -150,6 +151,42 @@ async function createPrivateFile(path: string, partialPath: string): Promise<Fil
     // The user is not in that group, so the file stays private.
   }
   return file
+}
+
+/** Encrypts everything before it reaches the target. An abandoned stream lacks its final chunk, so it never decrypts. */
+export function encrypting(target: BackupTarget, recipients: readonly string[]): BackupTarget {
+  const plaintext = new PassThrough()
+  const written = (async () => {
+    for await (const chunk of AGE.encrypt(recipients, plaintext)) await target.write(chunk)
+  })()
+  // The pending or next call reports the error.
+  let onFailure = (): void => {}
+  let hasFailed = false
+  written.catch(() => {
+    hasFailed = true
+    onFailure()
+  })
+  return {
+    isStandardOutput: target.isStandardOutput,
+    async write(bytes) {
+      if (hasFailed) return written
+      // Racing every write against `written` would retain one promise per write.
+      const isAccepted = await new Promise<boolean>((resolve) => {
+        onFailure = () => resolve(false)
+        plaintext.write(bytes, (error) => resolve(!error))
+      })
+      if (!isAccepted) await written
+    },
+    async finish() {
+      plaintext.end()
+      await written
+      await target.finish()
+    },
+    async abandon() {
+      plaintext.destroy()
+      await target.abandon()
+    },
+  }
 }
 
 /** A pipe, a socket or a device. */

@@ -6,7 +6,7 @@ import { EtcdSnapshotWriter } from '../storage/etcd-snapshot/writer.ts'
 import { withByteCount, openBackupFile } from './backup-file.ts'
 import type { BackupTarget } from './backup-target.ts'
 import { type CliContext, write } from './context.ts'
-import { decompressed } from './decompression.ts'
+import { unpacked } from './decryption.ts'
 import { UsageError } from './failure.ts'
 import { checkComplete, type IncompleteFlag } from './incomplete-copy.ts'
 import { showProgress } from './progress.ts'
@@ -42,10 +42,18 @@ export function convertStream(
 }
 
 /** Writes an etcd snapshot from a backup file. */
-export function convertFile(path: string, conversion: Conversion): Promise<BackupSummary> {
+export function convertFile(
+  path: string,
+  identities: readonly string[],
+  conversion: Conversion,
+): Promise<BackupSummary> {
   const { context, signal } = conversion
   return convert(conversion, async (writer) => {
-    const { name, size, bytes } = await decompressed(await openBackupFile(path, context, signal), signal)
+    const { name, size, bytes } = await unpacked(
+      await openBackupFile(path, context, signal),
+      identities,
+      signal,
+    )
     using progress = showProgress(context.stderr, 'Converting', size)
     const source = withByteCount(bytes, (count) => progress.update(count))
     return await readBackup(source, {

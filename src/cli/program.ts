@@ -46,6 +46,7 @@ export const COMMANDS: Commands = Object.freeze({
     serve: async () => (await import('./commands/serve.ts')).addServe,
     cluster: async () => (await import('./commands/cluster.ts')).addCluster,
     certs: async () => (await import('./commands/certs.ts')).addCerts,
+    keygen: async () => (await import('./commands/keygen.ts')).addKeygen,
     restore: async () => (await import('./commands/restore.ts')).addRestore,
     recover: async () => (await import('./commands/recover.ts')).addRecover,
   }),

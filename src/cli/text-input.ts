@@ -39,7 +39,7 @@ export async function* textChunks(path: string, context: CliContext): AsyncGener
 }
 
 /** Converts errors about the source or its encoding to a UsageError, because the user can fix them. */
-async function withInputErrors<T>(path: string, work: () => T | Promise<T>): Promise<T> {
+export async function withInputErrors<T>(path: string, work: () => T | Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {

@@ -17,6 +17,7 @@ import { type CliContext, type Invocation, print, write } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { globalOptions } from '../global-options.ts'
+import { type IdentityFlag, identityOption, readIdentities } from '../key-files.ts'
 import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { formatTime } from '../times.ts'
@@ -55,6 +56,7 @@ export function addArchiveReadCommands(group: Command, invocation: Invocation): 
         '--from <location>',
         's3://bucket/path or a directory (default: the archive of the running cluster)',
       )
+      .addOption(identityOption())
 
   add('log', 'show who changed or deleted which keys, and when')
     .argument('[prefix]', 'key prefix, such as jobs/ (default: all keys)')
@@ -91,6 +93,7 @@ async function withArchive(
 ): Promise<void> {
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
+  const identities = await readIdentities(command.opts<IdentityFlag>(), context)
   if (location === undefined) {
     await withClient(command, invocation, async (call) => {
       location = await locateArchive(call)
@@ -104,7 +107,7 @@ async function withArchive(
   invocation.exitCode = await interruptible(
     context.signals,
     async (signal) =>
-      action({ timeline: await openTimeline(location!, context, signal), context, json, signal }),
+      action({ timeline: await openTimeline(location!, identities, context, signal), context, json, signal }),
     { withHangup: true },
   )
 }

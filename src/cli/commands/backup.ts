@@ -7,9 +7,9 @@ import type { BackupSummary } from '../../storage/backup/content.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
 import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../backup-file.ts'
 import { requestBackup } from '../backup-source.ts'
-import { openBackupTarget, type BackupTarget } from '../backup-target.ts'
+import { encrypting, openBackupTarget, type BackupTarget } from '../backup-target.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
-import { decompressed } from '../decompression.ts'
+import { unpacked } from '../decryption.ts'
 import { UsageError } from '../failure.ts'
 import { globalOptions } from '../global-options.ts'
 import {
@@ -18,10 +18,19 @@ import {
   type IncompleteFlag,
   incompleteWarning,
 } from '../incomplete-copy.ts'
+import {
+  type EncryptToFlag,
+  encryptToOption,
+  formatRecipients,
+  type IdentityFlag,
+  identityOption,
+  readIdentities,
+  readRecipients,
+} from '../key-files.ts'
 import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 
-interface BackupFlags extends IncompleteFlag {
+interface BackupFlags extends IncompleteFlag, EncryptToFlag, IdentityFlag {
   readonly force?: boolean
   readonly data?: string
   readonly format: 'balsa' | 'etcd'
@@ -36,6 +45,7 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .description('back up a running cluster to a file; see also `balsa restore`')
     .argument('<file>', 'output file or pipe, or - for standard output')
     .addOption(new Option('--force', 'overwrite the file if it exists'))
+    .addOption(encryptToOption())
     .addOption(
       new Option('--data <dir>', 'back up the data directory of a stopped node instead of a running cluster'),
     )
@@ -50,6 +60,7 @@ export function addBackup(program: Command, invocation: Invocation): void {
         'with --format etcd, convert this backup file instead of reading from a cluster',
       ).conflicts('data'),
     )
+    .addOption(identityOption())
     .addOption(new Option('--disable-auth', 'with --format etcd, turn off access control in the snapshot'))
     .addOption(allowIncompleteOption())
   command.addHelpText(
@@ -64,13 +75,22 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .command('verify')
     .description('verify a backup and summarize its contents; exits with 4 if it is damaged')
     .argument('<file>', 'backup file, or - for standard input')
+    .addOption(identityOption())
     .addOption(allowIncompleteOption())
   verify.action(async (file: string) => await verifyFile(file, verify, invocation))
 }
 
 async function backUp(
   name: string,
-  { force = false, data, format, from, disableAuth = false, allowIncomplete = false }: BackupFlags,
+  {
+    force = false,
+    data,
+    format,
+    from,
+    disableAuth = false,
+    allowIncomplete = false,
+    ...keyFlags
+  }: BackupFlags,
   command: Command,
   invocation: Invocation,
 ): Promise<void> {
@@ -78,15 +98,27 @@ async function backUp(
   const options = globalOptions(command, context.env)
   if (format !== 'etcd' && (from !== undefined || disableAuth))
     throw new UsageError(`${disableAuth ? '--disable-auth' : '--from'} requires --format etcd`)
+  if (keyFlags.identity !== undefined && from === undefined)
+    throw new UsageError('--identity requires --from. To encrypt a backup, use --encrypt-to')
+  if (keyFlags.encryptTo !== undefined && format === 'etcd') {
+    throw new UsageError(
+      '--format etcd needs unencrypted temporary files, so it cannot be used with --encrypt-to. ' +
+        'Take an encrypted backup, and convert it when needed with --from and --identity',
+    )
+  }
+  const recipients = await readRecipients(keyFlags, context)
+  const identities = from === undefined ? [] : await readIdentities(keyFlags, context, [from])
   const etcd = format === 'etcd' ? await import('../etcd-backup.ts') : undefined
   await interruptible(context.signals, async (signal) => {
-    const target = await openBackupTarget(name, context, { force, signal })
+    const output = await openBackupTarget(name, context, { force, signal })
+    const target = recipients.length === 0 ? output : encrypting(output, recipients)
     let summary: BackupSummary
     try {
       const conversion = { target, context, signal, disableAuth, allowIncomplete }
       const writeStream = (stream: BackupStream): Promise<BackupSummary> =>
         etcd === undefined ? copy(stream, target, context) : etcd.convertStream(stream, conversion)
-      if (etcd !== undefined && from !== undefined) summary = await etcd.convertFile(from, conversion)
+      if (etcd !== undefined && from !== undefined)
+        summary = await etcd.convertFile(from, identities, conversion)
       else if (data !== undefined) summary = await backUpStoppedNode(data, writeStream, conversion)
       else summary = await writeStream(await requestBackup(context, options, signal))
       await target.finish()
@@ -98,7 +130,10 @@ async function backUp(
         { cause: error },
       )
     }
-    const text = options.json ? JSON.stringify(summaryJson(summary)) : `Backed up ${formatSummary(summary)}`
+    const isEncrypted = recipients.length > 0
+    const text = options.json
+      ? JSON.stringify({ ...summaryJson(summary), ...(isEncrypted && { recipients }) })
+      : `Backed up ${formatSummary(summary)}${isEncrypted ? `\n${formatRecipients(recipients)}` : ''}`
     if (!target.isStandardOutput) await write(context.stdout, `${text}\n`)
     else if (!options.json) await write(context.stderr, `${text}\n`)
     await warnIfIncomplete(summary, context)
@@ -164,14 +199,17 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
   const { nullDestination } = await import('../../storage/snapshot/builder.ts')
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
-  const { name, size, bytes } = await decompressed(await openBackupFile(file, context))
+  const flags = command.optsWithGlobals<BackupFlags>()
+  if (flags.encryptTo !== undefined) throw new UsageError('to verify an encrypted backup, use --identity')
+  const identities = await readIdentities(flags, context, [file])
+  const { name, size, bytes } = await unpacked(await openBackupFile(file, context), identities)
   let summary: BackupSummary
   {
     using progress = showProgress(context.stderr, 'Verifying', size)
     const source = withByteCount(bytes, (count) => progress.update(count))
     summary = await readBackup(source, { name, destination: nullDestination() })
   }
-  checkComplete(summary.meta.mirroring, name, command.optsWithGlobals<IncompleteFlag>())
+  checkComplete(summary.meta.mirroring, name, flags)
   const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`
   await write(context.stdout, `${text}\n`)
   await warnIfIncomplete(summary, context)

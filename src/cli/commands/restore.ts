@@ -35,7 +35,7 @@ import {
 import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../cluster/layout.ts'
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
-import { decompressed } from '../decompression.ts'
+import { unpacked } from '../decryption.ts'
 import { formerName, parseDirectory, parseRevision, integerParser } from '../option-values.ts'
 import { describeSnapshot, detectFormat } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
@@ -47,13 +47,14 @@ import {
   type IncompleteFlag,
   incompleteWarning,
 } from '../incomplete-copy.ts'
+import { type IdentityFlag, identityOption, readIdentities } from '../key-files.ts'
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { readText } from '../text-input.ts'
 import { countsAsData, makePrivateDirectory } from '../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../storage/sync.ts'
 
-interface RestoreFlags extends RestorePointFlags, IncompleteFlag {
+interface RestoreFlags extends RestorePointFlags, IncompleteFlag, IdentityFlag {
   readonly restorePoint?: string
   readonly dir?: string
   readonly nodes?: number
@@ -103,7 +104,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     )
     .argument(
       '<file>',
-      "a backup, an etcd snapshot or etcd's member/snap/db, optionally compressed with gzip or zip " +
+      "a backup, an etcd snapshot or etcd's member/snap/db, optionally encrypted with age or compressed with gzip or zip " +
         '(- for standard input); or an archive: s3://bucket/path or a directory',
     )
     .addOption(
@@ -152,6 +153,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
       '--root-password <password>',
       'root password for an etcd snapshot; must be the same on all nodes; "-" reads it from standard input',
     )
+    .addOption(identityOption())
     .addOption(allowIncompleteOption())
   const point = new Option(
     '--restore-point <id>',
@@ -172,6 +174,7 @@ async function restore(
   const { json } = globalOptions(command, context.env)
   if (flags.rootPassword === '-' && ['-', '/dev/stdin'].includes(file))
     throw new UsageError('the snapshot and the password cannot both come from standard input')
+  const identities = await readIdentities(flags, context, [file, flags.rootPassword])
   const rootPassword =
     flags.rootPassword === '-' ? (await readText('-', context)).replace(/\r?\n$/, '') : flags.rootPassword
   if (rootPassword === '') throw new UsageError('--root-password must not be empty')
@@ -196,7 +199,7 @@ async function restore(
       await write(context.stdout, `${json ? JSON.stringify(done) : description}\n`)
       for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
     }
-    if (isArchive(file)) return restoreFrom(await fromArchive(file, flags, context, signal))
+    if (isArchive(file)) return restoreFrom(await fromArchive(file, identities, flags, context, signal))
     const opened = await openBackupFile(file, context, signal)
     const flag =
       flags.restorePoint === undefined
@@ -206,7 +209,7 @@ async function restore(
       throw new UsageError(
         `--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`,
       )
-    await using source = await detectFormat(await decompressed(opened, signal))
+    await using source = await detectFormat(await unpacked(opened, identities, signal))
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
     const etcd = { handle, name: source.name, isFinal: flags.final === true, rootPassword }
@@ -304,13 +307,14 @@ function rejectEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): v
 
 async function fromArchive(
   location: string,
+  identities: readonly string[],
   flags: RestoreFlags,
   context: CliContext,
   signal: AbortSignal,
 ): Promise<RestoreSource> {
   rejectEtcdFlags(location, flags)
   const { openRestorePoint } = await import('../../archive/reader/rebuild.ts')
-  const timeline = await openTimeline(location, context, signal)
+  const timeline = await openTimeline(location, identities, context, signal)
   const restorePoint =
     flags.restorePoint === undefined
       ? await chooseRestorePoint(timeline, flags)

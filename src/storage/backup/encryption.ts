@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from '../../errors.ts'
+import { Level } from '../../wire/feature-level.ts'
 
 export type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
@@ -19,6 +20,9 @@ export interface Cipher {
    */
   decrypt(identities: readonly string[], content: Content, name: string): AsyncIterable<Uint8Array>
 }
+
+/** The feature level that an encrypted archive requires. Encrypted backups require none. */
+export const ENCRYPTION_LEVEL: number = Level.Encryption
 
 /** Every encrypted file repeats its key once per recipient. */
 const MAX_RECIPIENTS = 20
