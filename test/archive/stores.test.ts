@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { closeSync, openSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
@@ -10,8 +11,8 @@ import { describe, it, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
 import type { ObjectStore } from '../../src/archive/stores/object-store.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
-import { bucketUrl, type S3Options } from '../../src/archive/stores/s3-bucket.ts'
-import { s3Settings } from '../../src/archive/stores/s3-settings.ts'
+import type { S3Options } from '../../src/archive/stores/s3-bucket.ts'
+import { partBytes } from '../../src/archive/stores/s3-store.ts'
 import { systemClock, type Clock } from '../../src/clock.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { STORE_CONTRACT } from './store-contract.ts'
@@ -21,6 +22,8 @@ const KEYS = {
   AWS_SECRET_ACCESS_KEY: 'hush-key',
   AWS_SESSION_TOKEN: 'hush-token',
 }
+
+const NO_CLOUD = { AWS_EC2_METADATA_DISABLED: 'true', AWS_ENDPOINT_URL: 'http://127.0.0.1:1' }
 
 /** Expects an error that leaks no secrets. */
 function refused(attempt: Promise<unknown>, code: string, message: RegExp): Promise<void> {
@@ -86,9 +89,10 @@ describe('S3 as an object store', () => {
     )
     await once(server.listen(0, '127.0.0.1'), 'listening')
     t.after(() => server.close().closeAllConnections())
-    const env = { ...KEYS, AWS_ENDPOINT_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }
+    const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    const env = { ...NO_CLOUD, ...KEYS, ...options.env, AWS_ENDPOINT_URL: endpoint }
     const clock: Clock = { ...systemClock(), after: (_, run) => systemClock().after(0, run) }
-    return openStore(location, { env, clock, ...options })
+    return openStore(location, { clock, ...options, env })
   }
 
   it('retries after a busy server and a broken response', async (t) => {
@@ -129,7 +133,40 @@ describe('S3 as an object store', () => {
     assert.equal(last, 'DELETE /bucket/path/a?uploadId=07')
   })
 
+  it('sends a checksum with all data, and the KMS key with the start of each object', async (t) => {
+    const seen: unknown[] = []
+    const respond: RequestListener = ({ method, url, headers }, response) => {
+      seen.push([method, headers['content-md5'], headers['x-amz-server-side-encryption-aws-kms-key-id']])
+      const root = url!.includes('?uploads')
+        ? 'InitiateMultipartUploadResult'
+        : 'CompleteMultipartUploadResult'
+      response.end(`<${root}><UploadId>1</UploadId></${root}>`)
+    }
+    const store = await storeAt(t, respond, { env: { AWS_S3_SSE_KMS_KEY_ID: 'alias/a' } })
+    const data = Buffer.alloc(partBytes(0) + 5, 'abcdefg')
+    const md5 = (start: number, end?: number) =>
+      createHash('md5').update(data.subarray(start, end)).digest('base64')
+    await store.put('small', [data.subarray(0, 3)])
+    await store.put('large', [data.subarray(0, 3), data.subarray(3)])
+    assert.deepEqual(seen, [
+      ['PUT', md5(0, 3), 'alias/a'],
+      ['POST', undefined, 'alias/a'],
+      ['PUT', md5(0, -5), undefined],
+      ['PUT', md5(-5), undefined],
+      ['POST', undefined, undefined],
+    ])
+  })
+
+  it('keeps parts equal up to 62 GiB, and fits 680 GiB into 10,000 of them', () => {
+    const sizes = Array.from({ length: 10_000 }, (_, index) => partBytes(index) / 2 ** 20)
+    assert.deepEqual(new Set(sizes.slice(0, 8000)), new Set([8]))
+    assert.equal(Math.max(...sizes), 512)
+    assert.equal(Math.round(sizes.reduce((a, b) => a + b) / 1024), 680)
+  })
+
   it('explains how to fix a refused request', async (t) => {
+    const error = (code: string, message = 'hush') =>
+      `<Error><Code>${code}</Code><Message>${message}</Message></Error>`
     for (const [status, body, code, advice] of [
       [404, '<Error><Code>NoSuchBucket</Code></Error>', 'INVALID_ARGUMENT', /Create the bucket/],
       [
@@ -139,6 +176,16 @@ describe('S3 as an object store', () => {
         /credentials/,
       ],
       [400, '<Error><Region>eu-west-1</Region></Error>', 'INVALID_ARGUMENT', /AWS_REGION to eu-west-1/],
+      [403, error('QuotaExceeded'), 'INVALID_ARGUMENT', /over its quota/],
+      [507, error('XMinioStorageFull'), 'INVALID_ARGUMENT', /is full/],
+      [403, error('InvalidObjectState'), 'INVALID_ARGUMENT', /archival storage class/],
+      [400, error('KMS.DisabledException'), 'PERMISSION_DENIED', /KMS key/],
+      [403, error('AccessDenied', 'hush may not kms:Decrypt'), 'PERMISSION_DENIED', /KMS key/],
+      [400, error('KMS.ThrottlingException'), 'UNAVAILABLE', /Try again/],
+      [409, error('OperationAborted'), 'UNAVAILABLE', /Try again/],
+      [301, error('PermanentRedirect'), 'INVALID_ARGUMENT', /redirects/],
+      [400, error('ExpiredToken'), 'PERMISSION_DENIED', /have expired/],
+      [403, error('SecondLevelDomainForbidden'), 'INVALID_ARGUMENT', /ADDRESSING_STYLE/],
       [200, '<html>Welcome', 'INVALID_ARGUMENT', /did not return a valid S3 response/],
     ] as const) {
       const store = await storeAt(t, (_, response) => response.writeHead(status).end(body))
@@ -228,32 +275,14 @@ describe('S3 as an object store', () => {
       's3://b/c?key=hush',
     ])
       await refused(openStore(location, { env: {} }), 'INVALID_ARGUMENT', /s3:\/\/BUCKET\/PATH/)
-    await refused(s3Settings({}), 'PERMISSION_DENIED', /Set AWS_ACCESS_KEY_ID/)
-    await refused(s3Settings({ ...KEYS, AWS_SESSION_TOKEN: 'hush\nhush' }), 'PERMISSION_DENIED', /line break/)
+    const list = async (env: NodeJS.ProcessEnv) =>
+      (await openStore('s3://b', { env: { ...NO_CLOUD, ...env } })).list('')
+    await refused(list({}), 'PERMISSION_DENIED', /Set AWS_ACCESS_KEY_ID/)
+    await refused(list({ ...KEYS, AWS_SESSION_TOKEN: 'hush\nhush' }), 'PERMISSION_DENIED', /line break/)
     await refused(
-      s3Settings({ ...KEYS, AWS_ENDPOINT_URL: 'http://me:hush@127.0.0.1' }),
+      list({ ...KEYS, AWS_ENDPOINT_URL: 'http://me:hush@127.0.0.1' }),
       'INVALID_ARGUMENT',
       /without a user/,
     )
-  })
-
-  it('reads settings from a profile, unless environment variables override them', async () => {
-    const folder = temporaryDirectory()
-    const env = {
-      AWS_PROFILE: 'a.b',
-      AWS_CONFIG_FILE: join(folder, 'config'),
-      AWS_SHARED_CREDENTIALS_FILE: join(folder, 'keys'),
-    }
-    writeFileSync(env.AWS_CONFIG_FILE, '[default]\nregion = no\n[profile a.b]\nregion = eu-west-1\n')
-    writeFileSync(
-      env.AWS_SHARED_CREDENTIALS_FILE,
-      '\ufeff[a.b]\naws_access_key_id = 01\naws_secret_access_key = x/+#;=\n',
-    )
-    const settings = await s3Settings(env)
-    assert.deepEqual(settings.credentials, { accessKeyId: '01', secretAccessKey: 'x/+#;=' })
-    assert.equal(bucketUrl('b', settings), 'https://b.s3.eu-west-1.amazonaws.com')
-    assert.equal(bucketUrl('b.c', settings), 'https://s3.eu-west-1.amazonaws.com/b.c')
-    const { credentials, region } = await s3Settings({ ...env, ...KEYS, AWS_REGION: 'auto' })
-    assert.deepEqual([credentials.accessKeyId, region], [KEYS.AWS_ACCESS_KEY_ID, 'auto'])
   })
 })

@@ -1,14 +1,19 @@
-import { subtle } from 'node:crypto'
-import http, { type IncomingHttpHeaders } from 'node:http'
-import https, { type RequestOptions } from 'node:https'
+import { createHash, getFips } from 'node:crypto'
+import { setImmediate } from 'node:timers/promises'
 import { AwsV4Signer } from 'aws4fetch'
 import { XMLParser } from 'fast-xml-parser'
 import { systemClock, type Clock } from '../../clock.ts'
-import { AbortedError, InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
-import { s3Settings, type S3Settings } from './s3-settings.ts'
+import { UnavailableError } from '../../errors.ts'
+import { sendRequest, type HttpResponse } from './http-request.ts'
+import { CredentialCache, credentialSource } from './s3-credentials.ts'
+import { rejectsCredentials, responseError, safeToken, type S3Failure } from './s3-errors.ts'
+import { bucketUrl, s3Settings } from './s3-settings.ts'
 
 export interface S3Options {
-  /** The environment variables that configure S3 access. Default: `process.env`. */
+  /**
+   * The environment variables that configure S3 access. Default: `process.env`, which is also where the SDK's providers
+   * of temporary credentials always look.
+   */
   readonly env?: NodeJS.ProcessEnv
   /** Aborts all current and future S3 requests. */
   readonly signal?: AbortSignal
@@ -20,99 +25,106 @@ export interface S3Options {
 export interface S3Request {
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
-  readonly body?: Buffer<ArrayBuffer>
+  readonly body?: Uint8Array | readonly Uint8Array[]
+  /** Whether the request starts a new object, which is when server-side encryption is requested. */
+  readonly createsObject?: boolean
   /** The S3 error codes that the caller handles. */
   readonly expected?: readonly string[]
 }
 
-export interface S3Response {
-  readonly status: number
-  readonly headers: IncomingHttpHeaders
-  readonly body: Buffer
+export interface S3Response extends HttpResponse {
   /** The error code, if this is an error response. */
   readonly code: string | undefined
 }
 
 const IDLE_TIMEOUT_MS = 20_000
 const RETRY_DELAYS_MS = [100, 400, 1000]
+/** Hashing this much blocks the event loop for about a millisecond. */
+const HASH_BYTES = 256 * 1024
 
 /** Sends signed requests to a bucket. Retries transient failures, and turns the rest into actionable errors. */
 export class S3Bucket {
   readonly #name: string
   readonly #options: S3Options
+  readonly #clock: Clock
+  readonly #credentials: CredentialCache
 
   constructor(name: string, options: S3Options) {
     this.#name = name
     this.#options = options
+    this.#clock = options.clock ?? systemClock({ keepAlive: true })
+    this.#credentials = new CredentialCache(this.#clock)
+  }
+
+  async describe(): Promise<{ endpoint: string; credentials: string }> {
+    const { env = process.env } = this.#options
+    const settings = await s3Settings(env)
+    return {
+      endpoint: settings.endpoint.href.replace(/\/$/, ''),
+      credentials: credentialSource(env, settings),
+    }
   }
 
   async send(method: string, key: string, request: S3Request = {}): Promise<S3Response> {
-    const { clock = systemClock({ keepAlive: true }) } = this.#options
+    const body = request.body instanceof Uint8Array ? [request.body] : (request.body ?? [])
+    const headers = { ...request.headers, ...(await checksumsOf(method, body)) }
+    const attempt = (): Promise<S3Response> => this.#sendOnce(method, key, { ...request, headers }, body)
     for (const delayMs of RETRY_DELAYS_MS) {
       try {
-        return await this.#sendOnce(method, key, request)
+        return await attempt()
       } catch (error) {
         if (!(error instanceof UnavailableError)) throw error
       }
-      await new Promise<void>((resolve) => clock.after(delayMs, resolve))
+      await new Promise<void>((resolve) => this.#clock.after(delayMs, resolve))
     }
-    return this.#sendOnce(method, key, request)
+    return attempt()
   }
 
-  async #sendOnce(method: string, key: string, request: S3Request): Promise<S3Response> {
+  async #sendOnce(
+    method: string,
+    key: string,
+    request: S3Request,
+    body: readonly Uint8Array[],
+  ): Promise<S3Response> {
     const { env = process.env, signal, idleTimeoutMs = IDLE_TIMEOUT_MS } = this.#options
-    const { body = Buffer.alloc(0), query = {}, expected = [] } = request
+    const { query = {}, expected = [] } = request
     // Read on every request, so that rotated credentials take effect without a restart.
     const settings = await s3Settings(env)
+    const { region, ca, kmsKey } = settings
+    const network = { env, ca, signal, idleTimeoutMs }
     const url = new URL(
       `${bucketUrl(this.#name, settings)}/${key.split('/').map(encodeURIComponent).join('/')}`,
     )
     url.search = String(new URLSearchParams(query)).replaceAll('+', '%20')
-    // Lets the server reject a body that was corrupted in transit.
-    const sha256 = Buffer.from(await subtle.digest('SHA-256', body)).toString('hex')
-    const { credentials, region, ca } = settings
-    const headers = { ...request.headers, 'x-amz-content-sha256': sha256 }
-    const signed = await new AwsV4Signer({
-      ...credentials,
-      service: 's3',
-      region,
-      method,
-      url: url.href,
-      headers,
-    }).sign()
-    const options = {
-      method,
-      headers: Object.fromEntries(signed.headers),
-      ca,
-      signal,
-      timeout: idleTimeoutMs,
+    const headers: Record<string, string> = { ...request.headers }
+    if (request.createsObject && kmsKey) {
+      headers['x-amz-server-side-encryption'] = 'aws:kms'
+      headers['x-amz-server-side-encryption-aws-kms-key-id'] = kmsKey
     }
-    const response = await sendRequest(url, options, body).catch((error: NodeJS.ErrnoException) => {
-      if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
-      throw new UnavailableError(
-        `S3 at ${url.origin} is unreachable (${error.message || error.code}). Check the network and AWS_ENDPOINT_URL.`,
-      )
-    })
-    if (response.code === undefined || expected.includes(response.code)) return response
-    throw responseError(
-      `S3 at ${url.origin} returned ${response.code} for ${method} s3://${this.#name}/${key}.`,
-      response,
-      region,
-    )
-  }
-}
 
-/**
- * Builds a bucket's URL. AWS expects the bucket name in the host name, unless its certificate would not match that
- * host.
- */
-export function bucketUrl(
-  name: string,
-  { endpoint, region }: Pick<S3Settings, 'endpoint' | 'region'>,
-): string {
-  if (endpoint !== undefined) return `${endpoint.href.replace(/\/$/, '')}/${name}`
-  const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
-  return /^[a-z\d-]+$/.test(name) ? `https://${name}.${host}` : `https://${host}/${name}`
+    for (let isRenewed = false; ; isRenewed = true) {
+      const credentials = await this.#credentials.get(settings, network)
+      const signer = new AwsV4Signer({
+        ...credentials,
+        service: 's3',
+        region,
+        method,
+        url: url.href,
+        headers,
+      })
+      const signed = Object.fromEntries((await signer.sign()).headers)
+      const response = await sendRequest('S3', url, { method, headers: signed, body }, network)
+      const failure = failureOf(method, response)
+      if (failure === undefined || expected.includes(failure.code))
+        return { ...response, code: failure?.code }
+      if (rejectsCredentials(failure.code) && !isRenewed) {
+        this.#credentials.reject(credentials)
+        continue
+      }
+      const problem = `S3 at ${url.origin} returned ${failure.code} for ${method} s3://${this.#name}/${key}.`
+      throw responseError(problem, failure, region)
+    }
+  }
 }
 
 /** Parses an XML document with the given root element. Returns undefined for anything else. */
@@ -134,46 +146,35 @@ export function parseDocument<T>(body: Buffer, root: string): Partial<T> | undef
   }
 }
 
-function sendRequest(url: URL, options: RequestOptions, content: Buffer): Promise<S3Response> {
-  return new Promise((resolve, reject) => {
-    const request = (url.protocol === 'http:' ? http : https).request(url, options, (response) => {
-      const { statusCode: status = 0, headers } = response
-      response
-        .toArray()
-        .then((chunks: Buffer[]) => {
-          const body = Buffer.concat(chunks)
-          // Completing a multipart upload can fail after status 200 has been sent.
-          const error =
-            status >= 300 || options.method === 'POST'
-              ? parseDocument<{ Code: string }>(body, 'Error')
-              : undefined
-          const code = error || status >= 300 ? (safeToken(error?.Code) ?? `HTTP ${status}`) : undefined
-          resolve({ status, headers, body, code })
-        })
-        .catch(reject)
-    })
-    request.on('timeout', () => request.destroy(new Error(`no activity for ${options.timeout} ms`)))
-    request.on('error', reject).end(content)
-  })
+/**
+ * Lets the server reject a body that was corrupted in transit. Object Lock needs a checksum besides the signature's,
+ * and Content-MD5 is the only one that all stores accept. Node has no MD5 in FIPS mode.
+ */
+async function checksumsOf(method: string, body: readonly Uint8Array[]): Promise<Record<string, string>> {
+  const sha256 = createHash('sha256')
+  const md5 = method === 'PUT' && !getFips() ? createHash('md5') : undefined
+  let sinceYield = 0
+  for (const chunk of body) {
+    for (let offset = 0; offset < chunk.length; offset += HASH_BYTES) {
+      const slice = chunk.subarray(offset, offset + HASH_BYTES)
+      sha256.update(slice)
+      md5?.update(slice)
+      sinceYield += slice.length
+      if (sinceYield >= HASH_BYTES) sinceYield = await setImmediate(0)
+    }
+  }
+  return { 'x-amz-content-sha256': sha256.digest('hex'), ...(md5 && { 'content-md5': md5.digest('base64') }) }
 }
 
-/** Omits the server's error message, which may quote the credentials. */
-function responseError(problem: string, { status, code, headers, body }: S3Response, region: string): Error {
-  const bucketRegion = safeToken(
-    headers['x-amz-bucket-region'] ?? parseDocument<{ Region: string }>(body, 'Error')?.Region,
-  )
-  if (status >= 500 || [200, 408, 429].includes(status) || code === 'RequestTimeout')
-    return new UnavailableError(`${problem} Try again later.`)
-  if (code === 'NoSuchBucket') return new InvalidArgumentError(`${problem} Create the bucket first.`)
-  if (bucketRegion !== undefined && bucketRegion !== region)
-    return new InvalidArgumentError(`${problem} Set AWS_REGION to ${bucketRegion}.`)
-  if (code === 'RequestTimeTooSkewed')
-    return new PermissionDeniedError(`${problem} Check this machine's clock.`)
-  if (status === 401 || status === 403 || code === 'ExpiredToken' || code === 'InvalidToken')
-    return new PermissionDeniedError(`${problem} Check the credentials and their permissions on the bucket.`)
-  return new InvalidArgumentError(`${problem} Check the bucket name, AWS_ENDPOINT_URL and AWS_REGION.`)
-}
-
-function safeToken(value: unknown): string | undefined {
-  return typeof value === 'string' && /^[\w.-]{1,64}$/.test(value) ? value : undefined
+function failureOf(method: string, { status, headers, body }: HttpResponse): S3Failure | undefined {
+  // Completing a multipart upload can fail after status 200 has been sent.
+  if (status < 300 && method !== 'POST') return undefined
+  const error = parseDocument<Record<'Code' | 'Message' | 'Region', unknown>>(body, 'Error')
+  if (status < 300 && !error) return undefined
+  return {
+    status,
+    code: safeToken(error?.Code) ?? `HTTP ${status}`,
+    message: typeof error?.Message === 'string' ? error.Message : '',
+    region: safeToken(headers['x-amz-bucket-region'] ?? error?.Region),
+  }
 }

@@ -1,71 +1,96 @@
 import { readFile } from 'node:fs/promises'
+import { isIP } from 'node:net'
+import { devNull } from 'node:os'
 import { join } from 'node:path'
-import { parse } from 'ini'
-import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../errors.ts'
 import { encodingOf } from '../../text.ts'
 
 export interface S3Settings {
-  readonly credentials: Credentials
   readonly region: string
-  /** Undefined for AWS itself. */
-  readonly endpoint: URL | undefined
+  readonly endpoint: URL
+  /** Whether the bucket goes into the host name or the path. `auto` is for AWS itself. */
+  readonly addressing: 'auto' | 'path' | 'virtual'
+  /** The key for server-side encryption. */
+  readonly kmsKey: string | undefined
   /** CA certificates to trust instead of the default ones, in PEM format. */
   readonly ca: string | undefined
+  readonly profileName: string
+  /** All sections of both files. Nested keys are joined by a dot. */
+  readonly profiles: Readonly<Record<string, Profile | undefined>>
+  readonly files: { readonly filepath: string; readonly configFilepath: string }
 }
 
-interface Credentials {
-  readonly accessKeyId: string
-  readonly secretAccessKey: string
-  readonly sessionToken?: string
-}
-
-type Profile = Readonly<Record<string, string | undefined>>
+export type Profile = Readonly<Record<string, string | undefined>>
 
 /**
  * Reads the environment variables and files that the AWS tools use. Makes no network requests, and never includes
- * secrets in errors.
+ * secrets in errors. The SDK parses the files, but the values are chosen here: its own lookup falls back to Amazon
+ * after any error, such as a misspelled profile.
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
-  const name = env.AWS_PROFILE || 'default'
-  const read = (path: string | undefined, defaultName: string): Promise<string> | string => {
-    if (path) return readConfiguredFile(path)
-    // A service may not have access to its home directory.
-    return env.HOME ? readFile(join(env.HOME, '.aws', defaultName)).then(textOf, () => '') : ''
+  const { parseKnownFiles, partition } = await import('./aws-sdk.ts')
+  const files = {
+    configFilepath: await loadProfileFile(env, env.AWS_CONFIG_FILE, 'config'),
+    filepath: await loadProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'),
   }
-  const profile = {
-    ...sectionOf(await read(env.AWS_CONFIG_FILE, 'config'), name === 'default' ? name : `profile ${name}`),
-    ...sectionOf(await read(env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'), name),
+  const profiles: S3Settings['profiles'] = await parseKnownFiles(files)
+  const profileName = env.AWS_PROFILE || env.AWS_DEFAULT_PROFILE || 'default'
+  const profile = profiles[profileName] ?? {}
+  const isOn = (key: string): boolean =>
+    (env[`AWS_${key.toUpperCase()}`] || profile[key])?.toLowerCase() === 'true'
+
+  const fromEnv = env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL
+  const fromServices = servicesEndpoint(profiles, profile.services)
+  const configured = isOn('ignore_configured_endpoint_urls')
+    ? undefined
+    : fromEnv || fromServices || profile['s3.endpoint_url'] || profile.endpoint_url
+  if (profileName !== 'default' && !profiles[profileName] && !(configured && env.AWS_ACCESS_KEY_ID)) {
+    throw new InvalidArgumentError(
+      `The AWS profile "${profileName}" is missing or empty. Check AWS_PROFILE, ${files.configFilepath} and ${files.filepath}.`,
+    )
   }
+
   const region = env.AWS_REGION || env.AWS_DEFAULT_REGION || profile.region || 'us-east-1'
   if (!/^[\w-]+$/.test(region))
     throw new InvalidArgumentError('AWS_REGION must be a region name such as eu-west-1.')
-  const endpoint = env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL || profile.endpoint_url
+  const service = `s3${isOn('use_fips_endpoint') ? '-fips' : ''}${isOn('use_dualstack_endpoint') ? '.dualstack' : ''}`
+  const style = env.AWS_S3_ADDRESSING_STYLE || profile['s3.addressing_style'] || 'auto'
+  if (style !== 'auto' && style !== 'path' && style !== 'virtual')
+    throw new InvalidArgumentError('The S3 addressing style must be auto, path or virtual.')
+  const kmsKey = env.AWS_S3_SSE_KMS_KEY_ID || profile['s3.sse_kms_key_id']
+  if (kmsKey && /[^!-~]/.test(kmsKey))
+    throw new InvalidArgumentError('AWS_S3_SSE_KMS_KEY_ID must be the ID, ARN or alias of a KMS key.')
   const ca = env.AWS_CA_BUNDLE || profile.ca_bundle
   return {
-    credentials: credentialsOf(env, profile, name),
     region,
-    endpoint: endpoint ? endpointOf(endpoint) : undefined,
+    endpoint: endpointOf(configured || `https://${service}.${region}.${partition(region).dnsSuffix}`),
+    addressing: configured && style === 'auto' ? 'path' : style,
+    kmsKey,
     ca: ca ? await readConfiguredFile(ca) : undefined,
+    profileName,
+    profiles,
+    files,
   }
 }
 
-function credentialsOf(env: NodeJS.ProcessEnv, profile: Profile, name: string): Credentials {
-  const values = env.AWS_ACCESS_KEY_ID
-    ? [env.AWS_ACCESS_KEY_ID, env.AWS_SECRET_ACCESS_KEY, env.AWS_SESSION_TOKEN]
-    : [profile.aws_access_key_id, profile.aws_secret_access_key, profile.aws_session_token]
-  const [accessKeyId, secretAccessKey, sessionToken] = values.map((value) => value?.trim())
-  if (!accessKeyId || !secretAccessKey) {
-    throw new PermissionDeniedError(
-      'No S3 credentials found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' +
-        `or add them to the profile "${name}" in ~/.aws/credentials.`,
-    )
-  }
-  // These two are sent in headers, and an invalid-header error would quote them.
-  if (/[^ -~]/.test(accessKeyId + (sessionToken ?? '')))
-    throw new PermissionDeniedError(
-      'The S3 credentials contain a line break or another invalid character. Remove it.',
-    )
-  return { accessKeyId, secretAccessKey, ...(sessionToken ? { sessionToken } : {}) }
+/** AWS expects the bucket name in the host name, unless its certificate would not match that host. */
+export function bucketUrl(
+  name: string,
+  { endpoint, addressing }: Pick<S3Settings, 'endpoint' | 'addressing'>,
+): string {
+  const base = endpoint.href.replace(/\/$/, '')
+  const isAddress = isIP(endpoint.hostname) !== 0 || endpoint.hostname.startsWith('[')
+  const inHost = addressing === 'auto' ? /^[a-z\d-]+$/.test(name) : addressing === 'virtual' && !isAddress
+  return inHost ? base.replace('://', `://${name}.`) : `${base}/${name}`
+}
+
+function servicesEndpoint(profiles: S3Settings['profiles'], name: string | undefined): string | undefined {
+  if (name === undefined) return undefined
+  const section = profiles[`services.${name}`]
+  if (section !== undefined && section.endpoint_url === undefined) return section['s3.endpoint_url']
+  throw new InvalidArgumentError(
+    `The AWS profile refers to [services ${name}], which is missing or invalid. It needs "s3 =", followed by an indented endpoint_url.`,
+  )
 }
 
 function endpointOf(text: string): URL {
@@ -75,15 +100,32 @@ function endpointOf(text: string): URL {
   )
 }
 
-function sectionOf(text: string, name: string): Profile {
-  type Sections = Record<string, unknown> | undefined
-  // The parser would treat a # or ; inside a key as the start of a comment.
-  const sections = parse(text.replace(/(?<=\S)[#;\\]/g, '\\$&'))
-  // It also nests sections at each dot in their names.
-  const section = name.split('.').reduce<Sections>((outer, part) => outer?.[part] as Sections, sections)
-  return Object.fromEntries(
-    Object.entries(section ?? {}).filter((entry): entry is [string, string] => typeof entry[1] === 'string'),
-  )
+/**
+ * Gives the SDK the current text of a file, and returns its path. On its own, the SDK would read the file only once,
+ * only as UTF-8, and treat an unreadable one as empty.
+ */
+async function loadProfileFile(
+  env: NodeJS.ProcessEnv,
+  configured: string | undefined,
+  defaultName: string,
+): Promise<string> {
+  const { externalDataInterceptor, getHomeDir } = await import('./aws-sdk.ts')
+  const home = env === process.env ? getHomeDir() : env.HOME
+  let path = configured || (home ? join(home, '.aws', defaultName) : devNull)
+  if (home && path.startsWith('~/')) path = join(home, path.slice(2))
+  // A service may not have access to its home directory.
+  const text = configured ? await readConfiguredFile(path) : await readFile(path).then(textOf, () => '')
+  externalDataInterceptor.interceptFile(path, normalize(text))
+  return path
+}
+
+/** Rewrites the spellings that other tools accept and the SDK would silently skip. */
+function normalize(text: string): string {
+  return text
+    .replace(/^[ \t]*\[[ \t]*(.*?)[ \t]*\].*/gm, '[$1]')
+    .replace(/^\[(profile|services|sso-session)[ \t]+(["']?)(.+)\2\]/gm, '[$1.$3]')
+    .replace(/^([ \t]*\w+)[ \t]*[:=]/gm, (_, key: string) => `${key.toLowerCase()} =`)
+    .replace(/^([ \t]*(?:aws_\w+|region|endpoint_url|ca_bundle) =)[ \t]*(["'])(.*)\2[ \t]*$/gm, '$1 $3')
 }
 
 /**

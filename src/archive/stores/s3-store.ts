@@ -8,6 +8,11 @@ import { listAll, type Listing, type Page } from './s3-listing.ts'
  * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
  */
 const PART_BYTES = 8 * 1024 * 1024
+const MAX_PART_BYTES = 512 * 1024 * 1024
+/** S3's limit for one object. */
+const MAX_PARTS = 10_000
+/** Some stores, such as R2, accept only equal parts, so parts grow only after this many (62.5 GiB). */
+const EQUAL_PARTS = 8000
 
 /** Stores objects under a path in a bucket on S3 or an S3-compatible service. */
 export class S3Store implements ObjectStore {
@@ -35,9 +40,11 @@ export class S3Store implements ObjectStore {
     const parts: string[] = []
     let uploadId = ''
     try {
-      for await (const body of partsOf(content)) {
-        if (parts.length === 0 && body.length < PART_BYTES)
-          return void (await this.#bucket.send('PUT', key, { body }))
+      for await (const { body, isLast } of partsOf(content)) {
+        if (parts.length === 0 && isLast)
+          return void (await this.#bucket.send('PUT', key, { body, createsObject: true }))
+        if (parts.length === MAX_PARTS)
+          throw new InvalidArgumentError(`${this.location}/${name} is too large to upload.`)
         uploadId ||= await this.#startUpload(key)
         const partNumber = String(parts.length + 1)
         const { headers } = await this.#bucket.send('PUT', key, { query: { partNumber, uploadId }, body })
@@ -84,8 +91,12 @@ export class S3Store implements ObjectStore {
     await this.#bucket.send('DELETE', this.#prefix + name, { expected: ['NoSuchKey'] })
   }
 
+  describe(): Promise<{ endpoint: string; credentials: string }> {
+    return this.#bucket.describe()
+  }
+
   async #startUpload(key: string): Promise<string> {
-    const response = await this.#bucket.send('POST', key, { query: { uploads: '' } })
+    const response = await this.#bucket.send('POST', key, { query: { uploads: '' }, createsObject: true })
     return this.#document<{ UploadId: string }>(response, 'InitiateMultipartUploadResult').UploadId!
   }
 
@@ -108,18 +119,27 @@ export class S3Store implements ObjectStore {
   }
 }
 
-/** Splits content into one or more parts. All but the last have the same size, as some stores require. */
-async function* partsOf(content: Content): AsyncGenerator<Buffer<ArrayBuffer>> {
-  let chunks: Uint8Array[] = []
-  let bytes = 0
-  for await (const chunk of content) {
-    chunks.push(chunk)
-    bytes += chunk.length
-    while (bytes > PART_BYTES) {
-      yield Buffer.concat(chunks, PART_BYTES)
-      bytes -= PART_BYTES
-      chunks = [chunk.subarray(-bytes)]
+/** The size of the part with this index. An upload does not know its size in advance, and can reach 680 GiB. */
+export function partBytes(index: number): number {
+  if (index < EQUAL_PARTS) return PART_BYTES
+  return Math.min(4 * PART_BYTES * 2 ** Math.floor((index - EQUAL_PARTS) / 250), MAX_PART_BYTES)
+}
+
+/** Splits content into one or more parts, without copying it. */
+async function* partsOf(content: Content): AsyncGenerator<{ body: Uint8Array[]; isLast: boolean }> {
+  let body: Uint8Array[] = []
+  let index = 0
+  let room = partBytes(index)
+  for await (let chunk of content) {
+    while (chunk.length > room) {
+      body.push(chunk.subarray(0, room))
+      yield { body, isLast: false }
+      chunk = chunk.subarray(room)
+      body = []
+      room = partBytes(++index)
     }
+    body.push(chunk)
+    room -= chunk.length
   }
-  yield Buffer.concat(chunks)
+  yield { body, isLast: true }
 }

@@ -1,0 +1,9 @@
+// The build inlines these packages here (see scripts/lib/bundles.mjs), so load this module only with `import()`.
+export { partition } from '@aws-sdk/core/client'
+export { fromHttp } from '@aws-sdk/credential-provider-http'
+export { fromIni } from '@aws-sdk/credential-provider-ini'
+export { fromTokenFile } from '@aws-sdk/credential-provider-web-identity'
+export { externalDataInterceptor, getHomeDir, parseKnownFiles } from '@smithy/core/config'
+export { buildQueryString, HttpResponse } from '@smithy/core/protocols'
+export { fromInstanceMetadata } from '@smithy/credential-provider-imds'
+export { HttpsProxyAgent } from 'https-proxy-agent'
