@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises'
 import { timeOfDay, type Clock } from '../../clock.ts'
 import { AbortedError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
 import { sendRequest, type Network } from './http-request.ts'
@@ -159,7 +160,17 @@ async function fetchCredentials(
   }
   try {
     if (source === 'instance role') return await sdk.fromInstanceMetadata(options)()
-    if (source === 'container') return await sdk.fromHttp({ logger: options.logger, maxRetries: 0 })()
+    if (source === 'container') {
+      // The SDK fails on a token file that ends in a line break.
+      const file = env.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE
+      const token = file ? await readFile(file, 'utf8') : env.AWS_CONTAINER_AUTHORIZATION_TOKEN
+      return await sdk.fromHttp({
+        awsContainerAuthorizationToken: token?.trim() ?? '',
+        awsContainerAuthorizationTokenFile: '',
+        logger: options.logger,
+        maxRetries: 0,
+      })()
+    }
     if (source === 'web identity') return await sdk.fromTokenFile(options)()
     return await sdk.fromIni(options)()
   } catch (error) {
