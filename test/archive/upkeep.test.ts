@@ -2,92 +2,12 @@ import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Archive } from '../../src/archive/archive.ts'
+import type { Archive } from '../../src/archive/archive.ts'
 import { spansOf } from '../../src/archive/catalog.ts'
-import { MissingObjectError, type ObjectStore } from '../../src/archive/stores/object-store.ts'
 import { isBaseDue, mergeSegments, prune } from '../../src/archive/maintenance.ts'
 import { DamagedDataError } from '../../src/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
-import { EMPTY_META, encodeMeta } from '../../src/kv/layout.ts'
-import { BackupEncoder, type BackupFileHead } from '../../src/storage/backup/format.ts'
-import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
-
-const HOUR_MS = 3_600_000
-
-/** The cluster in these tests creates a revision every ten seconds. */
-const timeOf = (revision: number): number => revision * 10_000
-
-/** Makes an archive in memory that awaits `step` before each access. */
-function archiveIn(objects = new Map<string, Buffer>(), step = (): unknown => undefined): Archive {
-  const store: ObjectStore = {
-    location: 'memory',
-    directories: () => Promise.resolve([]),
-    async put(name, content) {
-      const pieces: Uint8Array[] = []
-      for await (const piece of content) pieces.push(piece)
-      await step()
-      objects.set(name, Buffer.concat(pieces))
-    },
-    async *get(name) {
-      await step()
-      if (!objects.has(name)) throw new MissingObjectError(store, name)
-      yield objects.get(name)!
-    },
-    async list() {
-      await step()
-      return Array.from(objects, ([name, { length }]) => ({ name, bytes: length }))
-    },
-    async delete(name) {
-      await step()
-      objects.delete(name)
-    },
-  }
-  return new Archive(store, '')
-}
-
-/** Every third revision comes in two parts. */
-function history(first: number, last: number): RevisionRecord[] {
-  return Array.from({ length: last - first + 1 }, (_, i) => first + i).flatMap((revision) => {
-    const changes = [{ key: Buffer.from('k'), value: undefined, createRevision: 0, version: 0, lease: 0n }]
-    const record = { ...EMPTY_RECORD, revision, timeMs: timeOf(revision), changes }
-    return revision % 3 === 0
-      ? [
-          { ...record, more: true },
-          { ...record, offset: 1 },
-        ]
-      : [record]
-  })
-}
-
-function write(archive: Archive, first: number, last: number, records = history(first, last)): Promise<void> {
-  return archive.writeSegment({ first, last, timeMs: timeOf(last) }, records)
-}
-
-function writeBase(archive: Archive, revision: number, eventCount = 0): Promise<void> {
-  const mirroring = { ...NO_MIRRORING, events: { ...NO_MIRRORING.events, count: eventCount } }
-  const meta = Buffer.from(encodeMeta({ ...EMPTY_META, featureLevel: Level.Identity, mirroring })).toString(
-    'base64',
-  )
-  const encoder = new BackupEncoder()
-  const backup = [
-    encoder.begin({ revision, meta } as BackupFileHead),
-    encoder.end({ chunks: 0, rows: 0, keys: 0, sessions: 0 }),
-  ]
-  return archive.writeBase({ revision, timeMs: timeOf(revision) }, backup)
-}
-
-async function assertReads(
-  archive: Archive,
-  from: number,
-  to: number,
-  expected = history(from + 1, to),
-): Promise<void> {
-  const brief = (record: RevisionRecord): unknown => ({ ...record, changes: record.changes.length })
-  const read: unknown[] = []
-  for await (const record of archive.records(from, to)) read.push(brief(record))
-  assert.deepEqual(read, expected.map(brief))
-}
+import { archiveIn, assertReads, history, HOUR_MS, timeOf, write, writeBase } from './support.ts'
 
 describe('archive objects', () => {
   it('keep the newest permissions last, even if a crash lost their timestamp', async () => {

@@ -233,7 +233,7 @@ export const DECODERS: readonly Decoder[] = [
   onWire('readUser', commands.readUser, [commands.withUser(new Uint8Array(0), 'ada')]),
   onWire('readTimeOfDay', commands.readTimeOfDay, [commands.encodeTimeStamp(1, 2)]),
   onWire('setArchiveRequest', setArchiveRequest.decode, [
-    setArchiveRequest.encode({ location: '/a', lagMs: 1, keepMs: 2 }),
+    setArchiveRequest.encode({ location: '/a', lagMs: 1, keepMs: 2, recipients: ['age1'], plaintext: true }),
   ]),
   onWire('archiveStatus', archiveStatus.decode, [Buffer.from('0a022f61120166180120022803420165', 'hex')]),
   onWire('journalPage', journalPage.decode, [

@@ -66,6 +66,7 @@ describe('the feature level', () => {
 
   it('of a standby change counts only the fields that are set', () => {
     const follow = { type: 'follow', source: 's', sourceId: key, prefix: key } as const
+    const archive = { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] }
     const levels: [MirroringChange, Level][] = [
       [{ type: 'setArchive', archive: undefined }, Level.EtcdRules],
       [{ ...follow, sourceAncestors: [], mayRecopy: false }, Level.EtcdRules],
@@ -76,6 +77,9 @@ describe('the feature level', () => {
       [{ type: 'stop', source: '', reason: '' }, Level.Identity],
       [{ type: 'archived', sequence: 0 }, Level.Identity],
       [{ type: 'quotas', quotas: [] }, Level.Limits],
+      [{ type: 'setArchive', archive }, Level.EtcdRules],
+      [{ type: 'setArchive', archive: { ...archive, recipients: ['age1'] } }, Level.Encryption],
+      [{ type: 'setArchive', archive: { ...archive, keyChanges: 2 } }, Level.Encryption],
     ]
     for (const [change, level] of levels) assert.equal(featureLevelOfMirroring(change), level, change.type)
   })
