@@ -5,6 +5,8 @@ import { type BackupSource, peek } from './backup-file.ts'
 import { decompressed } from './decompression.ts'
 
 const BINARY_START = 'age-encryption.org/v1'
+/** An encrypted base that was copied out of an archive. */
+const BASE_START = 'balsa base '
 /** The lines around the base64 of `age --armor`, without white space. */
 const ARMOR_START = '-----BEGINAGEENCRYPTEDFILE-----'
 const ARMOR_END = '-----ENDAGEENCRYPTEDFILE-----'
@@ -21,10 +23,20 @@ export async function unpacked(
   signal?: AbortSignal,
 ): Promise<BackupSource> {
   const { start, source } = await peek(await decompressed(input, signal), PREFIX_BYTES)
-  if (!isEncrypted(start)) return source
+  const isBase = start.toString('latin1').startsWith(BASE_START)
+  if (!isBase && !isEncrypted(start)) return source
   const { name } = source
-  const bytes = AGE.decrypt(identities, isArmored(start) ? withoutArmor(source) : source.bytes, name)
-  return decompressed({ name, size: 0, bytes }, signal)
+  const ciphertext = isBase
+    ? ciphertextOfBase(source)
+    : isArmored(start)
+      ? withoutArmor(source)
+      : source.bytes
+  return decompressed({ name, size: 0, bytes: AGE.decrypt(identities, ciphertext, name) }, signal)
+}
+
+async function* ciphertextOfBase({ name, bytes }: BackupSource): AsyncGenerator<Uint8Array> {
+  const { decodeEncryptedBase } = await import('../archive/base-format.ts')
+  for await (const part of decodeEncryptedBase(bytes, name)) if (part instanceof Uint8Array) yield part
 }
 
 /** Recognizes an age file by its first bytes. */

@@ -6,6 +6,7 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { before, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
+import { encodeEncryptedBase } from '../../src/archive/base-format.ts'
 import { encrypting } from '../../src/cli/backup-target.ts'
 import type { ClusterStatus } from '../../src/client/status.ts'
 import { AGE } from '../../src/storage/backup/encryption.ts'
@@ -167,6 +168,13 @@ describe('--identity', () => {
       const { exitCode, errors } = await run({ stdin }, 'backup', 'verify', '-', '--identity', key.file)
       assert.equal(exitCode, expected, errors)
     }
+  })
+
+  it('reads an encrypted base that was copied out of an archive', async () => {
+    const summary = { cluster: '', events: 0, featureLevel: 9, keyChanges: 0, recipients: [key.recipient] }
+    const base = await buffer(encodeEncryptedBase(summary, [await encrypt(gzipSync(backup))]))
+    await assertReads(base, ['--identity', key.file], 0)
+    await assertReads(base, ['--identity', other.file], 2, /wrong key/)
   })
 
   it('reads key files as people save them, standard input and BALSA_IDENTITY', async () => {
