@@ -98,4 +98,52 @@ export const RECOVERY: readonly Mutant[] = [
     ],
     caughtBy: recovery(200, ['lagging-successor']),
   },
+  {
+    name: 'encrypted-merge-drops-events',
+    mistake: 'Merging encrypted segments drops the pieces that contain only lease and user changes',
+    edits: [
+      {
+        file: 'src/archive/archive.ts',
+        find: `[...pieces.values()].sort(`,
+        replace: `[...pieces.values()].filter(({ first, last }) => first <= last || span.first > span.last).sort(`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'encrypted-base-not-verified',
+    mistake: 'Retention trusts an encrypted base without verifying its checksum',
+    edits: [
+      {
+        file: 'src/archive/maintenance.ts',
+        find: `await archive.verifyBase(kept)`,
+        replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'encrypted-lag-clears-keys',
+    mistake: 'Changing only the lag of an archive turns its encryption off',
+    edits: [
+      {
+        file: 'src/archive/writer/archive-manager.ts',
+        find: `(checked ?? before)`,
+        replace: `(checked ?? [])`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'encrypted-rotation-without-base',
+    mistake: 'A key rotation causes no new base, so restores keep needing the old key',
+    edits: [
+      {
+        file: 'src/archive/writer/archiver.ts',
+        find: `losses > 0 || needsNewKeys ||`,
+        replace: `losses > 0 || (needsNewKeys && catalog.bases.length === 0) ||`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
 ]

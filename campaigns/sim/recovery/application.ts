@@ -126,7 +126,8 @@ export class Application {
 
   /** A value that is unique in the run, so that the checks can tell where its write was applied. */
   #value(): string {
-    const value = `${this.name}.${++this.#values}`
+    // The terminator lets the checks find a value among other bytes.
+    const value = `${this.name}.${++this.#values}${this.#world.plan.encrypts ? ';' : ''}`
     this.#world.lineages.sent(this.name, value)
     return value
   }

@@ -159,10 +159,11 @@ export class Cluster implements FaultTarget, NodeHost {
       this.identifiedAtMs = this.events.now
     }
     this.trace.note(this.label, () => `entry ${after.index} leads to ${describe(after)}`)
-    const { archives, lineages, standbys } = this.world
+    const { archives, encryption, lineages, standbys } = this.world
     const replayed = standbys.stepped(this, before, after)
     if (after.mirroring.following?.copyingAfter === undefined) this.history.add({ ...after.state, replayed })
     archives.stepped(this, before, after)
+    encryption.stepped(this, before, after)
     lineages.stepped(this, before, after, result, machine)
   }
 }

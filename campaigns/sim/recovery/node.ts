@@ -11,6 +11,7 @@ import type { Replica } from '../../../src/replica/replica.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import { SILENT, SimulatedNode } from '../node.ts'
+import { SIMULATED_CIPHER } from './cipher.ts'
 import type { Cluster } from './cluster.ts'
 import { openSource } from './source.ts'
 import { NO_COMPRESSION } from './target.ts'
@@ -72,6 +73,14 @@ export class RecoveryNode extends SimulatedNode {
         Archiver,
         tryTarget,
         compression: NO_COMPRESSION,
+        checkRecipients: async (texts) => [...texts],
+        cipher: {
+          ...SIMULATED_CIPHER,
+          decrypt: (_identities, content, object) => {
+            this.#cluster.broken('encryption', `${this.id} tried to decrypt ${object}`)
+            return SIMULATED_CIPHER.decrypt([], content, object)
+          },
+        },
         openStore: async (_location, options) => world.target.open(process, options?.signal),
       }),
     })

@@ -11,6 +11,7 @@ import type { DiskImage } from '../engine/disk.ts'
 import { Process } from '../engine/process.ts'
 import { isDiskFailure } from '../node.ts'
 import { Application, PREFIX } from './application.ts'
+import type { KeyChange } from './checks/encryption.ts'
 import { isStopped } from './checks/standbys.ts'
 import { Cluster, type Step } from './cluster.ts'
 import { pastStateOf, stateOf } from './history.ts'
@@ -47,6 +48,7 @@ export class Operator {
   readonly process: Process
   readonly #world: RecoveryWorld
   readonly #rng: Rng
+  readonly #keyRng: Rng
   #standby: Cluster | undefined
   /** The site of the primary before the last promotion. */
   #failedOverFrom: string | undefined
@@ -58,12 +60,14 @@ export class Operator {
     this.#world = world
     this.process = new Process('operator', world.events)
     this.#rng = Rng.of(world.plan.seed, 'operator')
+    this.#keyRng = Rng.of(world.plan.seed, 'keys')
   }
 
   /** Resolves once the faults have ended and the last action is complete. */
   async work(): Promise<void> {
     const rng = this.#rng
     this.#switchTo(this.#start(new Cluster(this.#world, { site: SITES[0]!, mayBeOld: true })))
+    if (this.#world.plan.encrypts) this.#manageKeys().catch((error) => this.#world.threw(error))
     const pauseMs = rng.pick([2000, 4000, 8000])
     for (;;) {
       await this.process.sleep(rng.between(500, 500 + pauseMs))
@@ -99,6 +103,35 @@ export class Operator {
       ],
       [2, () => {}],
     ]
+  }
+
+  // ---- encryption ----
+
+  /** Runs alongside the other actions. It does not wait for responses, like several people who work independently. */
+  async #manageKeys(): Promise<void> {
+    const [world, rng] = [this.#world, this.#keyRng]
+    const pauseMs = rng.pick([1000, 3000, 6000])
+    for (;;) {
+      await this.process.sleep(rng.exponential(pauseMs))
+      if (!world.isInjectingFaults) return
+      const clusters = world.running.filter(({ step }) => step?.mirroring.archive !== undefined)
+      if (clusters.length === 0) continue
+      const cluster = rng.pick(clusters)
+      for (let commands = rng.pick([1, 1, 2, 4]); commands > 0; commands--) {
+        const change = rng.pick<KeyChange>([
+          'new key',
+          'new key',
+          'two new keys',
+          'keep',
+          'keep',
+          'plaintext',
+        ])
+        const request = world.encryption.request(change, rng.pick([200, 400, 1000]))
+        world.trace.note('operator', () => `${cluster.label}: ${change} [${request.recipients?.join()}]`)
+        void this.#runOnLeader(cluster, ({ archiving }) => archiving.set(request))
+        await this.process.sleep(rng.exponential(5))
+      }
+    }
   }
 
   // ---- standbys ----
@@ -234,6 +267,7 @@ export class Operator {
       if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
       if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
         cluster.broken('archives', 'forced recovery turned off archiving')
+      this.#world.encryption.recovered(cluster, mirroring?.archive, machine.mirroring.archive)
       // The survivor's log may end with entries that were never committed, and so were never recorded.
       const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
       for (let i = passed - 1; i >= 0; i--) {
@@ -352,11 +386,15 @@ export class Operator {
   }
 
   async #startArchive(cluster: Cluster): Promise<void> {
-    const { lagMs, keepMs } = this.#world.plan
+    const { encrypts, lagMs, keepMs } = this.#world.plan
     if (this.#world.isEtcd(cluster.site) || this.#rng.chance(0.15)) return
+    const change = this.#keyRng.pick<KeyChange>(['new key', 'keep'])
     await this.#retryUntil(
       cluster,
-      ({ archiving }) => archiving.set({ location: LOCATION, lagMs, keepMs }),
+      ({ archiving }) =>
+        archiving.set(
+          encrypts ? this.#world.encryption.request(change, lagMs) : { location: LOCATION, lagMs, keepMs },
+        ),
       ({ mirroring }) => mirroring.archive !== undefined,
     )
   }

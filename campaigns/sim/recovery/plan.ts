@@ -35,6 +35,8 @@ export interface RecoveryPlan extends Omit<Plan, 'faults'> {
   readonly isEtcd: boolean
   /** Clusters created before this time include nodes on the previous release. */
   readonly oldUntilMs: number
+  /** If true, the operator turns encryption on and off and rotates keys, and the target damages some objects. */
+  readonly encrypts: boolean
 }
 
 /** Derives the plan from a seed. */
@@ -69,5 +71,6 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     keepMs: rng.pick([2000, 6000, 86_400_000]),
     isEtcd: rng.chance(0.15),
     oldUntilMs: rng.chance(0.15) ? rng.between(3000, troubleMs) : 0,
+    encrypts: seed % 5 >= 3,
   }
 }

@@ -11,11 +11,15 @@ import { UnavailableError } from '../../../src/errors.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import type { Fault } from '../faults/fault.ts'
+import { SIMULATED_CIPHER } from './cipher.ts'
 import type { Cluster } from './cluster.ts'
 import type { RecoveryWorld } from './world.ts'
 
 /** The archive location of all clusters. No real connection is made to it. */
 export const LOCATION = 's3://simulated/archive'
+
+/** Damage spares the first bytes of an object, where it would look like a newer format. */
+const FORMAT_BYTES = 20
 
 async function* unchanged(content: Content): AsyncGenerator<Uint8Array> {
   yield* content
@@ -38,7 +42,12 @@ interface Outage {
 /** The bucket that holds all archives. A request that was sent takes effect even if its process dies. */
 export class Target {
   readonly outages = new Set<Outage>()
-  readonly #objects = new Map<string, Uint8Array>()
+  /** The objects as they were sent. */
+  readonly #objects = new Map<string, Buffer>()
+  /** For each object that nodes read with a flipped bit, the offset of that byte. */
+  readonly #damaged = new Map<string, number>()
+  /** For each directory, the name of the newest base that was stored intact. */
+  readonly #newestIntact = new Map<string, string>()
   readonly #world: RecoveryWorld
   readonly #rng: Rng
 
@@ -49,16 +58,59 @@ export class Target {
 
   /** Opens the bucket for a process. */
   open(process: Process, signal?: AbortSignal): ObjectStore {
-    return new MemoryStore(this.#objects, (what, work) => {
+    const bucket: Bucket = {
+      entries: () => this.#objects.entries(),
+      get: (name) => this.#get(name),
+      set: (name, content) => this.#put(name, content),
+      delete: (name) => this.#delete(name),
+    }
+    return new MemoryStore(bucket, (what, work) => {
       signal?.throwIfAborted()
       return this.#request(process, what, work)
     })
   }
 
-  /** A copy of one archive directory's current contents. Reading it takes no virtual time. */
-  archive(dir: string): Archive {
+  /** A copy of one archive directory's current contents, without damage. Reading it takes no virtual time. */
+  archive(dir: string, identities: readonly string[] = this.#world.encryption.identities): Archive {
     const store = new MemoryStore(new Map(this.#objects), async (_what, work) => work())
-    return new Archive(store, dir, { compression: NO_COMPRESSION })
+    return new Archive(store, dir, { compression: NO_COMPRESSION, cipher: SIMULATED_CIPHER, identities })
+  }
+
+  objectsIn(dir: string): Map<string, Buffer> {
+    return new Map([...this.#objects].filter(([name]) => posix.dirname(name) === dir))
+  }
+
+  hasDamage(dir: string): boolean {
+    return [...this.objectsIn(dir).keys()].some((name) => this.#damaged.has(name))
+  }
+
+  #put(name: string, content: Buffer): void {
+    const world = this.#world
+    this.#objects.set(name, content)
+    if (!world.plan.encrypts) return
+    world.encryption.stored(name, content)
+    const { dir, base } = posix.parse(name)
+    const isBase = base.startsWith('base-')
+    if (dir !== '' && world.isInjectingFaults && this.#rng.chance(isBase ? 0.15 : 0.01)) {
+      this.#damaged.set(name, FORMAT_BYTES + this.#rng.below(content.length - FORMAT_BYTES))
+      world.count(`target: damaged ${isBase ? 'bases' : 'segments'}`)
+      if (!isBase) world.archives.damaged(dir)
+    } else if (isBase && name > (this.#newestIntact.get(dir) ?? '')) this.#newestIntact.set(dir, name)
+  }
+
+  #get(name: string): Buffer | undefined {
+    const content = this.#objects.get(name)
+    const at = this.#damaged.get(name)
+    if (content === undefined || at === undefined) return content
+    const damaged = Buffer.from(content)
+    damaged[at] = content[at]! ^ 1
+    return damaged
+  }
+
+  #delete(name: string): void {
+    if (name === this.#newestIntact.get(posix.dirname(name)))
+      this.#world.broken('archives', `${name} was deleted, although no later base is intact`)
+    this.#objects.delete(name)
   }
 
   #request<T>(process: Process, what: string, work: () => T): Promise<T> {
@@ -84,15 +136,23 @@ export class Target {
   }
 }
 
+/** The part of a `Map` that holds a store's objects. */
+interface Bucket {
+  entries(): Iterable<[string, Buffer]>
+  get(name: string): Buffer | undefined
+  set(name: string, content: Buffer): void
+  delete(name: string): void
+}
+
 /** Executes a request against the bucket. */
 type Send = <T>(what: string, work: () => T) => Promise<T>
 
 class MemoryStore implements ObjectStore {
   readonly location = LOCATION
-  readonly #objects: Map<string, Uint8Array>
+  readonly #objects: Bucket
   readonly #send: Send
 
-  constructor(objects: Map<string, Uint8Array>, send: Send) {
+  constructor(objects: Bucket, send: Send) {
     this.#objects = objects
     this.#send = send
   }
@@ -111,7 +171,7 @@ class MemoryStore implements ObjectStore {
 
   list(dir: string): Promise<StoredObject[]> {
     return this.#send(`list ${dir}`, () =>
-      [...this.#objects]
+      [...this.#objects.entries()]
         .filter(([name]) => posix.dirname(name) === (dir || '.'))
         .map(([name, { length }]) => ({ name, bytes: length })),
     )

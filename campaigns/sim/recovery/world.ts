@@ -5,6 +5,7 @@ import { Stage } from '../stage.ts'
 import type { TraceLine } from '../trace.ts'
 import type { Application } from './application.ts'
 import { ArchiveChecks } from './checks/archives.ts'
+import { EncryptionChecks } from './checks/encryption.ts'
 import { LineageChecks } from './checks/lineages.ts'
 import { StandbyChecks } from './checks/standbys.ts'
 import type { Cluster } from './cluster.ts'
@@ -17,6 +18,7 @@ export class RecoveryWorld extends Stage {
   readonly network: Network
   readonly target: Target
   readonly archives: ArchiveChecks
+  readonly encryption = new EncryptionChecks(this)
   readonly standbys = new StandbyChecks(this)
   readonly lineages = new LineageChecks(this)
   /** Every cluster that ever existed, oldest first. */

@@ -22,12 +22,14 @@ describe('the recovery simulation', () => {
     assert.deepEqual(broken, [])
   })
 
-  it('exercises archives, standbys, promotions and restores', () => {
+  it('exercises archives, encryption, standbys, promotions and restores', () => {
     const totals = new Totals()
     for (const result of results) totals.add(result)
     const expected = [
       'archive: moments rebuilt',
       'archive: complete at the end',
+      'encryption: rotated',
+      'encryption: missing keys reported',
       'standby: replays',
       'operator: promote',
       'operator: restore an archive',

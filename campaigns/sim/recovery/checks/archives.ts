@@ -2,15 +2,20 @@ import type { Archive } from '../../../../src/archive/archive.ts'
 import { type Catalog, reachOf } from '../../../../src/archive/catalog.ts'
 import { openRestorePoint } from '../../../../src/archive/reader/rebuild.ts'
 import { type RestorePoint, Timeline } from '../../../../src/archive/reader/timeline.ts'
+import { InvalidArgumentError } from '../../../../src/errors.ts'
 import { Level } from '../../../../src/kv/feature-level.ts'
 import { readBackup } from '../../../../src/storage/backup/content.ts'
 import { replayChanges } from '../../../../src/storage/backup/replay.ts'
 import { MemoryStateStore } from '../../../../src/storage/memory-stores.ts'
 import { nullDestination } from '../../../../src/storage/snapshot/builder.ts'
 import type { Rng } from '../../engine/rng.ts'
+import { identityOf, recipientsIn } from '../cipher.ts'
 import type { Cluster, Step } from '../cluster.ts'
-import { type State, stateOf } from '../history.ts'
+import { differenceOf, type State, stateOf } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
+
+/** Runs do not wait for a longer retention period to pass. */
+const MAX_KEEP_MS = 10_000
 
 /** One archive directory at the target. */
 interface ArchiveDir {
@@ -58,6 +63,16 @@ export class ArchiveChecks {
       cluster.broken('archives', `it uses the archive directory of ${dir.cluster.label}`)
     this.#dirs.set(name, dir)
     return dir
+  }
+
+  ownerOf(dir: string): Cluster | undefined {
+    return this.#dirs.get(dir)?.cluster
+  }
+
+  /** A new leader cannot resume from a damaged segment, and may skip to a new base. */
+  damaged(name: string): void {
+    const dir = this.#dirs.get(name)
+    if (dir !== undefined) dir.mayHaveGap = true
   }
 
   stepped(cluster: Cluster, before: Step, after: Step): void {
@@ -122,6 +137,33 @@ export class ArchiveChecks {
       // No run writes this many revisions.
       if (restorePoint.revision - restorePoint.base.revision > 100_000)
         this.#world.count('archive: moments across a jump')
+      if (this.#world.plan.encrypts) await this.#checkKeys(sample, state)
+    }
+  }
+
+  /**
+   * With only some of the keys, a restore must either reach the same state or name the missing key. A base for a
+   * current key must need no other.
+   */
+  async #checkKeys({ archive, cluster, restorePoint }: Sample, expected: State): Promise<void> {
+    const { encryption, target } = this.#world
+    const { base, revision } = restorePoint
+    const current = cluster.step!.mirroring.archive?.recipients ?? []
+    const own = recipientsIn(target.objectsIn(archive.folder).get(base.name)!)
+    const isCurrent = own.some((recipient) => current.includes(recipient))
+    const some = encryption.identities.filter(() => this.#rng.chance(0.5))
+    for (const identities of [some, own.slice(-1).map(identityOf)]) {
+      const what = `at revision ${revision} from ${base.name} with the keys [${identities.join()}]`
+      try {
+        const state = await rebuild(target.archive(archive.folder, identities), restorePoint)
+        const difference = differenceOf(state, expected)
+        if (difference !== undefined) cluster.broken('encryption', `${what}, ${difference}`)
+        if (own.length > 0) this.#world.count('encryption: restores with some of the keys')
+      } catch (error) {
+        if (!(error instanceof InvalidArgumentError) || (isCurrent && identities !== some))
+          cluster.broken('encryption', `${what}, ${String(error)}`)
+        this.#world.count('encryption: missing keys reported')
+      }
     }
   }
 
@@ -144,8 +186,37 @@ export class ArchiveChecks {
     const state = await rebuild(timeline.archive, timeline.atRevision(revision))
     const mismatch = cluster.history.mismatch(state, revision, true)
     if (mismatch !== undefined) return `at the end of the archive, ${mismatch}`
+    const stale = this.#world.plan.encrypts ? await this.#keyLag(step, timeline, state) : undefined
+    if (stale !== undefined) return stale
     this.#world.count(gap === undefined ? 'archive: complete at the end' : 'archive: with an excused gap')
     return undefined
+  }
+
+  /** Describes what still depends on earlier recipients, or on there having been none. */
+  async #keyLag(
+    { mirroring, state }: Step,
+    timeline: Timeline,
+    expected: State,
+  ): Promise<string | undefined> {
+    const { encryption, target } = this.#world
+    const settings = mirroring.archive!
+    const { folder, keepMs, recipients } = settings
+    const restorePoint = timeline.atRevision(state.revision)
+    if (recipientsIn(target.objectsIn(folder).get(restorePoint.base.name)!).join() !== recipients.join())
+      return `the newest base, ${restorePoint.base.name}, is not for the recipients [${recipients.join()}]`
+    try {
+      const archive = target.archive(folder, recipients.slice(0, 1).map(identityOf))
+      const difference = differenceOf(await rebuild(archive, restorePoint), expected)
+      if (difference !== undefined) return `with only the current key, ${difference}`
+    } catch (error) {
+      if (!(error instanceof InvalidArgumentError)) throw error
+      return `the newest state needs an old key: ${error.message}`
+    }
+    // Retention deletes nothing before a damaged base.
+    if (keepMs > MAX_KEEP_MS || target.hasDamage(folder)) return undefined
+    const leftover = encryption.leftover(settings)
+    if (leftover === undefined) this.#world.count('encryption: only current keys at the end')
+    return leftover
   }
 
   async #timelineOf(dir: string): Promise<Timeline | undefined> {
