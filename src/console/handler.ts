@@ -1,7 +1,9 @@
-import { BalsaError, InvalidArgumentError } from '../errors.ts'
+import { BalsaError, GRPC_STATUS, InvalidArgumentError } from '../errors.ts'
 import { ANY_USER } from '../kv/access-control.ts'
-import { isLocalCall } from '../rpc/caller-headers.ts'
+import { isLocalCall, traceIn } from '../rpc/caller-headers.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
+import { status as grpcStatus } from '../rpc/status.ts'
+import type { Span, Tracer } from '../rpc/tracer.ts'
 import type { Account } from '../services/rate-limits/account.ts'
 import { toError } from '../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
@@ -52,8 +54,9 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
     }
     if (request.headers.origin === undefined)
       return fail(response, { code: 'PERMISSION_DENIED', message: 'missing Origin header' })
+    const span = deps.tracer && startSpan(deps.tracer, name, request)
     try {
-      const caller = await callerOf(request, response, deps)
+      const caller = await callerOf(request, response, span, deps)
       const { servingGuard, rights } = deps.replica
       // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
@@ -69,15 +72,25 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       }
       const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
       account?.bytes.take(sentBytes)
+      span?.end(grpcStatus.OK)
     } catch (error) {
+      const code = error instanceof BalsaError ? GRPC_STATUS[error.code] : 'INTERNAL'
+      span?.end(grpcStatus[response.destroyed ? 'CANCELLED' : code])
       fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: String(error) })
     }
   }
 }
 
+function startSpan(tracer: Tracer, name: string, request: PlainRequest): Span {
+  const traceHeaders = { get: (header: string) => request.headers[header]?.toString() }
+  const caller = { traceHeaders, trace: traceIn(traceHeaders), address: accountOf(request)?.address }
+  return tracer.startSpan('console', `balsa.Console/${name}`, caller)
+}
+
 async function callerOf(
   request: PlainRequest,
   response: PlainResponse,
+  span: Span | undefined,
   { callers }: ConsoleDeps,
 ): Promise<ConsoleCaller> {
   const controller = new AbortController()
@@ -101,6 +114,7 @@ async function callerOf(
     isLoopback,
     isLocal: isLoopback && isOwnLocalPage(request),
     signal,
+    span,
     onCancel: (run) => void (onCanceled = run),
   }
 }

@@ -6,6 +6,7 @@ import type { ClientDirectory } from '../services/clients/directory.ts'
 import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { Caller } from '../rpc/message-stream.ts'
+import type { Tracer } from '../rpc/tracer.ts'
 import type { RateLimiter } from '../services/rate-limits/limiter.ts'
 import type { Router } from '../services/router.ts'
 import type { ResponseOf, Api, RequestOf } from './api.ts'
@@ -27,6 +28,7 @@ export interface ConsoleDeps {
   readonly clients: ClientDirectory
   readonly channels: PeerChannels
   readonly clock: Clock
+  readonly tracer?: Tracer | undefined
 }
 
 /**

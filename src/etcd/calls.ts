@@ -87,6 +87,7 @@ export function serverStreamHandler<Request>(
       account: stream.account,
       peerName: stream.peerName,
       authorization: stream.authorization,
+      span: stream.span,
       onCancel: (listener) => void (cancelListener = listener),
     }
     const send: Send = async (response) => {

@@ -110,6 +110,7 @@ export class ReadJob implements BudgetUser {
       peerName: caller.peerName,
       authorization: caller.authorization,
       trace: caller.trace,
+      span: caller.span,
       connection: caller.connection,
       address: caller.address,
       account: caller.account,

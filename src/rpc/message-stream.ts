@@ -1,6 +1,6 @@
 import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
-import type { TraceContext } from '../wire/trace-context.ts'
+import type { Span, TracedCaller } from './tracer.ts'
 
 /**
  * One end of a bidirectional gRPC stream. Methods never throw, even if the stream is closed, and never deliver events
@@ -69,7 +69,7 @@ export const CONNECTION_LOST: StreamStatus = Object.freeze({
 })
 
 /** The sender of a request: its unverified credentials, and other call metadata. */
-export interface Caller {
+export interface Caller extends TracedCaller {
   /** The common name in the client's certificate, even for a forwarded request. Undefined if it presented none. */
   readonly peerName?: string | undefined
   /** True if a node is calling on its own behalf, not a client's. */
@@ -78,8 +78,8 @@ export interface Caller {
   readonly isLocal?: boolean
   /** The unverified Authorization header (RFC 9110, section 11.6.2). */
   readonly authorization?: string | undefined
-  /** The caller's span, from the headers of a unary call. */
-  readonly trace?: TraceContext | undefined
+  /** The span of the etcd or console call that makes the request. Without one, the request gets its own. */
+  readonly span?: Span | undefined
   /**
    * Identifies the connection, so that the node can share its time fairly. All callers without one count as a single
    * connection.

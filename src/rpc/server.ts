@@ -376,6 +376,7 @@ class ClientConnection implements AcceptedConnection {
       isLocal: isLocalCall(this.#incoming.socket, headers),
       needsLeader: needsLeader(headers),
       trace: traceIn(headers),
+      traceHeaders: headers,
       encoding: headers.get('grpc-encoding') ?? 'identity',
       maxBytes: maxRequestBytes,
       writer: this.#writer,

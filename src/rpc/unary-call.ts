@@ -72,6 +72,7 @@ export interface UnaryContext {
   readonly isLocal: boolean
   readonly needsLeader: boolean
   readonly trace: TraceContext | undefined
+  readonly traceHeaders?: Caller['traceHeaders']
   /** Maximum size of the request message, in bytes. */
   readonly maxBytes: number
   readonly writer: MessageWriter
@@ -143,6 +144,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
 
   get trace(): TraceContext | undefined {
     return this.#context.trace
+  }
+
+  get traceHeaders(): Caller['traceHeaders'] {
+    return this.#context.traceHeaders
   }
 
   get needsLeader(): boolean {

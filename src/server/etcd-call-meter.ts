@@ -6,6 +6,7 @@ import { type OutgoingMessage, sizeOf } from '../rpc/message-framing.ts'
 import { status } from '../rpc/status.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import type { HistogramMetric, NumberMetric } from './metrics.ts'
+import { onCallEnd, onStreamEnd } from './call-ends.ts'
 
 /** Go's names for the gRPC status codes, in numeric order. */
 const CODE_NAMES = Object.freeze([
@@ -155,31 +156,15 @@ export class EtcdCallMeter {
     }
   }
 
-  /**
-   * Replaces methods of the call instead of wrapping it, because a call also fails itself, at its deadline. This way
-   * the RPC layer needs no hooks, which every call would pay for.
-   */
   #unary(tally: MethodTally, handle: UnaryHandler): UnaryHandler {
     return (call) => {
-      const end = this.#start(tally)
-      const [respond, fail] = [call.respond.bind(call), call.fail.bind(call)]
+      onCallEnd(call, this.#start(tally))
+      const respond = call.respond.bind(call)
       const respondInSlices = call.respondInSlices?.bind(call)
       this.#receivedBytes += call.request.length
-      // A call has only one cancel listener.
-      let cancelListener: (() => void) | undefined
-      call.onCancel(() => {
-        end(status.CANCELLED)
-        cancelListener?.()
-      })
-      call.onCancel = (listener) => void (cancelListener = listener)
       call.respond = (response, trailers) => {
         this.#sentBytes += sizeOf(response)
-        end(status.OK)
         respond(response, trailers)
-      }
-      call.fail = (failure) => {
-        end(failure.code)
-        fail(failure)
       }
       if (respondInSlices !== undefined)
         call.respondInSlices = (length) => {
@@ -189,10 +174,7 @@ export class EtcdCallMeter {
               this.#sentBytes += bytes.length
               return body.write(bytes)
             },
-            end() {
-              end(status.OK)
-              body.end()
-            },
+            end: () => body.end(),
           }
         }
       handle(call)
@@ -201,29 +183,17 @@ export class EtcdCallMeter {
 
   #stream(tally: MethodTally, handle: (stream: EtcdStream) => void): (stream: EtcdStream) => void {
     return (stream) => {
-      const end = this.#start(tally)
-      const [send, abort, listen] = [
-        stream.send.bind(stream),
-        stream.abort.bind(stream),
-        stream.listen.bind(stream),
-      ]
+      onStreamEnd(stream, this.#start(tally))
+      const [send, listen] = [stream.send.bind(stream), stream.listen.bind(stream)]
       stream.send = (message: OutgoingMessage) => {
         this.#sentBytes += sizeOf(message)
         send(message)
       }
-      stream.abort = () => {
-        end(status.CANCELLED)
-        abort()
-      }
       stream.listen = (listener) => {
-        const [message, closed] = [listener.message.bind(listener), listener.closed.bind(listener)]
+        const message = listener.message.bind(listener)
         listener.message = (bytes) => {
           this.#receivedBytes += bytes.length
           message(bytes)
-        }
-        listener.closed = (failure) => {
-          end(failure?.code ?? status.OK)
-          closed(failure)
         }
         listen(listener)
       }

@@ -21,6 +21,7 @@ import { KV_METHODS } from '../services/kv-methods.ts'
 import { limitMethods } from '../services/limit-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
 import { operatorMethod } from '../services/operator-method.ts'
+import type { Tracer } from '../rpc/tracer.ts'
 import type { RequestObserver } from '../services/observer.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { NodeBacklog } from '../rpc/backlog.ts'
@@ -45,6 +46,7 @@ import { digestsHandler, type BackgroundTasks } from './background-tasks.ts'
 import { localLogLevel } from '../services/log-level-service.ts'
 import type { Standby } from '../follow/standby.ts'
 import { followRequest, followResponse } from '../wire/follow.ts'
+import { traceEtcd } from './etcd-tracing.ts'
 
 export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNode'> {
   readonly config: NodeConfig
@@ -52,6 +54,7 @@ export interface ServicesDeps extends Pick<ConsoleDeps, 'recorder' | 'controlNod
   readonly replica: Replica
   readonly channels: PeerChannels
   readonly observer: RequestObserver
+  readonly tracer?: Tracer | undefined
   readonly limiter: RateLimiter
   /** Set with `--etcd-metrics on`. */
   readonly etcdCalls?: EtcdCallMeter | undefined
@@ -175,8 +178,9 @@ export function addServices(deps: ServicesDeps): {
     tls: { clients: certificates.clients !== undefined, nodes: certificates.nodes !== undefined },
   })
   const etcd = deps.etcdCalls?.measure(unmeasured) ?? unmeasured
-  clients.addUnaryHandlers(etcd.unary)
-  clients.addStreamHandlers(etcd.streams)
+  const etcdOverGrpc = traceEtcd(etcd, 'etcd', deps.tracer)
+  clients.addUnaryHandlers(etcdOverGrpc.unary)
+  clients.addStreamHandlers(etcdOverGrpc.streams)
   const { Backup, StateDigests, Status } = clusterMethods()
   const digests = digestsHandler(id, clusterId, replica.digests)
   const description = {
@@ -204,8 +208,9 @@ export function addServices(deps: ServicesDeps): {
   deps.health.addTo(clients)
   addReflection(clients)
   peers.addService({ Status, StateDigests }, { Status: statusHandler(status.quick), StateDigests: digests })
-  const gateway = jsonGateway(etcd)
+  const gateway = jsonGateway(traceEtcd(etcd, 'etcd-json', deps.tracer))
   const webConsole = lazyConsole({
+    tracer: deps.tracer,
     recorder: deps.recorder,
     controlNode: deps.controlNode,
     config,

@@ -1,8 +1,10 @@
 import type { Clock } from '../clock.ts'
+import { type ErrorCode, GRPC_STATUS } from '../errors.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Diagnosis } from '../replica/diagnosis/diagnosis.ts'
 import { roundMs, type SlowLog } from '../replica/diagnosis/slow-log.ts'
-import type { Tracer } from '../replica/diagnosis/tracer.ts'
+import { status } from '../rpc/status.ts'
+import type { Tracer } from '../rpc/tracer.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { ReadRequest } from '../wire/reads.ts'
 import { ClientActivity } from './clients/client-activity.ts'
@@ -55,7 +57,9 @@ export class RequestObserver {
     request.confirmedAt = 0
     if (request.attempts > 0) return
     request.startedAt = request.attemptedAt
-    request.span = tracer?.startSpan(request.method.path.slice(1), request.caller.trace)
+    if (tracer === undefined) return
+    const { caller, method } = request
+    request.span = caller.span?.forRequest() ?? tracer.startSpan('balsa', method.path.slice(1), caller)
   }
 
   finished(request: Request, error?: ErrorDetail): void {
@@ -79,7 +83,7 @@ export class RequestObserver {
     if (isTraced || ms > log.thresholdMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
   }
 
-  #report(request: Request, ms: number, error: string | undefined, isTraced: boolean): void {
+  #report(request: Request, ms: number, error: ErrorCode | undefined, isTraced: boolean): void {
     const { diagnosis, id, log } = this.#deps
     const { account, address, leader, responder, startedAt, user } = request
     const span = isTraced ? request.span : undefined
@@ -105,7 +109,7 @@ export class RequestObserver {
       for (const { name, from, to } of stages) span.child(name, from, to, leader?.id)
       for (const { node, from, to } of disks)
         span.child(node === id ? 'write log' : 'replicate', from, to, node)
-      span.end(ms, error, { 'rpc.method': method, 'balsa.log.index': index })
+      span.end(statusOf(request, error), { 'balsa.error.code': error, 'balsa.log.index': index })
     }
     if (ms <= log.thresholdMs && !log.isDebug) return
     const disksMs = disks.map(({ node, from, to }) => [node, roundMs(to - from)] as const)
@@ -119,7 +123,7 @@ export class RequestObserver {
       forwardedTo: leader?.id,
       stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, roundMs(to - from)])),
       disksMs: disks.length > 0 ? Object.fromEntries(disksMs) : undefined,
-      traceId: span?.context()?.traceparent.split('-')[1],
+      traceId: span?.traceId,
     }
     // The client's node records a forwarded request, but does not see those in a stream that it relays.
     if (ms > log.thresholdMs && (account !== undefined || responder.stream === 'client')) {
@@ -133,6 +137,13 @@ export class RequestObserver {
     if (ms > log.thresholdMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)
     else log.debug('handled a request', { ms: roundMs(ms), ...fields })
   }
+}
+
+function statusOf({ caller }: Request, error: ErrorCode | undefined): number {
+  if (error === undefined) return status.OK
+  // Nobody received the error of a call that its client gave up before the deadline.
+  const isCanceled = caller.cancelled === true && Date.now() < (caller.deadline ?? Infinity)
+  return isCanceled ? status.CANCELLED : status[GRPC_STATUS[error]]
 }
 
 function firstStageOf({ body, leader, method }: Request): Stage {

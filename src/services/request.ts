@@ -1,12 +1,13 @@
-import type { RequestSpan } from '../replica/diagnosis/tracer.ts'
 import type { Pending } from '../replica/pending.ts'
 import type { Store } from '../replica/store.ts'
 import type { LeaderHint } from '../errors.ts'
 import type { ClientAccount } from '../rpc/client-accounts.ts'
 import type { Caller } from '../rpc/message-stream.ts'
+import type { Span } from '../rpc/tracer.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
 import type { ReadResponse } from '../wire/reads.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
 import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 
@@ -110,7 +111,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   attemptedAt = 0
   confirmedAt = 0
   index = 0
-  span: RequestSpan | undefined
+  span: Span | undefined
   admission: ReadAdmission | undefined
   /** Undefined if it failed, or if the leader's response was passed on without decoding. */
   result: Result | undefined
@@ -140,6 +141,11 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
 
   get address(): string | undefined {
     return this.caller.address
+  }
+
+  /** The context to forward. A node that does not trace passes on the caller's. */
+  get trace(): TraceContext | undefined {
+    return this.span === undefined ? this.caller.trace : this.span.context()
   }
 
   get congested(): boolean {

@@ -72,6 +72,17 @@ describe('openTelemetry', () => {
     assert.equal(retries!.value, 1)
   })
 
+  it('sends no context if OTEL_PROPAGATORS is none', async (t) => {
+    process.env.OTEL_PROPAGATORS = 'none'
+    t.after(() => delete process.env.OTEL_PROPAGATORS)
+    const { exporter } = startSdk()
+    const cluster = new FakeCluster()
+    const client = cluster.client({ hooks: openTelemetry(otel) })
+    await Promise.all([client.put('k', 'v'), cluster.clock.advance(20)])
+    assert.equal(exporter.getFinishedSpans().length, 1)
+    assert.equal(cluster.n1.requests.at(-1)!.trace, undefined)
+  })
+
   it('works with a real node, and marks the spans of failed calls', async () => {
     const { exporter } = startSdk()
     await using node = await startLiveNode()

@@ -54,6 +54,8 @@ export function openTelemetry(api: OpenTelemetryApi): CallHooks {
       'openTelemetry requires the @opentelemetry/api module, including trace and metrics',
     )
   const tracer = api.trace.getTracer(SCOPE)
+  // The API cannot tell an application that turned propagation off from one that registered no propagator.
+  const propagates = !/^(?:[\s,]*(?:none|baggage))+[\s,]*$/i.test(process.env.OTEL_PROPAGATORS ?? '')
   const spans = new Map<StartedCall, OtelSpan>()
   let instruments = instrumentsOf(api.metrics.getMeterProvider())
   return {
@@ -62,7 +64,7 @@ export function openTelemetry(api: OpenTelemetryApi): CallHooks {
       if (call.name === 'renewLeases') return undefined
       const span = tracer.startSpan(call.name, { kind: SPAN_KIND_CLIENT, attributes: startAttributes(call) })
       spans.set(call, span)
-      return contextOf(span)
+      return propagates ? contextOf(span) : undefined
     },
     onEnd(call) {
       const attributes = endAttributes(call)

@@ -237,6 +237,7 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
     trace: traceIn(headersOf(request)),
+    traceHeaders: headersOf(request),
     get cancelled() {
       return response.destroyed
     },
@@ -388,6 +389,7 @@ class LocalCall implements UnaryCall {
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly trace: Caller['trace']
+  readonly traceHeaders: Caller['traceHeaders']
   readonly respond: (response: OutgoingMessage) => void
   readonly respondInSlices: (length: number) => ResponseBody
   readonly fail: (failure: CallStatus) => void
@@ -410,6 +412,7 @@ class LocalCall implements UnaryCall {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
+    this.traceHeaders = caller.traceHeaders
     this.respond = callbacks.respond
     this.respondInSlices = callbacks.respondInSlices
     this.fail = callbacks.fail

@@ -20,18 +20,33 @@ interface Span {
   readonly traceId: string
   readonly spanId: string
   readonly parentSpanId?: string
-  readonly attributes: { key: string; value: { stringValue?: string } }[]
+  readonly attributes: Attributes
+  readonly status: { readonly code?: number }
+}
+
+type Attributes = { key: string; value: { stringValue?: string; intValue?: number } }[]
+
+function valuesOf(attributes: Attributes): Record<string, string | number | undefined> {
+  return Object.fromEntries(attributes.map(({ key, value }) => [key, value.stringValue ?? value.intValue]))
+}
+
+const NODE = {
+  id: 'n1',
+  version: '',
+  clusterName: 'balsa',
+  cluster: () => ({ clusterId: new Uint8Array(16) }),
+  address: () => undefined,
 }
 
 const CALLER = 'cd'.repeat(8)
 
 /** Starts an OTLP receiver and points the environment to it. Returns the bodies that it gets. */
-async function collector(t: TestContext, status = 200): Promise<string[]> {
+async function collector(t: TestContext, status = 200, answer = ''): Promise<string[]> {
   const bodies: string[] = []
   const server = createServer((request, response) => {
     void buffer(request).then((body) => {
       bodies.push(body.toString())
-      response.writeHead(status, { connection: 'close' }).end()
+      response.writeHead(status, { connection: 'close' }).end(answer)
     })
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -48,11 +63,11 @@ function spansIn(body: string): Span[] {
 describe('traces', () => {
   let log = ''
   const logger = pino({}, { write: (line) => void (log += line) })
-  const start = () => startTracing({ id: 'n1', version: '' }, logger)
+  const start = () => startTracing(NODE, logger)
 
   async function sendOne(): Promise<void> {
     const tracer = (await start())!
-    tracer.startSpan('the last span', undefined)!.end(1, undefined, {})
+    tracer.startSpan('balsa', 'the last span', {}).end(0)
     await tracer.close()
   }
 
@@ -88,14 +103,14 @@ describe('traces', () => {
 
     let traces = 0
     /** Checks the trace of a put, and returns the number of nodes that it went through. */
-    async function hopsOf(put: (traceparent: string) => Promise<unknown>): Promise<number> {
+    async function hopsOf(method: string, put: (traceparent: string) => Promise<unknown>): Promise<number> {
       const id = String(++traces).padStart(32, '0')
       await put(`00-${id}-${CALLER}-01`)
       const under = (parent: string) =>
         bodies.flatMap(spansIn).filter((span) => span.traceId === id && span.parentSpanId === parent)
       for (let hops = 1, parent = CALLER; ; hops++) {
-        parent = (await until('a span', () => under(parent).find(({ name }) => name === 'balsa.v1.Kv/Put')))
-          .spanId
+        const expected = hops === 1 ? method : 'balsa.v1.Kv/Put'
+        parent = (await until('a span', () => under(parent).find(({ name }) => name === expected))).spanId
         const children = under(parent)
         if (children.some(({ name }) => name === 'forward')) continue
         assert.deepEqual(
@@ -108,7 +123,7 @@ describe('traces', () => {
       }
     }
 
-    const byLibrary = await hopsOf(async (traceparent) => {
+    const byLibrary = await hopsOf('balsa.v1.Kv/Put', async (traceparent) => {
       await using client = new BalsaClient({
         endpoints,
         timeoutMs: 30_000,
@@ -143,7 +158,8 @@ describe('traces', () => {
       await put(endpoints[0]!, 'nonsense')
       await put(endpoints[0]!, `00-${'ab'.repeat(16)}-${CALLER}-00`)
       const hops: number[] = []
-      for (const endpoint of endpoints) hops.push(await hopsOf((traceparent) => put(endpoint, traceparent)))
+      for (const endpoint of endpoints)
+        hops.push(await hopsOf('etcdserverpb.KV/Put', (traceparent) => put(endpoint, traceparent)))
       assert.deepEqual(hops.sort(), [1, 2, 2])
     }
     assert.equal(new Set(bodies.flatMap(spansIn).map(({ traceId }) => traceId)).size, traces)
@@ -183,29 +199,132 @@ describe('traces', () => {
     let now = Date.now()
     t.mock.method(Date, 'now', () => now)
     assert.equal(
-      Array.from({ length: 300 }, () => tracer.startSpan('a', undefined)).filter(Boolean).length,
+      Array.from({ length: 300 }, () => tracer.startSpan('balsa', 'a', {}).isSampled).filter(Boolean).length,
       50,
     )
-    assert.ok(tracer.startSpan('a', { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` }))
+    assert.ok(
+      tracer.startSpan('balsa', 'a', { trace: { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` } })
+        .isSampled,
+    )
     now += 1000
-    assert.ok(tracer.startSpan('a', undefined))
+    assert.ok(tracer.startSpan('balsa', 'a', {}).isSampled)
     await tracer.close()
   })
 
-  it('stay off unless enabled by valid environment variables', async (t) => {
-    assert.equal(await start(), undefined)
-    await collector(t)
-    for (const [name, value, warns] of [
-      ['OTEL_SDK_DISABLED', 'TRUE', false],
-      ['OTEL_TRACES_EXPORTER', 'none', false],
-      ['OTEL_TRACES_EXPORTER', 'zipkin', true],
-      ['OTEL_EXPORTER_OTLP_PROTOCOL', 'udp', true],
-      ['OTEL_EXPORTER_OTLP_ENDPOINT', 'not a URL', true],
+  it('name the method and status of each API, and tell clusters apart', async (t) => {
+    const bodies = await collector(t)
+    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'http/json'
+    process.env.OTEL_PROPAGATORS = 'b3'
+    process.env.OTEL_RESOURCE_ATTRIBUTES = 'host.name=ours'
+    const peers = await peersOf(1)
+    const [id, peerListen] = peers.split('=')
+    const flags = { id, peers, peerListen, listen: '127.0.0.1:0', data: temporaryDirectory(), warmUp: 'off' }
+    const node = await startNode(resolveConfig({ flags, env: {} }).config, {
+      logger,
+      version: '',
+      traces: true,
+    })
+    t.after(() => node.stop())
+    await allFeatures([node])
+    const origin = `http://${node.clientAddress}`
+    const b3 = `${'ab'.repeat(16)}-${CALLER}-1`
+    for (const [path, body] of [
+      ['/v3/kv/range', '{"key":"aw==","revision":999}'],
+      ['/v3/maintenance/status', '{}'],
+      ['/v3/lock/lock', '{"name":"aw=="}'],
+      ['/v3/maintenance/snapshot', '{}'],
+      ['/console/api/listKeys', '{"prefix":"","from":""}'],
     ] as const) {
-      process.env[name] = value
-      assert.equal(await start(), undefined)
-      assert.equal(log.includes(`tracing disabled: set ${name}`), warns)
-      process.env[name] = ''
+      const headers = { b3, ...(path.startsWith('/console') && { origin }) }
+      await (await fetch(origin + path, { method: 'POST', headers, body })).text()
     }
+    {
+      const traceparent = `00-${'ab'.repeat(16)}-${CALLER}-01`
+      await using client = new BalsaClient({
+        endpoints: [node.clientAddress],
+        hooks: { onStart: () => ({ traceparent }) },
+      })
+      await assert.rejects(client.get('k', { revision: 999 }))
+    }
+    await node.stop()
+
+    const spans = bodies.flatMap(spansIn)
+    const calls = spans.filter(({ parentSpanId }) => parentSpanId === CALLER)
+    assert.deepEqual(
+      calls.map(({ name, attributes }) => [name, valuesOf(attributes)['rpc.response.status_code']]),
+      [
+        ['etcdserverpb.KV/Range', 'OUT_OF_RANGE'],
+        ['etcdserverpb.Maintenance/Status', 'OK'],
+        ['v3lockpb.Lock/Lock', 'OK'],
+        ['etcdserverpb.Maintenance/Snapshot', 'OK'],
+        ['balsa.Console/listKeys', 'OK'],
+        ['balsa.v1.Kv/Get', 'INVALID_ARGUMENT'],
+      ],
+    )
+    assert.deepEqual(
+      spans.filter(({ status }) => status.code === 2),
+      [],
+    )
+    assert.equal(spans.filter(({ name }) => name.startsWith('balsa.v1.')).length, 1)
+    const range = valuesOf(calls[0]!.attributes)
+    assert.equal(range['rpc.system.name'], 'grpc')
+    assert.equal(range['rpc.method'], 'etcdserverpb.KV/Range')
+    assert.equal(range['error.type'], undefined)
+    assert.equal(range['client.address'], '127.0.0.1')
+    assert.equal(`${range['server.address']}:${range['server.port']}`, node.clientAddress)
+    const { resourceSpans } = JSON.parse(bodies.at(-1)!) as {
+      resourceSpans: { resource: { attributes: Attributes } }[]
+    }
+    const resource = valuesOf(resourceSpans[0]!.resource.attributes)
+    assert.equal(resource['service.instance.id'], id)
+    assert.equal(resource['host.name'], 'ours')
+    assert.match(String(resource['balsa.cluster.identity']), /^[\da-f]{16,}$/)
+  })
+
+  it('count only the faults of the server as errors', async (t) => {
+    const bodies = await collector(t)
+    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'http/json'
+    const tracer = (await start())!
+    for (let code = 0; code <= 16; code++) tracer.startSpan('balsa', 'a', {}).end(code)
+    await tracer.close()
+    const failed = bodies.flatMap(spansIn).filter(({ status }) => status.code === 2)
+    assert.deepEqual(
+      failed.map(({ attributes }) => valuesOf(attributes)['error.type']),
+      ['UNKNOWN', 'DEADLINE_EXCEEDED', 'UNIMPLEMENTED', 'INTERNAL', 'UNAVAILABLE', 'DATA_LOSS'],
+    )
+  })
+
+  it('neither continue nor forward a context without a propagator', async (t) => {
+    await collector(t)
+    process.env.OTEL_PROPAGATORS = 'none'
+    const tracer = (await start())!
+    const span = tracer.startSpan('balsa', 'a', {
+      trace: { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` },
+    })
+    assert.notEqual(span.traceId, 'ab'.repeat(16))
+    assert.equal(span.context(), undefined)
+    await tracer.close()
+  })
+
+  it("log the SDK's diagnostics once, without the secrets in headers", async (t) => {
+    const partialSuccess = { rejectedSpans: 1, errorMessage: 'token hunter2 is over its quota' }
+    await collector(t, 200, JSON.stringify({ partialSuccess }))
+    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'http/json'
+    process.env.OTEL_EXPORTER_OTLP_HEADERS = 'authorization=Bearer%20hunter2'
+    process.env.OTEL_BSP_MAX_EXPORT_BATCH_SIZE = '1'
+    const tracer = (await start())!
+    for (const name of ['a', 'b', 'c']) tracer.startSpan('balsa', name, {}).end(0)
+    await tracer.close()
+    assert.equal(log.match(/token \[redacted\] is over its quota/g)?.length, 1)
+    assert.doesNotMatch(log, /hunter2/)
+  })
+
+  it('warn only once about a value that the SDK also reads', async (t) => {
+    await collector(t)
+    process.env.OTEL_TRACES_SAMPLER = 'TraceIdRatio'
+    process.env.OTEL_TRACES_SAMPLER_ARG = '1%'
+    await sendOne()
+    assert.equal(log.match(/"level":40/g)?.length, 1)
+    assert.match(log, /OTEL_TRACES_SAMPLER_ARG/)
   })
 })
