@@ -76,6 +76,15 @@ describe('events waiting to be archived', () => {
     })
   }
 
+  it('keep going to the newest keys, whatever was proposed concurrently, and after a restart', async () => {
+    const replica = await archiving()
+    const archive = { ...ARCHIVE.archive, recipients: ['age1'], keyChanges: 1 }
+    mirror(replica, { type: 'setArchive', archive })
+    assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(ARCHIVE)))
+    replica.checkpoint()
+    assert.deepEqual((await restore(replica.store)).mirroring.archive, archive)
+  })
+
   it('are dropped when the archive stops, and are not kept while it is off', async () => {
     const replica = await archiving()
     grant(replica, 1n)

@@ -2,6 +2,7 @@ import type { MethodDefinition } from '@grpc/grpc-js'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { AccessControl } from '../../src/kv/access-control.ts'
 import { type Example, example } from './example.ts'
+import { ENCRYPTION_EXAMPLES } from './encryption.ts'
 import { LIMIT_EXAMPLES } from './limits.ts'
 import { grantPermission, rights } from './rights.ts'
 import { encodeFeatureLevel } from '../../src/kv/feature-level.ts'
@@ -447,4 +448,5 @@ export const EXAMPLES: readonly Example[] = [
     ],
   }),
   ...LIMIT_EXAMPLES,
+  ...ENCRYPTION_EXAMPLES,
 ]
