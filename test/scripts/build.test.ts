@@ -22,17 +22,23 @@ describe('the build', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('includes OpenTelemetry and its license, and imports none of its packages', () => {
+  it('includes development dependencies with their licenses, and imports none of them', () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
       /\.c?js$/.test(file),
     )
-    const importsPackage = /(?:from |import\(|require\()['"]@opentelemetry\//
+    const importsPackage =
+      /(?:from |import\(|(?<!\[)require\()['"](?:@opentelemetry\/|@aws-sdk\/|@smithy\/|age-encryption|https-proxy-agent)/
     assert.deepEqual(
       files.filter((file) => importsPackage.test(readFileSync(join(DIST, file), 'utf8'))),
       [],
     )
     const notices = readFileSync(join(DIST, 'server', 'open-telemetry.LICENSE.txt'), 'utf8')
     assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
+    assert.match(
+      readFileSync(join(DIST, 'archive', 'stores', 'aws-sdk.LICENSE.txt'), 'utf8'),
+      /@smithy\/core /,
+    )
+    assert.match(readFileSync(join(DIST, 'storage', 'backup', 'age.LICENSE.txt'), 'utf8'), /age-encryption /)
   })
 
   it('has a single-file client library for CommonJS users', async () => {

@@ -72,7 +72,8 @@ export async function sendRequest(
         clearTimeout(tunnelTimer)
         if (statusCode !== 200) reject(new Error(`the proxy returned HTTP ${statusCode}`))
       })
-      for (const chunk of body) request.write(chunk)
+      // Writing an empty body would select chunked encoding, which S3 refuses.
+      if (bytes > 0) for (const chunk of body) request.write(chunk)
       request.end()
     })
     const content = Buffer.concat((await response.toArray()) as Buffer[])

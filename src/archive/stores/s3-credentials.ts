@@ -174,20 +174,24 @@ async function fetchCredentials(
     if (source === 'web identity') return await sdk.fromTokenFile(options)()
     return await sdk.fromIni(options)()
   } catch (error) {
-    throw failures.at(-1) ?? fetchError(source, settings, error as NodeJS.ErrnoException)
+    throw failures.at(-1) ?? fetchError(source, settings, error as SdkError)
   }
 }
 
+type SdkError = NodeJS.ErrnoException & { readonly statusCode?: number }
+
 /** Omits the SDK's message, which may quote a token, a response, or the command line and output of a process. */
-function fetchError(source: Source, settings: S3Settings, error: NodeJS.ErrnoException): Error {
-  const status = /status: (\d{3})$/.exec(error.message)?.[1]
+function fetchError(source: Source, settings: S3Settings, error: SdkError): Error {
+  const status = error.statusCode?.toString() ?? /status: (\d{3})$/.exec(error.message)?.[1]
   const reason =
     safeToken(error.code) ??
     /\bE(?:CONN[A-Z]+|NOENT|ACCES)\b/.exec(error.message)?.[0] ??
     (status && `HTTP ${status}`) ??
     (/Provider|^Error$/.test(error.name) ? undefined : safeToken(error.name))
   const problem = `Cannot get S3 credentials from the ${source}${reason ? ` (${reason})` : ''}.`
-  if (source === 'instance role') return noCredentials(settings, ` ${problem}`)
+  // Outside EC2, the metadata service is simply unreachable.
+  if (source === 'instance role' && !/^(5|429)/.test(status ?? ''))
+    return noCredentials(settings, ` ${problem}`)
   if (
     /Throttl|IDPCommunication|Timeout|ECONN|HTTP (5|429)/.test(reason ?? '') ||
     /Timeout/.test(error.message)
