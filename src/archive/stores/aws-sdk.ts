@@ -1,4 +1,6 @@
 // The build inlines these packages here (see scripts/lib/bundles.mjs), so load this module only with `import()`.
+import { state } from '@aws-sdk/core/client'
+
 export { partition } from '@aws-sdk/core/client'
 export { fromHttp } from '@aws-sdk/credential-provider-http'
 export { fromIni } from '@aws-sdk/credential-provider-ini'
@@ -7,3 +9,6 @@ export { externalDataInterceptor, getHomeDir, parseKnownFiles } from '@smithy/co
 export { buildQueryString, HttpResponse } from '@smithy/core/protocols'
 export { fromInstanceMetadata } from '@smithy/credential-provider-imds'
 export { HttpsProxyAgent } from 'https-proxy-agent'
+
+// The SDK would warn that its future versions need a newer Node, which is irrelevant to an inlined copy.
+state.warningEmitted = true
