@@ -221,6 +221,24 @@ describe('balsa archive start --encrypt-to', () => {
     assert.match(errors, /requires feature level 9, but the cluster is at level 8/)
   })
 
+  it('has a status with the endpoint, the credentials and the keys', async () => {
+    const archive = {
+      ...{ location: 's3://bucket/path', folder: 'f', lagMs: 5000, keepMs: 60_000, revision: 1, behindMs: 0 },
+      ...{ baseAtMs: 1, error: '', warning: '' },
+      ...{ endpoint: 'http://127.0.0.1:1', credentials: 'profile backup', recipients: [key.recipient] },
+    }
+    const status = {
+      leader: 'n1',
+      nodes: [{ id: 'n1', role: 'leader', archive }],
+    } as unknown as ClusterStatus
+    const { text } = await run({ methods: { status: async () => status } }, 'archive', 'status')
+    assert.deepEqual(text.split('\n').slice(2, -1), [
+      'Endpoint: http://127.0.0.1:1',
+      'Credentials: profile backup',
+      `Encrypted to: ${key.recipient}`,
+    ])
+  })
+
   it('conflicts with --no-encryption', async () => {
     assert.equal((await run({}, ...start, '--no-encryption')).exitCode, 2)
   })
