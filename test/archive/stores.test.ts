@@ -180,6 +180,7 @@ describe('S3 as an object store', () => {
       [507, error('XMinioStorageFull'), 'INVALID_ARGUMENT', /is full/],
       [403, error('InvalidObjectState'), 'INVALID_ARGUMENT', /archival storage class/],
       [400, error('KMS.DisabledException'), 'PERMISSION_DENIED', /KMS key/],
+      [404, error('kms:KeyNotFound'), 'PERMISSION_DENIED', /kms:KeyNotFound.*KMS key/],
       [403, error('AccessDenied', 'hush may not kms:Decrypt'), 'PERMISSION_DENIED', /KMS key/],
       [400, error('KMS.ThrottlingException'), 'UNAVAILABLE', /Try again/],
       [409, error('OperationAborted'), 'UNAVAILABLE', /Try again/],

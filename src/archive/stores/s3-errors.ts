@@ -41,7 +41,7 @@ export function responseError(problem: string, failure: S3Failure, region: strin
     return invalid(
       'The object is in an archival storage class. Restore it, and remove the lifecycle rule that moved it.',
     )
-  if (code.startsWith('KMS') || /\bkms\b/i.test(message))
+  if (/^kms/i.test(code) || /\bkms\b/i.test(message))
     return denied(
       'Check that the KMS key exists, is enabled, and allows kms:GenerateDataKey and kms:Decrypt.',
     )
@@ -66,5 +66,5 @@ export function responseError(problem: string, failure: S3Failure, region: strin
 
 /** Returns a server's text only if it is a single word, such as an error code. */
 export function safeToken(value: unknown): string | undefined {
-  return typeof value === 'string' && /^[\w.-]{1,64}$/.test(value) ? value : undefined
+  return typeof value === 'string' && /^[\w.:-]{1,64}$/.test(value) ? value : undefined
 }
