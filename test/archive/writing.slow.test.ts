@@ -10,7 +10,6 @@ import { archiveOf } from '../../src/overview.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import { unaryCall } from '../../src/client/unary-call.ts'
 import { isLocalCall } from '../../src/rpc/caller-headers.ts'
-import type { ArchiveStatus } from '../../src/wire/archive.ts'
 import type { RevisionRecord } from '../../src/wire/revision-record.ts'
 import { rightsTable } from '../../src/wire/access-control.ts'
 import { setArchiveMethod } from '../../src/wire/services.ts'
@@ -55,6 +54,8 @@ class Target {
     renameSync(`${this.path}.new`, this.path)
   }
 }
+
+type ArchiveStatus = NonNullable<ReturnType<typeof archiveOf>>
 
 function statusWhen(client: BalsaClient, holds: (status: ArchiveStatus) => boolean): Promise<ArchiveStatus> {
   let status: ArchiveStatus | undefined

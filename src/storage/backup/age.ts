@@ -1,5 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { Decrypter, Encrypter, generateX25519Identity, identityToRecipient } from 'age-encryption'
+import {
+  Decrypter,
+  Encrypter,
+  generateX25519Identity,
+  identityToRecipient,
+  type Stanza,
+} from 'age-encryption'
 import { DamagedDataError, InvalidArgumentError } from '../../errors.ts'
 
 // Not imported from encryption.ts, which loads this file.
@@ -39,7 +45,7 @@ export async function* decrypt(
   // Identities are tried in order, so this one is reached only if the header is well-formed and no key matches.
   let unmatchedTypes: string[] | undefined
   decrypter.addIdentity({
-    unwrapFileKey(stanzas) {
+    unwrapFileKey(stanzas: Stanza[]) {
       unmatchedTypes = stanzas.map(({ args }) => args[0] ?? '')
       return null
     },
