@@ -1,10 +1,10 @@
 import { Command } from 'commander'
+import { minio, seaweedfs } from './archive/suites.ts'
 import { etcd3, etcd3AtFollower } from './etcd3.ts'
 import { etcdctl } from './etcdctl.ts'
 import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
-import { minio } from './minio.ts'
 import { patroni } from './patroni.ts'
 import { etcdAlerts, prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
@@ -17,13 +17,14 @@ const SUITES: readonly Suite[] = [
   prometheus,
   etcdAlerts,
   minio,
+  seaweedfs,
   ...[etcdctl, etcdTests, kubernetes],
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')
 const program = new Command('npm run campaign -- compat')
   .description(
-    'Runs etcd clients, third-party test suites, proxies, Prometheus and MinIO against fresh nodes.',
+    'Runs etcd clients, third-party test suites, proxies, Prometheus and S3 servers against fresh nodes.',
   )
   .argument('[suites...]', `any of ${names}; default: those that take less than two minutes`)
   .option('--all', 'run all suites')
