@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
 import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
+import { balsa } from '../cli/support/balsa.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -85,5 +87,15 @@ describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
     await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click()
     await page.getByText('Transferred leadership to n2.').waitFor()
     await page.getByText(/^n2 is the leader in term/).waitFor()
+  })
+
+  it('says whether the archive is encrypted', async () => {
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'cluster')
+    const fact = tab.page.getByRole('region', { name: 'Archive' })
+    const start = ['archive', 'start', temporaryDirectory(), '--endpoints', cluster.addresses.join()]
+    await balsa(...start)
+    await fact.getByText('Not encrypted by Balsa.').waitFor()
+    await balsa(...start, '--encrypt-to', await identityToRecipient(await generateIdentity()))
+    await fact.getByText('Encrypted to 1 public key.').waitFor()
   })
 })

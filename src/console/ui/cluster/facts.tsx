@@ -60,12 +60,18 @@ function Archive({ archive }: Pick<ClusterState, 'archive'>) {
       </Fact>
     )
   const isFailing = isArchiveFailing(archive)
+  const keys = archive.recipients.length
   return (
     <Fact title="Archive" state={isFailing ? 'failing' : 'on'} tone={isFailing ? 'bad' : 'good'}>
       <p>{describeArchive(archive)}</p>
       <p class="muted">
         {archive.baseAtMs > 0 && `Last base backup: ${new Date(archive.baseAtMs).toLocaleString()}. `}
         Restore points are kept for {formatDuration(archive.keepMs)}.
+      </p>
+      <p class="muted" title={archive.recipients.join('\n')}>
+        {keys === 0
+          ? 'Not encrypted by Balsa.'
+          : `Encrypted to ${keys} public ${keys === 1 ? 'key' : 'keys'}.`}
       </p>
     </Fact>
   )
