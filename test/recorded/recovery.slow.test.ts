@@ -3,8 +3,11 @@ import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { BalsaClient } from '../../src/index.ts'
+import { Level } from '../../src/kv/feature-level.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
 import { type Contents, contentsOf, Installation, ROOT, untilArchived, untilCopied } from './installation.ts'
 import { recorded, unpackDirectory } from './recording.ts'
 
@@ -101,6 +104,37 @@ describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
     const pending = [ARCHIVE, '--revision', lastRevisionOf(expected.pending)]
     assert.deepEqual(await restored(build, pending, ROOT), expected.pending)
     assert.deepEqual(await restored(build, [ARCHIVE], ROOT), latest)
+  })
+
+  it('switches an archive to encryption, and restores from before and after that', async () => {
+    await using build = install('archive')
+    const identity = await generateIdentity()
+    const file = join(temporaryDirectory(), 'identity')
+    writeFileSync(file, identity, { mode: 0o600 })
+    const node = await build.start(directoryOf('pending'), 'archived', ROOT)
+    const { client } = node
+    await until('support for encryption', async () =>
+      (await client.status()).nodes.every(({ featureLevel }) => featureLevel! >= Level.Encryption),
+    )
+    await untilArchived(node, (await client.put('round', 'upgraded')).revision)
+    const upgraded = await contentsOf(client)
+    await node.balsa('archive', 'start', ARCHIVE, '--encrypt-to', await identityToRecipient(identity))
+    await until('an encrypted base', () => [...build.objects.keys()].some((key) => key.endsWith('.enc')))
+    const before = new Set(build.objects.keys())
+    await untilArchived(node, (await client.put('round', 'encrypted')).revision)
+    const latest = await contentsOf(client)
+    await node.stop()
+
+    assert.equal(new Set(Array.from(build.objects.keys(), (key) => dirname(key))).size, 1)
+    for (const [key, content] of build.objects)
+      assert.ok(before.has(key) || content.includes('age-encryption.org/v1\n'), key)
+    await build.balsa('archive', 'verify', '--from', ARCHIVE, '--identity', file)
+    const pending = [ARCHIVE, '--revision', lastRevisionOf(expected.pending)]
+    assert.deepEqual(await restored(build, pending, ROOT), expected.pending)
+    const atSwitch = [ARCHIVE, '--revision', lastRevisionOf(upgraded), '--identity', file]
+    assert.deepEqual(await restored(build, atSwitch, ROOT), upgraded)
+    await assert.rejects(restored(build, [ARCHIVE], ROOT), /--identity/)
+    assert.deepEqual(await restored(build, [ARCHIVE, '--identity', file], ROOT), latest)
   })
 
   it('lets a standby resume following, and promotes it', async () => {
