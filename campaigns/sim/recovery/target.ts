@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { Archive } from '../../../src/archive/archive.ts'
+import { type Base, catalogOf } from '../../../src/archive/catalog.ts'
 import type { Compression } from '../../../src/archive/compression.ts'
 import {
   type Content,
@@ -46,8 +47,8 @@ export class Target {
   readonly #objects = new Map<string, Buffer>()
   /** For each object that nodes read with a flipped bit, the offset of that byte. */
   readonly #damaged = new Map<string, number>()
-  /** For each directory, the name of the newest base that was stored intact. */
-  readonly #newestIntact = new Map<string, string>()
+  /** The bases that were stored intact, including deleted ones. */
+  readonly #intactBases: Base[] = []
   readonly #world: RecoveryWorld
   readonly #rng: Rng
 
@@ -87,15 +88,15 @@ export class Target {
   #put(name: string, content: Buffer): void {
     const world = this.#world
     this.#objects.set(name, content)
-    if (!world.plan.encrypts) return
     world.encryption.stored(name, content)
     const { dir, base } = posix.parse(name)
     const isBase = base.startsWith('base-')
-    if (dir !== '' && world.isInjectingFaults && this.#rng.chance(isBase ? 0.15 : 0.01)) {
+    const mayDamage = world.plan.encrypts && world.isInjectingFaults && dir !== ''
+    if (mayDamage && this.#rng.chance(isBase ? 0.15 : 0.01)) {
       this.#damaged.set(name, FORMAT_BYTES + this.#rng.below(content.length - FORMAT_BYTES))
       world.count(`target: damaged ${isBase ? 'bases' : 'segments'}`)
       if (!isBase) world.archives.damaged(dir)
-    } else if (isBase && name > (this.#newestIntact.get(dir) ?? '')) this.#newestIntact.set(dir, name)
+    } else this.#intactBases.push(...catalogOf([{ name, bytes: content.length }]).bases)
   }
 
   #get(name: string): Buffer | undefined {
@@ -108,8 +109,13 @@ export class Target {
   }
 
   #delete(name: string): void {
-    if (name === this.#newestIntact.get(posix.dirname(name)))
-      this.#world.broken('archives', `${name} was deleted, although no later base is intact`)
+    const { events, plan } = this.#world
+    const replaces = (later: Base): boolean =>
+      posix.dirname(later.name) === posix.dirname(name) &&
+      later.name > name &&
+      later.timeMs <= plan.epochMs + events.now - plan.keepMs
+    if (posix.basename(name).startsWith('base-') && !this.#intactBases.some(replaces))
+      this.#world.broken('archives', `${name} was deleted, although no later base is intact and old enough`)
     this.#objects.delete(name)
   }
 
