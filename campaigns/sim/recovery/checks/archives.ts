@@ -25,6 +25,8 @@ interface ArchiveDir {
   readonly firstRevision: number
   /** True if data was dropped before it was archived. */
   mayHaveGap: boolean
+  /** True if a segment was damaged. Only the newest base is then certain to lead to the end. */
+  isDamaged: boolean
 }
 
 /** A restore point in an archive, and what the model expects of it. */
@@ -58,6 +60,7 @@ export class ArchiveChecks {
       cluster,
       firstRevision: state.revision,
       mayHaveGap: false,
+      isDamaged: false,
     }
     if (dir.cluster !== cluster)
       cluster.broken('archives', `it uses the archive directory of ${dir.cluster.label}`)
@@ -72,7 +75,7 @@ export class ArchiveChecks {
   /** A new leader cannot resume from a damaged segment, and may skip to a new base. */
   damaged(name: string): void {
     const dir = this.#dirs.get(name)
-    if (dir !== undefined) dir.mayHaveGap = true
+    if (dir !== undefined) dir.mayHaveGap = dir.isDamaged = true
   }
 
   stepped(cluster: Cluster, before: Step, after: Step): void {
@@ -94,11 +97,11 @@ export class ArchiveChecks {
   /** Picks a random restore point, using any base from which it can be reached. */
   async sample(rng: Rng, dirs = [...this.#dirs.values()]): Promise<Sample | undefined> {
     if (dirs.length === 0) return undefined
-    const { name, cluster } = rng.pick(dirs)
+    const { name, cluster, isDamaged } = rng.pick(dirs)
     const timeline = await this.#timelineOf(name)
     if (timeline === undefined) return undefined
     const { archive, catalog } = timeline
-    const base = rng.pick(catalog.bases)
+    const base = isDamaged ? catalog.bases.at(-1)! : rng.pick(catalog.bases)
     const reach = reachOf(catalog, base.revision)
     const revisions = cluster.history.states
       .flatMap(({ revision, replayed }) => (replayed ? [revision - 1, revision] : [revision]))
