@@ -116,13 +116,18 @@ export class Archive {
   // ---- bases ----
 
   /** Stores the bytes of a backup file as a base. */
-  async writeBase({ revision, timeMs }: Pick<Base, 'revision' | 'timeMs'>, backup: Content): Promise<void> {
+  async writeBase(
+    { revision, timeMs }: Pick<Base, 'revision' | 'timeMs'>,
+    backup: Content,
+    estimatedBytes = 0,
+  ): Promise<void> {
     const name = posix.join(this.folder, baseName(revision, timeMs, this.#randomBytes(6), this.#encrypts))
     const encrypt = (meta: Meta, whole: Content): Content =>
       encodeEncryptedBase(summarizeBase(meta, this.#recipients), this.#encrypt(this.#compression.gzip(whole)))
     await this.store.put(
       name,
       this.#encrypts ? withMeta(backup, name, encrypt) : this.#compression.gzip(backup),
+      estimatedBytes,
     )
   }
 

@@ -227,7 +227,6 @@ describe('S3 credentials', () => {
       ),
       AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: write('token', 'pod\n'),
       HTTP_PROXY: NOWHERE,
-      NO_PROXY: new URL(process.env.AWS_ENDPOINT_URL_S3!).host,
     })
     assert.equal(await whoAmI(), 'container: pod-2')
   })
@@ -244,7 +243,6 @@ describe('S3 credentials', () => {
     Object.assign(process.env, {
       AWS_EC2_METADATA_DISABLED: 'false',
       HTTP_PROXY: NOWHERE,
-      NO_PROXY: new URL(process.env.AWS_ENDPOINT_URL_S3!).host,
     })
     assert.equal(await whoAmI(), 'instance role: session')
   })
@@ -257,6 +255,24 @@ describe('S3 credentials', () => {
     assert.equal(await whoAmI(), 'profile default: role-of-base')
     write('.aws/config', `[default]\nrole_arn = ${ROLE}\nweb_identity_token_file = ${write('token', 'file')}`)
     assert.equal(await whoAmI(), 'profile default: role-of-file')
+  })
+
+  it('come from an instance role at the end of a chain of profiles, unless that is turned off', async (t) => {
+    const whoAmI = await connectTo(t)
+    process.env.AWS_ENDPOINT_URL_STS = await serve(t, sts)
+    let requests = 0
+    process.env.AWS_EC2_METADATA_SERVICE_ENDPOINT = await serve(t, ({ method, url }) => {
+      requests++
+      return method === 'PUT' || url!.endsWith('/') ? 'role' : JSON.stringify(temporary('instance'))
+    })
+    const first = `[default]\nrole_arn = ${ROLE}\nsource_profile = base\n[profile base]\nrole_arn = ${ROLE}\n`
+    write('.aws/config', `${first}source_profile = default`)
+    await refused(whoAmI(), 'PERMISSION_DENIED', /from the profile default/)
+    write('.aws/config', `${first}credential_source = Ec2InstanceMetadata`)
+    await refused(whoAmI(), 'PERMISSION_DENIED', /No S3 credentials found/)
+    assert.equal(requests, 0)
+    process.env.AWS_EC2_METADATA_DISABLED = 'false'
+    assert.equal(await whoAmI(), 'profile default: role-of-role-of-instance')
   })
 
   it('come from SSO', async (t) => {
@@ -318,9 +334,12 @@ describe('a proxy for S3', () => {
 
   it('tunnels to S3 and STS, which are verified with the CA bundle', async (t) => {
     const authority = await Authority.create()
-    const pair = await authority.issue('server')
+    const pair = await authority.issue('server', { names: ['store.test'] })
     const whoAmI = await connectTo(t, signerOf, pair)
     useWebIdentity(await serve(t, sts, pair))
+    // Loopback addresses bypass the proxy, so use a name that only the proxy resolves.
+    for (const name of ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL_STS'])
+      process.env[name] = process.env[name]!.replace('127.0.0.1', 'store.test')
     const targets: string[] = []
     const proxy = await proxyWith(t, ({ url }, client) => {
       targets.push(`https://${url}`)
@@ -342,16 +361,19 @@ describe('a proxy for S3', () => {
       t,
       ({ url, headers }) => `${url} ${headers.host} ${headers['proxy-authorization']}`,
     )
-    Object.assign(process.env, KEYS, { http_proxy: proxy.replace('//', '//me:a%40b@') })
+    Object.assign(process.env, KEYS, {
+      AWS_ENDPOINT_URL: 'http://store.test:1',
+      http_proxy: proxy.replace('//', '//me:a%40b@'),
+    })
     const { body } = await new S3Bucket('b', {}).send('GET', 'a')
-    assert.equal(String(body), `${NOWHERE}/b/a 127.0.0.1:1 Basic ${btoa('me:a@b')}`)
+    assert.equal(String(body), `http://store.test:1/b/a store.test:1 Basic ${btoa('me:a@b')}`)
   })
 
   it('is named without its password if it refuses or hangs, and can be canceled', async (t) => {
     async function send(onConnect: (client: Socket) => unknown, options: S3Options = {}) {
       const proxy = await proxyWith(t, (_, client) => void onConnect(client))
       Object.assign(process.env, KEYS, {
-        AWS_ENDPOINT_URL: 'https://127.0.0.1:1',
+        AWS_ENDPOINT_URL: 'https://store.test:1',
         HTTPS_PROXY: `http://me:hush@${proxy}`,
       })
       return new S3Bucket('b', { clock, ...options }).send('GET', 'a')
@@ -372,6 +394,21 @@ describe('a proxy for S3', () => {
       'ABORTED',
       /canceled/,
     )
+  })
+
+  it('is skipped for loopback', () => {
+    const isDirect = (host: string) => !proxyFor(new URL(`http://${host}:9000`), { HTTP_PROXY: NOWHERE })
+    for (const host of [
+      'LocalHost',
+      'b.localhost',
+      '127.0.0.1',
+      '127.8.9.10',
+      '[0::1]',
+      '[::ffff:127.0.0.1]',
+    ])
+      assert.ok(isDirect(host), host)
+    for (const host of ['localhost.test', 'notlocalhost', '127.0.0.1.test', '128.0.0.1', '[::2]'])
+      assert.ok(!isDirect(host), host)
   })
 
   it('is skipped for the hosts in NO_PROXY and their subdomains', () => {

@@ -157,11 +157,18 @@ describe('S3 as an object store', () => {
     ])
   })
 
-  it('keeps parts equal up to 62 GiB, and fits 680 GiB into 10,000 of them', () => {
-    const sizes = Array.from({ length: 10_000 }, (_, index) => partBytes(index) / 2 ** 20)
-    assert.deepEqual(new Set(sizes.slice(0, 8000)), new Set([8]))
-    assert.equal(Math.max(...sizes), 512)
-    assert.equal(Math.round(sizes.reduce((a, b) => a + b) / 1024), 680)
+  it('uploads equal parts that are large enough for the estimated size', async (t) => {
+    const sizes: number[] = []
+    const store = await storeAt(t, ({ method, url, headers }, response) => {
+      if (method === 'PUT') sizes.push(Number(headers['content-length']) / 2 ** 20)
+      const root = url!.includes('uploads')
+        ? 'InitiateMultipartUploadResult'
+        : 'CompleteMultipartUploadResult'
+      response.end(`<${root}><UploadId>1</UploadId></${root}>`)
+    })
+    await store.put('large', [Buffer.alloc(19 * 2 ** 20)], 40 * 2 ** 30)
+    assert.deepEqual(sizes, [9, 9, 1])
+    assert.ok(partBytes(2 ** 40) * 10_000 >= 2 ** 41)
   })
 
   it('explains how to fix a refused request', async (t) => {

@@ -93,11 +93,17 @@ export async function sendRequest(
   }
 }
 
-/** As in curl and the AWS CLI, an entry of NO_PROXY also matches its subdomains. */
+/** Matches a host name as `URL` normalizes it. */
+const LOOPBACK = /^((.+\.)?localhost\.?|127(\.\d+){3}|\[::1\]|\[::ffff:7f[\da-f]{2}:[\da-f]+\])$/
+
+/**
+ * As in curl and the AWS CLI, an entry of NO_PROXY also matches its subdomains. As in Go, loopback is always exempt,
+ * because a proxy would connect to its own machine.
+ */
 export function proxyFor(url: URL, env: NodeJS.ProcessEnv): URL | undefined {
   const variable = url.protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY'
   const value = env[variable.toLowerCase()] || env[variable]
-  if (!value) return undefined
+  if (!value || LOOPBACK.test(url.hostname)) return undefined
   const host = url.hostname.replace(/^\[|\]$/g, '')
   const names = [host, `${url.hostname}:${url.port || (url.protocol === 'https:' ? 443 : 80)}`]
   for (const entry of (env.no_proxy || env.NO_PROXY || '').toLowerCase().match(/[^\s,]+/g) ?? []) {

@@ -16,8 +16,12 @@ export interface StoredObject {
 export interface ObjectStore {
   /** The path or URL, for messages. Contains no secrets. */
   readonly location: string
-  /** Stores an object durably and atomically. Errors thrown by `content` propagate unchanged. */
-  put(name: string, content: Content): Promise<void>
+  /**
+   * Stores an object durably and atomically. Errors thrown by `content` propagate unchanged.
+   *
+   * @param estimatedBytes the approximate size, without which S3 is limited to 78 GiB
+   */
+  put(name: string, content: Content, estimatedBytes?: number): Promise<void>
   /** Reads an object. Throws MissingObjectError if it does not exist. */
   get(name: string): AsyncIterable<Uint8Array>
   /**

@@ -3,7 +3,7 @@ import { timeOfDay, type Clock } from '../../clock.ts'
 import { AbortedError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
 import { sendRequest, type Network } from './http-request.ts'
 import { safeToken } from './s3-errors.ts'
-import type { S3Settings } from './s3-settings.ts'
+import type { Profile, S3Settings } from './s3-settings.ts'
 
 export interface Credentials {
   readonly accessKeyId: string
@@ -115,10 +115,12 @@ async function fetchCredentials(
 ): Promise<Credentials & { readonly expiration?: Date }> {
   const sdk = await import('./aws-sdk.ts')
   const { env } = network
-  const { profileName: profile, profiles, region, files } = settings
+  const { profileName: profile, region, files } = settings
   const source = credentialSource(env, settings)
   const usesMetadata =
-    source === 'instance role' || profiles[profile]?.credential_source === 'Ec2InstanceMetadata'
+    source === 'instance role' ||
+    (source === `profile ${profile}` &&
+      chainOf(settings).some((it) => it.credential_source === 'Ec2InstanceMetadata'))
   // The SDK takes the service's address from `process.env`, so that can turn it off too.
   const isOff = [env, process.env].some((it) => !/^(false)?$/i.test(it.AWS_EC2_METADATA_DISABLED ?? ''))
   if (usesMetadata && isOff) throw noCredentials(settings)
@@ -178,6 +180,18 @@ async function fetchCredentials(
   }
 }
 
+/** The selected profile, and those that it reaches through `source_profile`. */
+function chainOf({ profiles, profileName }: S3Settings): Profile[] {
+  const chain: Profile[] = []
+  for (
+    let next = profiles[profileName];
+    next && !chain.includes(next);
+    next = profiles[next.source_profile ?? '']
+  )
+    chain.push(next)
+  return chain
+}
+
 type SdkError = NodeJS.ErrnoException & { readonly statusCode?: number }
 
 /** Omits the SDK's message, which may quote a token, a response, or the command line and output of a process. */
@@ -197,7 +211,7 @@ function fetchError(source: Source, settings: S3Settings, error: SdkError): Erro
     /Timeout/.test(error.message)
   )
     return new UnavailableError(`${problem} Try again later.`)
-  const keys = Object.keys(settings.profiles[settings.profileName] ?? {})
+  const keys = chainOf(settings).flatMap((profile) => Object.keys(profile))
   let advice = `Check it with: aws sts get-caller-identity --profile ${settings.profileName}`
   if (source === 'container') advice = 'Check the AWS_CONTAINER_* variables, and the role of the task or pod.'
   else if (source === 'web identity')

@@ -4,15 +4,13 @@ import { MissingObjectError, type Content, type ObjectStore, type StoredObject }
 import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
 
+const MIB = 1024 * 1024
 /**
  * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
  */
-const PART_BYTES = 8 * 1024 * 1024
-const MAX_PART_BYTES = 512 * 1024 * 1024
+const PART_BYTES = 8 * MIB
 /** S3's limit for one object. */
 const MAX_PARTS = 10_000
-/** Some stores, such as R2, accept only equal parts, so parts grow only after this many (62.5 GiB). */
-const EQUAL_PARTS = 8000
 
 /** Stores objects under a path in a bucket on S3 or an S3-compatible service. */
 export class S3Store implements ObjectStore {
@@ -35,12 +33,12 @@ export class S3Store implements ObjectStore {
     this.#prefix = path.map((name) => `${name}/`).join('')
   }
 
-  async put(name: string, content: Content): Promise<void> {
+  async put(name: string, content: Content, estimatedBytes = 0): Promise<void> {
     const key = this.#prefix + name
     const parts: string[] = []
     let uploadId = ''
     try {
-      for await (const { body, isLast } of partsOf(content)) {
+      for await (const { body, isLast } of partsOf(content, partBytes(estimatedBytes))) {
         if (parts.length === 0 && isLast)
           return void (await this.#bucket.send('PUT', key, { body, createsObject: true }))
         if (parts.length === MAX_PARTS)
@@ -119,24 +117,28 @@ export class S3Store implements ObjectStore {
   }
 }
 
-/** The size of the part with this index. An upload does not know its size in advance, and can reach 680 GiB. */
-export function partBytes(index: number): number {
-  if (index < EQUAL_PARTS) return PART_BYTES
-  return Math.min(4 * PART_BYTES * 2 ** Math.floor((index - EQUAL_PARTS) / 250), MAX_PART_BYTES)
+/**
+ * The part size for an upload, with room for twice the estimate. It is chosen up front because some stores, such as
+ * R2, accept only equal parts.
+ */
+export function partBytes(estimatedBytes: number): number {
+  return Math.max(PART_BYTES, Math.ceil((2 * estimatedBytes) / MAX_PARTS / MIB) * MIB)
 }
 
 /** Splits content into one or more parts, without copying it. */
-async function* partsOf(content: Content): AsyncGenerator<{ body: Uint8Array[]; isLast: boolean }> {
+async function* partsOf(
+  content: Content,
+  size: number,
+): AsyncGenerator<{ body: Uint8Array[]; isLast: boolean }> {
   let body: Uint8Array[] = []
-  let index = 0
-  let room = partBytes(index)
+  let room = size
   for await (let chunk of content) {
     while (chunk.length > room) {
       body.push(chunk.subarray(0, room))
       yield { body, isLast: false }
       chunk = chunk.subarray(room)
       body = []
-      room = partBytes(++index)
+      room = size
     }
     body.push(chunk)
     room -= chunk.length

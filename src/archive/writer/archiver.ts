@@ -32,7 +32,7 @@ const FLUSH_MS = 3000
 const REMINDER_MS = 10 * 60_000
 
 export interface ArchiverDeps {
-  readonly replica: Pick<Replica, 'machine' | 'randomBytes' | 'snapshot' | 'store'>
+  readonly replica: Pick<Replica, 'diskStatus' | 'machine' | 'randomBytes' | 'snapshot' | 'store'>
   readonly author: BaseAuthor
   readonly clock: Clock
   readonly logger: Logger
@@ -311,11 +311,12 @@ export class Archiver {
     if (this.#isCopying) return
     if (this.#broken !== undefined || losses > 0 || needsNewKeys || isBaseDue(catalog, this.#now, keepMs)) {
       this.#baseRevision = Infinity
+      const { stateBytes = 0 } = (await replica.diskStatus()) ?? {}
       const snapshot = await replica.snapshot(0)
       this.#baseRevision = snapshot.meta.revision
       // A standby may have started copying in the meantime.
       if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
-      await storeBase(archive, snapshot, author, this.#now, this.#signal)
+      await storeBase(archive, snapshot, author, this.#now, stateBytes, this.#signal)
       const { revision, position, mirroring } = snapshot.meta
       if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
         this.#position = { revision, sequence: mirroring.events.count, index: position.index }

@@ -15,6 +15,7 @@ export async function storeBase(
   snapshot: StateSnapshot,
   author: BaseAuthor,
   timeMs: number,
+  stateBytes: number,
   signal: AbortSignal,
 ): Promise<void> {
   const { revision, encoded } = snapshot.meta
@@ -27,7 +28,11 @@ export async function storeBase(
   const chunks = chunksOf()
   const head = { ...author, meta: encoded, estimatedBytes: 0 }
   try {
-    await archive.writeBase({ revision, timeMs }, encodeBackup({ head, chunks, createdAt: new Date(timeMs) }))
+    await archive.writeBase(
+      { revision, timeMs },
+      encodeBackup({ head, chunks, createdAt: new Date(timeMs) }),
+      stateBytes,
+    )
   } finally {
     // A failed upload may have left the snapshot's iterator open.
     await chunks.return()
