@@ -185,6 +185,21 @@ describe('S3 credentials', () => {
     assert.equal(await whoAmI(), 'environment: from-env')
   })
 
+  it('come from a profile with a space in its name, or with indented keys after an empty one', async (t) => {
+    const whoAmI = await connectTo(t)
+    write('.aws/config', keys('profile my work', 'config'))
+    write(
+      '.aws/credentials',
+      keys('my work', '01') +
+        keys('default', '02')
+          .replace(/\n(?=a)/g, '\n  ')
+          .replace(']', ']\n  aws_session_token ='),
+    )
+    assert.equal(await whoAmI(), 'profile default: 02')
+    process.env.AWS_PROFILE = 'my work'
+    assert.equal(await whoAmI(), 'profile my work: 01')
+  })
+
   it('come from a web identity, and are renewed before they expire', async (t) => {
     const whoAmI = await connectTo(t)
     useWebIdentity(await serve(t, sts))

@@ -58,7 +58,7 @@ export class CredentialCache {
     const { env } = network
     if (credentialSource(env, settings) === 'environment')
       return validated(settings, env.AWS_ACCESS_KEY_ID, env.AWS_SECRET_ACCESS_KEY, env.AWS_SESSION_TOKEN)
-    const profiles = JSON.stringify(settings.profiles)
+    const profiles = JSON.stringify([settings.profileName, settings.profiles])
     if (profiles !== this.#profiles) this.#entry = this.#renewal = undefined
     this.#profiles = profiles
     const entry = this.#entry

@@ -28,11 +28,16 @@ export type Profile = Readonly<Record<string, string | undefined>>
  * after any error, such as a misspelled profile.
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
-  const { parseKnownFiles, partition } = await import('./aws-sdk.ts')
-  const files = {
-    configFilepath: await loadProfileFile(env, env.AWS_CONFIG_FILE, 'config'),
-    filepath: await loadProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'),
-  }
+  const { externalDataInterceptor, parseKnownFiles, partition } = await import('./aws-sdk.ts')
+  const config = await readProfileFile(env, env.AWS_CONFIG_FILE, 'config')
+  const credentials = await readProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials')
+  // In the credentials file, the SDK skips a profile with a space in its name, so repeat it in the config file.
+  const skipped = credentials.text.split(/^(?=\[)/m).filter((section) => /^\[[\w-]+ /.test(section))
+  const configText = [config.text, ...skipped.map((section) => section.replace('[', '[profile.'))].join('\n')
+  // On its own, the SDK would read each file only once, only as UTF-8, and treat an unreadable one as empty.
+  externalDataInterceptor.interceptFile(credentials.path, credentials.text)
+  externalDataInterceptor.interceptFile(config.path, configText)
+  const files = { configFilepath: config.path, filepath: credentials.path }
   const profiles: S3Settings['profiles'] = await parseKnownFiles(files)
   const profileName = env.AWS_PROFILE || env.AWS_DEFAULT_PROFILE || 'default'
   const profile = profiles[profileName] ?? {}
@@ -100,23 +105,18 @@ function endpointOf(text: string): URL {
   )
 }
 
-/**
- * Gives the SDK the current text of a file, and returns its path. On its own, the SDK would read the file only once,
- * only as UTF-8, and treat an unreadable one as empty.
- */
-async function loadProfileFile(
+async function readProfileFile(
   env: NodeJS.ProcessEnv,
   configured: string | undefined,
   defaultName: string,
-): Promise<string> {
-  const { externalDataInterceptor, getHomeDir } = await import('./aws-sdk.ts')
+): Promise<{ path: string; text: string }> {
+  const { getHomeDir } = await import('./aws-sdk.ts')
   const home = env === process.env ? getHomeDir() : env.HOME
   let path = configured || (home ? join(home, '.aws', defaultName) : devNull)
   if (home && path.startsWith('~/')) path = join(home, path.slice(2))
   // A service may not have access to its home directory.
   const text = configured ? await readConfiguredFile(path) : await readFile(path).then(textOf, () => '')
-  externalDataInterceptor.interceptFile(path, normalize(text))
-  return path
+  return { path, text: normalize(text) }
 }
 
 /** Rewrites the spellings that other tools accept and the SDK would silently skip. */
@@ -126,6 +126,7 @@ function normalize(text: string): string {
     .replace(/^\[(profile|services|sso-session)[ \t]+(["']?)(.+)\2\]/gm, '[$1.$3]')
     .replace(/^([ \t]*\w+)[ \t]*[:=]/gm, (_, key: string) => `${key.toLowerCase()} =`)
     .replace(/^([ \t]*(?:aws_\w+|region|endpoint_url|ca_bundle) =)[ \t]*(["'])(.*)\2[ \t]*$/gm, '$1 $3')
+    .replace(/^[ \t]+(aws_\w+ =)/gm, '$1')
 }
 
 /**
