@@ -23,4 +23,13 @@ describe('the advice for a cluster that is reachable', () => {
     for (const { message } of [oldLeader, upgradeRequired()])
       assert.match(explain(new UnavailableError(message)).advice, /^Upgrade all nodes/)
   })
+
+  it('does not blame the cluster for a failure of S3', () => {
+    for (const message of [
+      'S3 at http://127.0.0.1:1 is unreachable (ECONNREFUSED).',
+      'The token service at http://127.0.0.1:1 returned HTTP 503.',
+      'Cannot get S3 credentials from the container.',
+    ])
+      assert.equal(explain(new UnavailableError(message)).advice, '')
+  })
 })
