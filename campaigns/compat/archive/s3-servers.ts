@@ -53,7 +53,7 @@ export abstract class S3Server implements AsyncDisposable {
 
   /** @param isLocked turns on Object Lock, which then retains every object for a day */
   async createBucket(name: string, isLocked = false): Promise<void> {
-    const headers = isLocked ? { 'x-amz-bucket-object-lock-enabled': 'true' } : {}
+    const headers: Record<string, string> = isLocked ? { 'x-amz-bucket-object-lock-enabled': 'true' } : {}
     const created = await this.send('PUT', name, { headers })
     assert.ok(created.ok, created.text)
     if (!isLocked) return
