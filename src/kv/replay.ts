@@ -95,8 +95,12 @@ export class Replay {
 
   #setArchive({ archive }: MirroringChangeOf<'setArchive'>): ErrorDetail | undefined {
     // Settings that were derived from older ones must not bring back a retired key, or plaintext.
-    if (archive && (archive.keyChanges ?? 0) < (this.#deps.store.mirroring.archive?.keyChanges ?? 0))
-      return invalid("the archive's keys were changed at the same time: try again")
+    const current = this.#deps.store.mirroring.archive
+    if (archive && current) {
+      const ahead = (archive.keyChanges ?? 0) - (current.keyChanges ?? 0)
+      if (ahead < 0 || (ahead === 0 && archive.recipients.join() !== current.recipients.join()))
+        return invalid("the archive's keys were changed at the same time: try again")
+    }
     this.#set({ archive })
     return undefined
   }

@@ -81,6 +81,8 @@ describe('events waiting to be archived', () => {
     const archive = { ...ARCHIVE.archive, recipients: ['age1'], keyChanges: 1 }
     mirror(replica, { type: 'setArchive', archive })
     assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(ARCHIVE)))
+    const rival = { type: 'setArchive', archive: { ...archive, recipients: [] } } as const
+    assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(rival)))
     replica.checkpoint()
     assert.deepEqual((await restore(replica.store)).mirroring.archive, archive)
   })

@@ -117,7 +117,7 @@ export class Operator {
       const clusters = world.running.filter(({ step }) => step?.mirroring.archive !== undefined)
       if (clusters.length === 0) continue
       const cluster = rng.pick(clusters)
-      for (let commands = rng.pick([1, 1, 2, 4]); commands > 0; commands--) {
+      for (let commands = rng.pick([1, 1, 2, 12]); commands > 0; commands--) {
         const change = rng.pick<KeyChange>([
           'new key',
           'new key',
