@@ -148,8 +148,13 @@ export class Checkpointer {
     while (this.#index < index) {
       if (this.#paused) throw new UnavailableError('this node is installing a snapshot')
       if (this.#state.machine.isBusy) return
+      // A write that is already in progress may contain only cleanup, and so not advance the index.
+      if (this.#writing !== undefined) {
+        await this.#writing
+        continue
+      }
       const before = this.#index
-      await (this.#writing ?? this.#write())
+      await this.#write()
       if (this.#index === before && this.#writing === undefined && !this.#paused) {
         throw new BrokenInvariantError(`The checkpoint is stuck at entry ${before}`)
       }
