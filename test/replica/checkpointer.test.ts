@@ -26,7 +26,7 @@ async function setUp() {
   const log = new LogMaker()
   const settings = { checkpointIntervalMs: 0, checkpointBytes: 0 }
   const checkpointer = new Checkpointer({ machine }, store, systemClock(), settings)
-  return { store, checkpointer, apply: (key: string) => machine.apply(log.command(put(key, '1'))) }
+  return { store, machine, checkpointer, apply: (key: string) => machine.apply(log.command(put(key, '1'))) }
 }
 
 /** Resolves once all pending work has run. */
@@ -48,6 +48,22 @@ describe('a checkpoint up to an entry', () => {
     assert.equal(checkpointer.index, 2)
     await checkpointer.writeUpTo(1)
     assert.equal(store.waiting.length, 0)
+  })
+
+  it('waits for a checkpoint that only frees space', async (t) => {
+    const { store, machine, checkpointer, apply } = await setUp()
+    const cleanup = { isComplete: true, upTo: machine.applied, early: [], final: [], bytes: 0 }
+    t.mock.method(machine, 'freeze', () => cleanup, { times: 1 })
+    t.mock.method(machine, 'checkpointWritten', () => true, { times: 1 })
+    const due = checkpointer.writeIfDue()
+    apply('a')
+    const wanted = checkpointer.writeUpTo(1)
+    store.waiting.shift()!.done()
+    await due
+    await settled()
+    store.waiting.shift()!.done()
+    await wanted
+    assert.equal(checkpointer.index, 1)
   })
 
   it('is safely refused while the store is being replaced', async () => {
