@@ -41,6 +41,9 @@ export interface UnaryLoad {
   readonly inFlight: number
   /** Connections per process, which share its concurrent calls equally. Defaults to 1. */
   readonly connections?: number | undefined
+  /** Calls per second on each connection. Default: as many as possible. */
+  readonly rate?: number | undefined
+  readonly authorization?: string
   readonly seconds: number
   /** The directory for request bodies and logs. */
   readonly dir: string
@@ -135,12 +138,14 @@ async function runOne(
 ): Promise<{ summary: Summary; responses: LoggedResponse[] }> {
   await writeFile(`${file}.body`, grpcFrame(message))
   await rm(`${file}.log`, { force: true })
-  const { connections = 1 } = load
+  const { authorization, connections = 1, rate } = load
   const args = [
     ...['--clients', `${connections}`, '--max-concurrent-streams', `${inFlight / connections}`],
     ...['--duration', `${load.seconds}`],
     ...['--data', `${file}.body`, '--log-file', `${file}.log`],
     ...['--header', 'content-type: application/grpc', '--header', 'te: trailers'],
+    ...(authorization === undefined ? [] : ['--header', `authorization: ${authorization}`]),
+    ...(rate === undefined ? [] : ['--rps', `${rate}`]),
     `http://${load.address}${load.path}`,
   ]
   const child = spawn('h2load', args, { stdio: ['ignore', 'pipe', 'pipe'] })

@@ -35,25 +35,23 @@ const program = new Command('npm run campaign -- overload')
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
   .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
-  .option('--requests <n>', 'with --rate-limit: the limit, per second', positive, 100)
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .addHelpText(
     'after',
     `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`,
   )
-const flags = program
-  .parse()
-  .opts<
-    CampaignOptions & {
-      readonly only?: string
-      readonly latencyCheck: boolean
-      readonly rateLimit?: boolean
-      readonly requests: number
-    }
-  >()
+const flags = program.parse().opts<
+  CampaignOptions & {
+    readonly only?: string
+    readonly latencyCheck: boolean
+    readonly rateLimit?: boolean
+  }
+>()
 if (flags.rateLimit) {
   const { measureRateLimit } = await import('./rate-limit.ts')
-  const problems = await measureRateLimit(flags.requests, flags.scale, flags.latencyCheck)
+  const missing = await checkPrerequisites(tmpdir(), ['h2load'])
+  if (missing !== undefined) program.error(missing)
+  const problems = await measureRateLimit(flags.latencyCheck)
   for (const problem of problems) console.log(`failed: overload, ${problem}`)
   process.exit(problems.length > 0 ? 1 : 0)
 }
