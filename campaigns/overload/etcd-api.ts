@@ -38,10 +38,8 @@ const WINDOW_BYTES = 4 * 2 ** 20
 /** A gRPC connection that counts and discards responses, to leave the CPU to the nodes. */
 export class DiscardingConnection {
   readonly #session: ClientHttp2Session
-  readonly #headers: Readonly<Record<string, string>>
 
-  constructor(address: string, headers: Readonly<Record<string, string>> = {}) {
-    this.#headers = headers
+  constructor(address: string) {
     const session = connect(`http://${address}`, {
       maxSessionMemory: 1000,
       settings: { initialWindowSize: WINDOW_BYTES },
@@ -63,7 +61,6 @@ export class DiscardingConnection {
       ':path': method.path,
       'content-type': 'application/grpc',
       te: 'trailers',
-      ...this.#headers,
     })
   }
 

@@ -149,13 +149,12 @@ async function floodWatches({ address, scale, seconds }: Target): Promise<string
   return tally.text()
 }
 
-function floodEtcdWrites({ address, scale, seconds, login }: Target): Promise<string> {
-  const headers = login && { authorization: `Basic ${btoa(`${login.user}:${login.password}`)}` }
-  const connections = Array.from({ length: 8 }, () => new DiscardingConnection(address, headers))
+function floodEtcdWrites({ address, scale, seconds }: Target): Promise<string> {
+  const connections = Array.from({ length: 8 }, () => new DiscardingConnection(address))
   const value = randomBytes(256)
   return flood(scaled(WRITES_IN_FLIGHT, scale), seconds, async (number) => {
     const slot = number % connections.length
-    if (!connections[slot]!.isOpen) connections[slot] = new DiscardingConnection(address, headers)
+    if (!connections[slot]!.isOpen) connections[slot] = new DiscardingConnection(address)
     return (
       await connections[slot]!.call(ETCD.kv.Put!, { key: keyOf('flood', number % FLOODED_KEYS), value })
     ).status

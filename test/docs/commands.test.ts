@@ -46,7 +46,7 @@ describe('the commands in the documentation', () => {
   it('are balsa commands', async () => {
     const isKnown = await knownToBalsa()
     // A file header such as `balsa changes 1` is not a command.
-    const commands = code.filter((text) => !/^balsa (backup|changes) \d+$/.test(text))
+    const commands = code.filter((text) => !/^balsa (backup|base|changes) \d+$/.test(text))
     const named = after('balsa', commands)
     assert.ok(named.length > 50)
     assert.deepEqual(
