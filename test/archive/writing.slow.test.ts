@@ -6,6 +6,7 @@ import { Archive } from '../../src/archive/archive.ts'
 import { spansOf } from '../../src/archive/catalog.ts'
 import { runQueued } from '../../src/archive/stores/file-queue.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
+import type { NodeStatus } from '../../src/client/status.ts'
 import { archiveOf } from '../../src/overview.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import { unaryCall } from '../../src/client/unary-call.ts'
@@ -55,7 +56,7 @@ class Target {
   }
 }
 
-type ArchiveStatus = NonNullable<ReturnType<typeof archiveOf>>
+type ArchiveStatus = NonNullable<NodeStatus['archive']>
 
 function statusWhen(client: BalsaClient, holds: (status: ArchiveStatus) => boolean): Promise<ArchiveStatus> {
   let status: ArchiveStatus | undefined

@@ -152,7 +152,7 @@ export class SeaweedFs extends S3Server {
   override async kill(): Promise<void> {
     await super.kill()
     for (const [i, service] of SEAWEED_SERVICES.entries())
-      rmSync(`/tmp/seaweedfs-${service}-grpc-${this.#ports[2 * i + 1]}.sock`, { force: true })
+      rmSync(join('/tmp', `seaweedfs-${service}-grpc-${this.#ports[2 * i + 1]}.sock`), { force: true })
   }
 
   protected spawn(): ServerProcess {
