@@ -84,7 +84,10 @@ describe('a cluster with 200 clients', () => {
     assert.equal(byRate.clients[0]!.name, 'hammer')
     // The page shows these whichever way the clients are sorted.
     assert.equal(byCost.hotKeys[0]!.clients[0]!.name, 'hammer')
-    const behindPrefixes = byCost.hotPrefixes.slice(0, 2).map(({ clients }) => clients[0]!.name)
+    // The writes that created the keys may still count for their prefix, so the lister need not be its first client.
+    const behindPrefixes = byCost.hotPrefixes
+      .slice(0, 2)
+      .map(({ clients }) => clients.find(({ name }) => CULPRITS.includes(name))?.name)
     assert.deepEqual(behindPrefixes.sort(), CULPRITS)
     assert.ok(elapsedMs < DEADLINE_MS, `took ${elapsedMs} ms`)
   })
