@@ -25,6 +25,11 @@ describe('a cluster with 200 clients', () => {
       await loader.putMany(
         Array.from({ length: 5000 }, (_, i) => [`orders/${from + i}`, 'x'.repeat(100)] as const),
       )
+    // Otherwise these writes would make the loader the busiest client of the prefix.
+    await cluster.until('the writes to leave the hot prefixes', async () => {
+      const query = { filter: '', sort: 'load', reverse: false, limit: 1 } as const
+      return (await callConsole(endpoints[0]!, 'clients', query)).hotPrefixes.length === 0
+    })
 
     const clients: BalsaClient[] = []
     const loops: Promise<void>[] = []
@@ -84,10 +89,7 @@ describe('a cluster with 200 clients', () => {
     assert.equal(byRate.clients[0]!.name, 'hammer')
     // The page shows these whichever way the clients are sorted.
     assert.equal(byCost.hotKeys[0]!.clients[0]!.name, 'hammer')
-    // The writes that created the keys may still count for their prefix, so the lister need not be its first client.
-    const behindPrefixes = byCost.hotPrefixes
-      .slice(0, 2)
-      .map(({ clients }) => clients.find(({ name }) => CULPRITS.includes(name))?.name)
+    const behindPrefixes = byCost.hotPrefixes.slice(0, 2).map(({ clients }) => clients[0]!.name)
     assert.deepEqual(behindPrefixes.sort(), CULPRITS)
     assert.ok(elapsedMs < DEADLINE_MS, `took ${elapsedMs} ms`)
   })
