@@ -10,7 +10,7 @@ const NEWLINE = 0x0a
 /** Enough for the maximum number of post-quantum recipients. */
 const MAX_HEADER_BYTES = 256 * 1024
 
-/** What a node needs to know about a base. An encrypted base has this in the clear, so it must hold no secrets. */
+/** The metadata that nodes need. It is stored unencrypted, so it must contain no secrets. */
 export interface BaseSummary {
   /** See `identityHash`. */
   readonly cluster: string

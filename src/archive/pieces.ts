@@ -6,7 +6,7 @@ import type { Content } from './stores/object-store.ts'
 // A segment in format 2 is a sequence of pieces, so that a node can merge segments without decrypting them. A piece
 // is a whole segment in format 1, normally encrypted, with a cleartext summary.
 
-/** What a node, or a reader that lacks the piece's key, can know about it. */
+/** The unencrypted metadata of a piece. */
 export interface PieceSummary extends Span {
   /** The revision of the first record. The summary of an empty piece has `last`. */
   readonly oldest: number

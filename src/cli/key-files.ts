@@ -18,7 +18,7 @@ import { sourceName, withInputErrors } from './text-input.ts'
 const MAX_FILE_BYTES = 1024 * 1024
 const PRIVATE_KEY = /AGE-SECRET-KEY-|AGE-PLUGIN-|PRIVATE KEY-----/i
 const PUBLIC_KEY = /^\s*(age1[a-z\d]+\s*(,|$)|(ssh|ecdsa|sk)-\S+ )/
-/** What `age-keygen` prints on standard error, which people redirect into either kind of file. */
+/** The standard error output of `age-keygen`, which may have been redirected into a key file. */
 const PUBLIC_KEY_LABEL = /^Public key: */i
 
 export interface IdentityFlag {

@@ -2,7 +2,7 @@ import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
 import { AbortedError, InvalidArgumentError, UnavailableError } from '../../errors.ts'
 
-/** How to reach a server. */
+/** Connection settings. */
 export interface Network {
   /** The source of the proxy variables. */
   readonly env: NodeJS.ProcessEnv

@@ -96,7 +96,7 @@ export class CredentialCache {
   }
 }
 
-/** What the SDK passes to a request handler. */
+/** An HTTP request in the SDK's format. */
 interface SdkRequest {
   readonly protocol: string
   readonly hostname: string
