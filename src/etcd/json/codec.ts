@@ -196,8 +196,9 @@ function unexpectedToken(text: string, field: Field, value: unknown): JsonError 
 function errorAt(text: string, prefix: string, { name }: Field, value: unknown, detail: string): JsonError {
   const fieldPattern = `"(?:${name}|${toCamelCase(name)})"\\s*:\\s*${Array.isArray(value) ? '' : '\\[?\\s*'}`
   const matches = [...text.matchAll(new RegExp(fieldPattern, 'g'))]
+  const token = matches.length === 0 ? '' : formatToken(value)
   const location =
-    matches.find((match) => text.startsWith(formatToken(value), match.index + match[0].length)) ?? matches[0]
+    matches.find((match) => text.startsWith(token, match.index + match[0].length)) ?? matches[0]
   const lines = text.slice(0, location === undefined ? 0 : location.index + location[0].length).split('\n')
   const position = `(line ${lines.length}:${lines.at(-1)!.length + 1})`
   return new JsonError(`proto: ${prefix === '' ? '' : `${prefix} `}${position}: ${detail}`)
