@@ -4,7 +4,8 @@ import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaClient } from '../src/index.ts'
-import { type BackupOptions, balsa, inBatches } from './backup.ts'
+import { runBalsa } from './command.ts'
+import { waitForArchive } from './large/balsa.ts'
 import { type LocalNode, startLocalCluster } from './local-cluster.ts'
 import { usageOf } from './processes.ts'
 
@@ -12,12 +13,16 @@ import { usageOf } from './processes.ts'
 const BURST = 200
 const SECONDS = 10
 
+/** Keys per request and concurrent requests while the store is filled. */
+const BATCH = 1000
+const IN_FLIGHT = 8
+
 /**
  * Fills a cluster, archives it to a directory, changes a tenth of the keys, and times each command that reads the
  * archive. Values compress to about half their size.
  */
 export async function measureArchive(
-  { nodes, keys, valueBytes }: BackupOptions,
+  { nodes, keys, valueBytes }: { readonly nodes: number; readonly keys: number; readonly valueBytes: number },
   log: (text: string) => void,
 ): Promise<Record<string, string>> {
   const directory = await mkdtemp(join(tmpdir(), 'balsa-bench-archive-'))
@@ -41,7 +46,7 @@ export async function measureArchive(
       await measureSteadyLoad(client, cluster.nodes) // warm-up
       record('steady load without the archive', await measureSteadyLoad(client, cluster.nodes))
       const startedAt = performance.now()
-      await balsa(['archive', 'start', archiveDir, '--endpoints', cluster.endpoints.join(',')])
+      await runBalsa(['archive', 'start', archiveDir, '--endpoints', cluster.endpoints.join(',')])
       await waitForArchive(client)
       record('first base', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
       record('steady load with the archive', await measureSteadyLoad(client, cluster.nodes))
@@ -58,8 +63,11 @@ export async function measureArchive(
       get: ['archive', 'get', 'key/1', '--from', archiveDir],
       verify: ['archive', 'verify', archiveDir],
     })) {
-      const { seconds, peakMb } = await balsa(args)
-      record(name, `${seconds.toFixed(1)} s, peak memory ${peakMb} MB`)
+      const { seconds, anonymousMb, mappedMb } = await runBalsa(args)
+      record(
+        name,
+        `${seconds.toFixed(1)} s, peak memory ${anonymousMb} MB and ${mappedMb} MB of mapped files`,
+      )
     }
     record('load average', loadavg()[1]!.toFixed(1))
     return results
@@ -85,11 +93,15 @@ async function measureSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[
   return `${percent.toFixed(1)}% of a core, maximum lag ${lagMs} ms`
 }
 
-/** Waits until the archive has a base and has reached the latest revision. */
-async function waitForArchive(client: BalsaClient): Promise<void> {
-  for (; ; await sleep(100)) {
-    const leader = (await client.status()).nodes.find(({ role }) => role === 'leader')
-    if (leader?.archive?.error) throw new Error(leader.archive.error)
-    if (leader?.archive?.baseAtMs && leader.archive.revision >= leader.revision!) return
+/** Processes the keys `key/0`, `key/1`, and so on, several batches at a time. */
+async function inBatches(count: number, work: (keys: string[]) => Promise<void>): Promise<void> {
+  let next = 0
+  const worker = async (): Promise<void> => {
+    while (next < count) {
+      const from = next
+      next += BATCH
+      await work(Array.from({ length: Math.min(BATCH, count - from) }, (_, i) => `key/${from + i}`))
+    }
   }
+  await Promise.all(Array.from({ length: IN_FLIGHT }, worker))
 }

@@ -3,7 +3,6 @@ import Table from 'cli-table3'
 import { Command } from 'commander'
 import { measureArchive } from './archive.ts'
 import { measureAvailability, type Availability } from './availability.ts'
-import { measureBackup } from './backup.ts'
 import { measureKeyMemory } from './key-memory.ts'
 import type { KeyDistribution } from './keys.ts'
 import { measureLeases } from './leases.ts'
@@ -13,8 +12,6 @@ import { measure, type MeasuredCluster, type MeasureOptions, type Row } from './
 import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
 import { htmlReport } from './report.ts'
-import { measureSnapshot } from './snapshot.ts'
-import { measureStartup } from './startup.ts'
 import { tableOf } from './table.ts'
 import { measureWatch } from './watch.ts'
 import { listOf, oneOf, wholeNumber } from './option-parsers.ts'
@@ -30,13 +27,10 @@ interface Options extends MeasureOptions {
   readonly report?: string
   readonly plot?: string
   readonly availability?: boolean
-  readonly startUp?: boolean
   readonly console?: boolean
   readonly archive?: boolean
-  readonly backup?: boolean
   readonly watchers?: number
   readonly leases?: number
-  readonly snapshot?: boolean
   readonly keyMemory?: boolean
 }
 
@@ -99,15 +93,9 @@ const program = new Command('npm run bench --')
     '--availability',
     'instead, measure puts per second while the leader is killed and restarted; runs for three times --seconds at the first --in-flight',
   )
-  .option('--start-up', 'instead, measure the startup time of a node with --keys keys')
-  .option(
-    '--snapshot',
-    'instead, measure sending a snapshot of --keys keys to a restarted node, and its effect on the others',
-  )
   .option('--watchers <n>', 'instead, measure event delivery to this many watchers', wholeNumber)
   .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
   .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
-  .option('--backup', 'instead, measure backing up, verifying, and restoring --keys keys')
   .option('--console', 'instead, measure the cost of ten console tabs, and how quickly they show a dead node')
   .option('--key-memory', 'measure the memory per key by adding --keys keys, instead of load')
   .action(bench)
@@ -117,14 +105,11 @@ await program.parseAsync()
 async function bench(options: Options): Promise<void> {
   const settings = { ...options, valueBytes: options.valueBytes[0]! }
   if (options.availability) return availability(options)
-  if (options.startUp) return printStartup(options, await measureStartup(settings, log))
   if (options.watchers !== undefined)
     return printResults(options, await measureWatch({ ...settings, watchers: options.watchers }, log))
   if (options.leases !== undefined)
     return printResults(options, await measureLeases({ leases: options.leases }, log))
   if (options.archive) return printResults(options, await measureArchive(settings, log))
-  if (options.backup) return printResults(options, await measureBackup(settings, log))
-  if (options.snapshot) return printResults(options, await measureSnapshot(settings, log))
   if (options.keyMemory) return printResults(options, await measureKeyMemory(options.keys))
   if (options.console)
     return printResults(options, await (await import('./console.ts')).measureConsole(options))
@@ -185,16 +170,6 @@ async function report(options: Options, rows: readonly Row[], result?: Availabil
     `${options.keysDistribution} keys, ${options.seconds} s each.`
   await writeFile(options.report, htmlReport(description, rows, result))
   log(`wrote the report to ${options.report}`)
-}
-
-function printStartup(options: Options, results: Awaited<ReturnType<typeof measureStartup>>): void {
-  if (options.json) {
-    for (const result of results) console.log(JSON.stringify(result))
-    return
-  }
-  const table = newTable(['start after', 'up (s)', 'serving (s)'], ['left', 'right', 'right'])
-  for (const { after, up, serves } of results) table.push([after, up, serves])
-  console.log(table.toString())
 }
 
 function printResults(options: Options, results: object): void {

@@ -61,9 +61,11 @@ export function parseMachineCpu(stat: string, ticks: number): number {
   return ((user! + nice! + system! + irq! + softirq! + steal!) * 1000) / ticks
 }
 
+let userHz: number | undefined
+
 /** USER_HZ. It is 100 on Linux in practice, but query it to be sure. */
 function ticksPerSecond(): number {
-  return Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }))
+  return (userHz ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' })))
 }
 
 /** Waits until the processes average less than 5% of a core each, or until `timeoutMs` has passed. */
@@ -74,5 +76,37 @@ export async function waitUntilIdle(pids: readonly number[], timeoutMs: number):
     const before = total()
     await new Promise((resolve) => setTimeout(resolve, 500))
     if (total() - before <= 25 * pids.length || performance.now() >= deadline) return
+  }
+}
+
+/** Samples processes until it is disposed, and keeps the highest memory use of any one of them. */
+export class PeakMemory implements Disposable {
+  readonly #pids: () => readonly number[]
+  readonly #timer = setInterval(() => this.#sample(), 50)
+  #anonymousBytes = 0
+  #mappedBytes = 0
+
+  constructor(pids: () => readonly number[]) {
+    this.#pids = pids
+  }
+
+  peak(): { anonymousMb: number; mappedMb: number } {
+    this.#sample()
+    return {
+      anonymousMb: Math.round(this.#anonymousBytes / 1e6),
+      mappedMb: Math.round(this.#mappedBytes / 1e6),
+    }
+  }
+
+  #sample(): void {
+    for (const pid of this.#pids()) {
+      const { rssBytes = 0, fileBytes = 0 } = usageOf(pid) ?? {}
+      this.#anonymousBytes = Math.max(this.#anonymousBytes, rssBytes - fileBytes)
+      this.#mappedBytes = Math.max(this.#mappedBytes, fileBytes)
+    }
+  }
+
+  [Symbol.dispose](): void {
+    clearInterval(this.#timer)
   }
 }

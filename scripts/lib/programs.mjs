@@ -4,6 +4,7 @@
 export const BENCHMARKS = {
   load: ['bench/main.ts', 'throughput and latency through the client library (the default)'],
   etcd: ['bench/etcd/main.ts', 'compare Balsa with etcd, or with another build'],
+  large: ['bench/large/main.ts', 'restart, rebuild, back up and load a store of many gigabytes'],
   availability: ['bench/availability/main.ts', 'how long writes stop after a fault'],
   profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
   echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],

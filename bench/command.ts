@@ -1,0 +1,25 @@
+import { spawn } from 'node:child_process'
+import { CLI } from './local-cluster.ts'
+import { PeakMemory } from './processes.ts'
+
+export interface CommandCost {
+  readonly seconds: number
+  readonly anonymousMb: number
+  readonly mappedMb: number
+}
+
+/** Runs a `balsa` command, and returns its duration and peak memory. Throws its error output if it fails. */
+export async function runBalsa(args: readonly string[]): Promise<CommandCost> {
+  const startedAt = performance.now()
+  const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
+  let output = ''
+  child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()))
+  using memory = new PeakMemory(() => [child.pid ?? 0])
+  const code = await new Promise<number | null>((resolve, reject) => {
+    child.once('close', resolve).once('error', reject)
+  })
+  if (code !== 0) throw new Error(`balsa ${args.join(' ')} exited with code ${code}:\n${output}`)
+  return { seconds: (performance.now() - startedAt) / 1000, ...memory.peak() }
+}

@@ -1,0 +1,228 @@
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readFile, rm, statfs, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import Table from 'cli-table3'
+import { Command } from 'commander'
+import { indexBudgetsFor } from '../../src/config/memory.ts'
+import { checkPrerequisites } from '../etcd/preconditions.ts'
+import { listOf, oneOf, wholeNumber } from '../option-parsers.ts'
+import { freeBasePort } from '../ports.ts'
+import { formatNumber } from '../statistics.ts'
+import { BalsaCluster } from './balsa.ts'
+import { type Cluster, Node, PEER_PORT_OFFSET } from './cluster.ts'
+import { directoryBytes, fill, KEY_BYTES } from './data.ts'
+import { EtcdCluster } from './etcd.ts'
+import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } from './steps.ts'
+
+const MIB = 2 ** 20
+
+/** What a node counts against its budget for each key, besides the key itself; see docs/configuration.md. */
+const INDEX_BYTES_PER_KEY = 75
+
+/** The temporary disk space that steps need, as a multiple of the data. */
+const SCRATCH_FACTORS: Readonly<Record<string, number>> = {
+  backup: 2.2,
+  export: 1.5,
+  'etcd-snapshot': 4,
+  archive: 2.2,
+}
+
+const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_STEPS)]
+
+interface Options {
+  readonly nodes: number
+  readonly keys: number
+  readonly smallKeys: number
+  readonly valueBytes: number
+  readonly memory?: number
+  readonly dir?: string
+  readonly only: readonly string[]
+  readonly seconds: number
+  readonly idleSeconds: number
+  readonly basePort: number
+  readonly etcd?: boolean
+  readonly json?: boolean
+}
+
+/** Saved with a store, so that a later run can reuse it. */
+interface StoreState {
+  /** Members remember each other's ports. */
+  readonly basePort: number
+  /** The distance between the keys that must still be written: 1 for all, 10 after the delete step, 0 for none. */
+  readonly missingStride: number
+}
+
+const program = new Command('npm run bench -- large')
+  .description('Fill a large store, and measure what its size does to each operation. Requires Linux.')
+  .option('--nodes <n>', 'number of nodes: 1 or 3', (text) => Number(oneOf(['1', '3'])(text)), 1)
+  .option('--keys <n>', 'number of keys', wholeNumber, 500_000)
+  .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 2000)
+  .option(
+    '--small-keys <n>',
+    'number of keys in the small store to compare with; 0 for none',
+    wholeNumber,
+    10_000,
+  )
+  .option('--memory <MiB>', "each node's memory limit (default: the keys use 80% of its budget)", wholeNumber)
+  .option('--dir <dir>', 'keep the stores in this directory, and reuse those that it has')
+  .option('--only <list>', 'steps to run', listOf(oneOf(STEP_NAMES)), STEP_NAMES)
+  .option('--seconds <s>', 'duration of each rate measurement', wholeNumber, 10)
+  .option('--idle-seconds <s>', 'how long to watch the idle cluster', wholeNumber, 120)
+  .option('--base-port <port>', 'first port to try for a new store', wholeNumber, 24_001)
+  .option('--etcd', `measure etcd ($ETCD) instead: fill, ${Object.keys(COMMON_STEPS).join(', ')}`)
+  .option('--json', 'print one JSON object per line')
+  .addHelpText(
+    'after',
+    `
+Memory is the peak of the largest node (node…), or of the balsa command that the step runs.
+Anonymous memory must stay below the limit. Mapped files are page cache, which the kernel can reclaim.
+
+Example: npm run bench -- large --keys 10000000 --dir /var/tmp/large --only restart,rates`,
+  )
+  .action(main)
+
+// Exiting kills the nodes.
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130))
+await program.parseAsync()
+
+async function main(options: Options): Promise<void> {
+  if (Math.min(options.keys, options.smallKeys || Infinity) < 10)
+    program.error('a store needs at least 10 keys')
+  if (options.seconds === 0 || options.idleSeconds === 0) program.error('durations must be at least 1 second')
+  const root = resolve(options.dir ?? (await mkdtemp(join(tmpdir(), 'balsa-large-'))))
+  await mkdir(root, { recursive: true })
+  let problem: string | undefined
+  try {
+    problem =
+      (await checkPrerequisites(root, options.etcd ? ['etcd'] : [])) ?? (await checkSpace(root, options))
+    if (problem === undefined) await compare(root, options)
+  } finally {
+    if (options.dir === undefined) await rm(root, { recursive: true, force: true })
+  }
+  if (problem !== undefined) program.error(problem)
+}
+
+async function compare(root: string, options: Options): Promise<void> {
+  const memoryMib = options.memory ?? memoryLimitMib(options.keys)
+  const memoryLimitMb = options.etcd ? undefined : Math.round((memoryMib * MIB) / 1e6)
+  if (memoryLimitMb !== undefined) log(`memory limit: ${memoryLimitMb} MB per node`)
+  const { nodes, valueBytes } = options
+  const measure = async (keys: number): Promise<Map<string, Figures>> => {
+    const results = new Map<string, Figures>()
+    await measureStore(root, { ...options, keys }, memoryMib, (step, figures) => {
+      results.set(step, figures)
+      const store = { system: options.etcd ? 'etcd' : 'balsa', nodes, keys, valueBytes, memoryLimitMb }
+      if (options.json) console.log(JSON.stringify({ ...store, step, ...figures }))
+      const parts = definedEntries(figures).map(([name, value]) => `${name} ${formatNumber(value)}`)
+      log(`  ${step}: ${parts.join(', ')}`)
+    })
+    return results
+  }
+  const small = options.smallKeys > 0 ? await measure(options.smallKeys) : undefined
+  const large = await measure(options.keys)
+  if (!options.json) console.log(tableOf(small, large, memoryLimitMb))
+}
+
+async function measureStore(
+  root: string,
+  options: Options,
+  memoryMib: number,
+  report: Run['report'],
+): Promise<void> {
+  const dir = storeDirectory(root, options)
+  const stateFile = join(dir, 'state.json')
+  const { basePort, missingStride }: StoreState = existsSync(stateFile)
+    ? (JSON.parse(await readFile(stateFile, 'utf8')) as StoreState)
+    : { basePort: await freeBasePort(options.basePort, options.nodes, PEER_PORT_OFFSET), missingStride: 1 }
+  // Otherwise the benchmark would write to whatever listens there.
+  if ((await freeBasePort(basePort, options.nodes, PEER_PORT_OFFSET)) !== basePort)
+    throw new Error(`the store in ${dir} needs the ports from ${basePort}, which are in use`)
+  const saveState = (stride: number): Promise<void> =>
+    writeFile(stateFile, JSON.stringify({ basePort, missingStride: stride } satisfies StoreState))
+  await mkdir(dir, { recursive: true })
+  await saveState(missingStride)
+
+  log(`${options.keys.toLocaleString('en')} keys: starting the nodes in ${dir}`)
+  const nodes = Array.from({ length: options.nodes }, (_, i) => new Node(dir, basePort, i))
+  await using cluster: Cluster = options.etcd ? new EtcdCluster(nodes) : new BalsaCluster(nodes, memoryMib)
+  for (const node of nodes) cluster.start(node)
+  await Promise.all(nodes.map((node) => node.serving()))
+  const run: Run = { ...options, cluster, scratch: join(dir, 'scratch'), report }
+  if (missingStride === 1) await observe(run, 'fill', () => fill(cluster, options, log))
+  else if (missingStride > 1) await fill(cluster, options, log, missingStride)
+  await saveState(0)
+
+  const steps = Object.entries(COMMON_STEPS).map(([name, step]) => ({ name, start: () => step(run) }))
+  if (cluster instanceof BalsaCluster)
+    for (const [name, step] of Object.entries(BALSA_STEPS))
+      steps.push({ name, start: () => step({ ...run, cluster }) })
+  const removeScratch = (): Promise<void> => rm(run.scratch, { recursive: true, force: true })
+  await removeScratch()
+  for (const { name, start } of steps.filter((step) => options.only.includes(step.name))) {
+    log(`${options.keys.toLocaleString('en')} keys: ${name}`)
+    if (name === 'delete') await saveState(10)
+    await settle(cluster)
+    await mkdir(run.scratch)
+    await start().finally(removeScratch)
+  }
+}
+
+function storeDirectory(root: string, { etcd, nodes, keys, valueBytes }: Options): string {
+  return join(root, `${etcd ? 'etcd' : 'balsa'}-${nodes}-nodes-${keys}x${valueBytes}`)
+}
+
+/** The manual's formula: the lowest limit at which the keys stay below the warning at 80% of the budget. */
+function memoryLimitMib(keys: number): number {
+  let mib = 256
+  while (0.8 * indexBudgetsFor(mib * MIB).liveBytes < keys * (INDEX_BYTES_PER_KEY + KEY_BYTES)) mib += 16
+  return mib
+}
+
+/** Returns a message if the disk is too small. */
+async function checkSpace(root: string, options: Options): Promise<string | undefined> {
+  const { etcd, nodes, keys, valueBytes, only } = options
+  const dataBytes = keys * (KEY_BYTES + valueBytes)
+  // etcd's pages are often half empty. Both systems also keep a log.
+  const storeBytes = nodes * ((etcd ? 2.2 : 1.3) * dataBytes + 1e9)
+  const scratchBytes = etcd ? 0 : dataBytes * Math.max(...only.map((step) => SCRATCH_FACTORS[step] ?? 0))
+  const dir = storeDirectory(root, options)
+  const needed = storeBytes + scratchBytes - (existsSync(dir) ? await directoryBytes(dir) : 0)
+  const { bavail, bsize } = await statfs(root)
+  if (needed <= bavail * bsize) return undefined
+  const gb = (bytes: number): string => `${(bytes / 1e9).toFixed(1)} GB`
+  return `this run needs about ${gb(needed)} in ${root}, which has ${gb(bavail * bsize)} free: use --dir, --only or fewer --keys`
+}
+
+function tableOf(
+  small: ReadonlyMap<string, Figures> | undefined,
+  large: ReadonlyMap<string, Figures>,
+  memoryLimitMb: number | undefined,
+): string {
+  const table = new Table({
+    head: ['step', 'figure', 'small', 'large', 'large is'],
+    colAligns: ['left', 'left', 'right', 'right', 'left'],
+    style: { head: [], border: [], compact: true },
+  })
+  const percent = (value: number, of: number): string => `${Math.round((100 * value) / of)}%`
+  for (const [step, figures] of large) {
+    for (const [i, [name, value]] of definedEntries(figures).entries()) {
+      const baseline = small?.get(step)?.[name]
+      let comparison = ''
+      if (name === 'perSecond' && baseline) comparison = `${percent(value, baseline)} of small`
+      if (/anonymous/i.test(name) && memoryLimitMb)
+        comparison = `${percent(value, memoryLimitMb)} of the limit`
+      const cells = [baseline, value].map((cell) => (cell === undefined ? '' : formatNumber(cell)))
+      table.push([i === 0 ? step : '', name, ...cells, comparison])
+    }
+  }
+  return table.toString()
+}
+
+function definedEntries(figures: Figures): [string, number][] {
+  return Object.entries(figures).filter((entry): entry is [string, number] => entry[1] !== undefined)
+}
+
+function log(text: string): void {
+  process.stderr.write(`${text}\n`)
+}
