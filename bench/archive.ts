@@ -63,10 +63,10 @@ export async function measureArchive(
       get: ['archive', 'get', 'key/1', '--from', archiveDir],
       verify: ['archive', 'verify', archiveDir],
     })) {
-      const { seconds, anonymousMb, mappedMb } = await runBalsa(args)
+      const { seconds, anonymousMb, withMappedMb } = await runBalsa(args)
       record(
         name,
-        `${seconds.toFixed(1)} s, peak memory ${anonymousMb} MB and ${mappedMb} MB of mapped files`,
+        `${seconds.toFixed(1)} s, peak memory ${anonymousMb} MB, or ${withMappedMb} MB with mapped files`,
       )
     }
     record('load average', loadavg()[1]!.toFixed(1))

@@ -5,7 +5,7 @@ import { PeakMemory } from './processes.ts'
 export interface CommandCost {
   readonly seconds: number
   readonly anonymousMb: number
-  readonly mappedMb: number
+  readonly withMappedMb: number
 }
 
 /** Runs a `balsa` command, and returns its duration and peak memory. Throws its error output if it fails. */

@@ -84,17 +84,17 @@ export class PeakMemory implements Disposable {
   readonly #pids: () => readonly number[]
   readonly #timer = setInterval(() => this.#sample(), 50)
   #anonymousBytes = 0
-  #mappedBytes = 0
+  #residentBytes = 0
 
   constructor(pids: () => readonly number[]) {
     this.#pids = pids
   }
 
-  peak(): { anonymousMb: number; mappedMb: number } {
+  peak(): { anonymousMb: number; withMappedMb: number } {
     this.#sample()
     return {
       anonymousMb: Math.round(this.#anonymousBytes / 1e6),
-      mappedMb: Math.round(this.#mappedBytes / 1e6),
+      withMappedMb: Math.round(this.#residentBytes / 1e6),
     }
   }
 
@@ -102,7 +102,7 @@ export class PeakMemory implements Disposable {
     for (const pid of this.#pids()) {
       const { rssBytes = 0, fileBytes = 0 } = usageOf(pid) ?? {}
       this.#anonymousBytes = Math.max(this.#anonymousBytes, rssBytes - fileBytes)
-      this.#mappedBytes = Math.max(this.#mappedBytes, fileBytes)
+      this.#residentBytes = Math.max(this.#residentBytes, rssBytes)
     }
   }
 

@@ -10,11 +10,14 @@ import { type Cluster, type Node, stopNodes, TIMEOUT_MS } from './cluster.ts'
 export class BalsaCluster implements Cluster {
   readonly nodes: readonly Node[]
   readonly client: BalsaClient
-  readonly #memoryMib: number
+  readonly maxBatchKeys = 2000
+  readonly memoryMib: number
+  readonly #name: string
 
-  constructor(nodes: readonly Node[], memoryMib: number) {
+  constructor(nodes: readonly Node[], memoryMib: number, name = 'large') {
     this.nodes = nodes
-    this.#memoryMib = memoryMib
+    this.memoryMib = memoryMib
+    this.#name = name
     this.client = new BalsaClient({ endpoints: nodes.map(({ address }) => address), timeoutMs: TIMEOUT_MS })
   }
 
@@ -22,8 +25,8 @@ export class BalsaCluster implements Cluster {
     const peers = this.nodes.map(({ id, peerAddress }) => `${id}=${peerAddress}`).join(',')
     const command = [
       ...[process.env.BALSA_NODE ?? process.execPath, ...nodeFlags([]), CLI, 'serve'],
-      ...['--id', node.id, '--data', node.dataDir, '--peers', peers],
-      ...['--listen', node.address, '--peer-listen', node.peerAddress, '--memory', `${this.#memoryMib}MiB`],
+      ...['--id', node.id, '--data', node.dataDir, '--peers', peers, '--cluster-name', this.#name],
+      ...['--listen', node.address, '--peer-listen', node.peerAddress, '--memory', `${this.memoryMib}MiB`],
     ]
     node.start(command, ALLOCATOR_SETTINGS)
   }
@@ -48,7 +51,8 @@ export class BalsaCluster implements Cluster {
   async longestPauseMs(): Promise<number> {
     const pattern = /^nodejs_eventloop_lag_max_seconds (\S+)$/m
     const values = this.nodes.map(async ({ address }) => {
-      const response = await fetch(`http://${address}/metrics`)
+      // A connection that is kept alive may be closed just as it is reused.
+      const response = await fetch(`http://${address}/metrics`, { headers: { connection: 'close' } })
       return Number(pattern.exec(await response.text())?.[1] ?? 0)
     })
     return 1000 * Math.max(...(await Promise.all(values)))

@@ -85,6 +85,8 @@ export class Node {
 /** What differs between Balsa and etcd. */
 export interface Cluster extends AsyncDisposable {
   readonly nodes: readonly Node[]
+  /** The maximum number of keys in one `putMany`. */
+  readonly maxBatchKeys: number
   start(node: Node): void
   putMany(pairs: readonly Pair[]): Promise<void>
   /** Starts a stopped node whose data is gone, and resolves once it has all the data and votes again. */

@@ -10,12 +10,11 @@ export const PREFIX = 'large/'
 /** The prefix of every tenth key. */
 export const TENTH_PREFIX = `${PREFIX}0`
 
-/** etcd's default limits are 128 operations and 1.5 MiB per request. */
-const MAX_BATCH_KEYS = 128
-const MAX_BATCH_BYTES = 1024 * 1024
+/** etcd's default limit is 1.5 MiB per request. */
+const MAX_BATCH_BYTES = 1_000_000
 
 const IN_FLIGHT = 8
-const PROGRESS_INTERVAL_MS = 5000
+const PROGRESS_INTERVAL_MS = 10_000
 
 export interface DataSet {
   readonly keys: number
@@ -28,36 +27,43 @@ export function keyOf(number: number): Buffer {
   return Buffer.from(PREFIX + [...digits].reverse().join(''))
 }
 
-/** Writes random values to every `stride`th key. */
+/** The keys that a store lacks: every `stride`th, from number `from` on. */
+export interface MissingKeys {
+  readonly from: number
+  readonly stride: number
+}
+
+/** Writes random values to the missing keys, and reports its progress every few seconds. */
 export async function fill(
   cluster: Cluster,
   { keys, valueBytes }: DataSet,
-  log: (text: string) => void,
-  stride = 1,
+  { from, stride }: MissingKeys,
+  onProgress: (text: string, missing: MissingKeys) => void,
 ): Promise<void> {
-  const total = Math.ceil(keys / stride)
-  const batchKeys = Math.max(1, Math.min(MAX_BATCH_KEYS, Math.floor(MAX_BATCH_BYTES / valueBytes)))
+  const batchKeys = Math.max(1, Math.min(cluster.maxBatchKeys, Math.floor(MAX_BATCH_BYTES / valueBytes)))
   const startedAt = performance.now()
   let reportedAt = startedAt
-  let next = 0
+  let next = from
+  const inFlight = new Set<number>()
   const worker = async (): Promise<void> => {
-    while (next < total) {
+    while (next < keys) {
       const first = next
-      const length = Math.min(batchKeys, total - first)
-      next += length
+      const length = Math.min(batchKeys, Math.ceil((keys - first) / stride))
+      next += length * stride
+      inFlight.add(first)
       const values = randomBytes(length * valueBytes)
       await cluster.putMany(
         Array.from({ length }, (_, i) => ({
-          key: keyOf((first + i) * stride),
+          key: keyOf(first + i * stride),
           value: values.subarray(i * valueBytes, (i + 1) * valueBytes),
         })),
       )
-      if (performance.now() - reportedAt < PROGRESS_INTERVAL_MS) continue
+      inFlight.delete(first)
+      if (next >= keys || performance.now() - reportedAt < PROGRESS_INTERVAL_MS) continue
       reportedAt = performance.now()
-      const secondsLeft = Math.round(((reportedAt - startedAt) / 1000) * (total / next - 1))
-      log(
-        `  ${Math.floor((100 * next) / total)}% of ${total.toLocaleString('en')} keys, ${secondsLeft} s left`,
-      )
+      const secondsLeft = Math.round(((reportedAt - startedAt) / 1000) * ((keys - next) / (next - from)))
+      const text = `${Math.floor((100 * next) / keys)}% of ${keys.toLocaleString('en')} keys, ${secondsLeft} s left`
+      onProgress(text, { from: Math.min(next, ...inFlight), stride })
     }
   }
   await Promise.all(Array.from({ length: IN_FLIGHT }, worker))

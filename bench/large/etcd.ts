@@ -15,6 +15,7 @@ interface MemberList {
 /** etcd with its default settings, except for the quota. */
 export class EtcdCluster implements Cluster {
   readonly nodes: readonly Node[]
+  readonly maxBatchKeys = 128
 
   constructor(nodes: readonly Node[]) {
     this.nodes = nodes

@@ -1,5 +1,5 @@
-import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readFile, rm, statfs, writeFile } from 'node:fs/promises'
+import { existsSync, writeFileSync } from 'node:fs'
+import { mkdir, mkdtemp, readFile, rm, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import Table from 'cli-table3'
@@ -11,7 +11,7 @@ import { freeBasePort } from '../ports.ts'
 import { formatNumber } from '../statistics.ts'
 import { BalsaCluster } from './balsa.ts'
 import { type Cluster, Node, PEER_PORT_OFFSET } from './cluster.ts'
-import { directoryBytes, fill, KEY_BYTES } from './data.ts'
+import { directoryBytes, fill, KEY_BYTES, type MissingKeys } from './data.ts'
 import { EtcdCluster } from './etcd.ts'
 import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } from './steps.ts'
 
@@ -22,10 +22,10 @@ const INDEX_BYTES_PER_KEY = 75
 
 /** The temporary disk space that steps need, as a multiple of the data. */
 const SCRATCH_FACTORS: Readonly<Record<string, number>> = {
-  backup: 2.2,
-  export: 1.5,
-  'etcd-snapshot': 4,
-  archive: 2.2,
+  backup: 2.05,
+  export: 1.4,
+  'etcd-snapshot': 4.1,
+  archive: 2.05,
 }
 
 const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_STEPS)]
@@ -40,6 +40,7 @@ interface Options {
   readonly only: readonly string[]
   readonly seconds: number
   readonly idleSeconds: number
+  readonly settleSeconds: number
   readonly basePort: number
   readonly etcd?: boolean
   readonly json?: boolean
@@ -49,8 +50,8 @@ interface Options {
 interface StoreState {
   /** Members remember each other's ports. */
   readonly basePort: number
-  /** The distance between the keys that must still be written: 1 for all, 10 after the delete step, 0 for none. */
-  readonly missingStride: number
+  /** After an interrupted fill, or the delete step. */
+  readonly missing: MissingKeys
 }
 
 const program = new Command('npm run bench -- large')
@@ -60,15 +61,20 @@ const program = new Command('npm run bench -- large')
   .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 2000)
   .option(
     '--small-keys <n>',
-    'number of keys in the small store to compare with; 0 for none',
+    'number of keys in the small store that the rates are compared with; 0 for none',
     wholeNumber,
     10_000,
   )
   .option('--memory <MiB>', "each node's memory limit (default: the keys use 80% of its budget)", wholeNumber)
   .option('--dir <dir>', 'keep the stores in this directory, and reuse those that it has')
-  .option('--only <list>', 'steps to run', listOf(oneOf(STEP_NAMES)), STEP_NAMES)
+  .option(
+    '--only <list>',
+    `steps to run, of ${STEP_NAMES.join(', ')}; a store is always filled first`,
+    listOf(oneOf(STEP_NAMES)),
+  )
   .option('--seconds <s>', 'duration of each rate measurement', wholeNumber, 10)
-  .option('--idle-seconds <s>', 'how long to watch the idle cluster', wholeNumber, 120)
+  .option('--idle-seconds <s>', 'how long to watch the idle cluster', wholeNumber, 60)
+  .option('--settle-seconds <s>', 'maximum wait for background work before a step', wholeNumber, 30)
   .option('--base-port <port>', 'first port to try for a new store', wholeNumber, 24_001)
   .option('--etcd', `measure etcd ($ETCD) instead: fill, ${Object.keys(COMMON_STEPS).join(', ')}`)
   .option('--json', 'print one JSON object per line')
@@ -80,7 +86,7 @@ Anonymous memory must stay below the limit. Mapped files are page cache, which t
 
 Example: npm run bench -- large --keys 10000000 --dir /var/tmp/large --only restart,rates`,
   )
-  .action(main)
+  .action((options: Omit<Options, 'only'> & Partial<Options>) => main({ only: STEP_NAMES, ...options }))
 
 // Exiting kills the nodes.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130))
@@ -106,21 +112,24 @@ async function main(options: Options): Promise<void> {
 async function compare(root: string, options: Options): Promise<void> {
   const memoryMib = options.memory ?? memoryLimitMib(options.keys)
   const memoryLimitMb = options.etcd ? undefined : Math.round((memoryMib * MIB) / 1e6)
-  if (memoryLimitMb !== undefined) log(`memory limit: ${memoryLimitMb} MB per node`)
+  const indexMb = Math.round((options.keys * (INDEX_BYTES_PER_KEY + KEY_BYTES)) / 1e6)
+  const formula =
+    memoryLimitMb === undefined ? '' : ` (formula: index ${indexMb} MB, limit ${memoryLimitMb} MB)`
   const { nodes, valueBytes } = options
-  const measure = async (keys: number): Promise<Map<string, Figures>> => {
+  const measure = async (keys: number, only: readonly string[]): Promise<Map<string, Figures>> => {
     const results = new Map<string, Figures>()
-    await measureStore(root, { ...options, keys }, memoryMib, (step, figures) => {
+    await measureStore(root, { ...options, keys, only }, memoryMib, (step, figures) => {
       results.set(step, figures)
       const store = { system: options.etcd ? 'etcd' : 'balsa', nodes, keys, valueBytes, memoryLimitMb }
       if (options.json) console.log(JSON.stringify({ ...store, step, ...figures }))
       const parts = definedEntries(figures).map(([name, value]) => `${name} ${formatNumber(value)}`)
-      log(`  ${step}: ${parts.join(', ')}`)
+      log(`  ${step}: ${parts.join(', ')}${keys === options.keys ? formula : ''}`)
     })
     return results
   }
-  const small = options.smallKeys > 0 ? await measure(options.smallKeys) : undefined
-  const large = await measure(options.keys)
+  const hasSmall = options.smallKeys > 0 && !options.etcd && options.only.includes('rates')
+  const small = hasSmall ? await measure(options.smallKeys, ['rates']) : undefined
+  const large = await measure(options.keys, options.only)
   if (!options.json) console.log(tableOf(small, large, memoryLimitMb))
 }
 
@@ -132,37 +141,47 @@ async function measureStore(
 ): Promise<void> {
   const dir = storeDirectory(root, options)
   const stateFile = join(dir, 'state.json')
-  const { basePort, missingStride }: StoreState = existsSync(stateFile)
+  const { basePort, missing }: StoreState = existsSync(stateFile)
     ? (JSON.parse(await readFile(stateFile, 'utf8')) as StoreState)
-    : { basePort: await freeBasePort(options.basePort, options.nodes, PEER_PORT_OFFSET), missingStride: 1 }
+    : {
+        basePort: await freeBasePort(options.basePort, options.nodes, PEER_PORT_OFFSET),
+        missing: { from: 0, stride: 1 },
+      }
   // Otherwise the benchmark would write to whatever listens there.
   if ((await freeBasePort(basePort, options.nodes, PEER_PORT_OFFSET)) !== basePort)
     throw new Error(`the store in ${dir} needs the ports from ${basePort}, which are in use`)
-  const saveState = (stride: number): Promise<void> =>
-    writeFile(stateFile, JSON.stringify({ basePort, missingStride: stride } satisfies StoreState))
+  const saveState = (keys: MissingKeys): void =>
+    writeFileSync(stateFile, JSON.stringify({ basePort, missing: keys } satisfies StoreState))
+  const scratch = join(dir, 'scratch')
+  const removeScratch = (): Promise<void> => rm(scratch, { recursive: true, force: true })
+  await removeScratch()
   await mkdir(dir, { recursive: true })
-  await saveState(missingStride)
+  saveState(missing)
 
   log(`${options.keys.toLocaleString('en')} keys: starting the nodes in ${dir}`)
   const nodes = Array.from({ length: options.nodes }, (_, i) => new Node(dir, basePort, i))
   await using cluster: Cluster = options.etcd ? new EtcdCluster(nodes) : new BalsaCluster(nodes, memoryMib)
   for (const node of nodes) cluster.start(node)
   await Promise.all(nodes.map((node) => node.serving()))
-  const run: Run = { ...options, cluster, scratch: join(dir, 'scratch'), report }
-  if (missingStride === 1) await observe(run, 'fill', () => fill(cluster, options, log))
-  else if (missingStride > 1) await fill(cluster, options, log, missingStride)
-  await saveState(0)
+  const run: Run = { ...options, cluster, scratch, report }
+  const onProgress = (text: string, left: MissingKeys): void => {
+    log(`  ${text}`)
+    saveState(left)
+  }
+  if (missing.from < options.keys) {
+    const name = missing.from === 0 && missing.stride === 1 ? 'fill' : 'fill the missing keys'
+    await observe(run, name, () => fill(cluster, options, missing, onProgress))
+    saveState({ from: options.keys, stride: 1 })
+  }
 
   const steps = Object.entries(COMMON_STEPS).map(([name, step]) => ({ name, start: () => step(run) }))
   if (cluster instanceof BalsaCluster)
     for (const [name, step] of Object.entries(BALSA_STEPS))
       steps.push({ name, start: () => step({ ...run, cluster }) })
-  const removeScratch = (): Promise<void> => rm(run.scratch, { recursive: true, force: true })
-  await removeScratch()
   for (const { name, start } of steps.filter((step) => options.only.includes(step.name))) {
     log(`${options.keys.toLocaleString('en')} keys: ${name}`)
-    if (name === 'delete') await saveState(10)
-    await settle(cluster)
+    if (name === 'delete') saveState({ from: 0, stride: 10 })
+    await settle(run)
     await mkdir(run.scratch)
     await start().finally(removeScratch)
   }
@@ -184,7 +203,7 @@ async function checkSpace(root: string, options: Options): Promise<string | unde
   const { etcd, nodes, keys, valueBytes, only } = options
   const dataBytes = keys * (KEY_BYTES + valueBytes)
   // etcd's pages are often half empty. Both systems also keep a log.
-  const storeBytes = nodes * ((etcd ? 2.2 : 1.3) * dataBytes + 1e9)
+  const storeBytes = nodes * ((etcd ? 2.2 : 1.05) * dataBytes + 0.5e9)
   const scratchBytes = etcd ? 0 : dataBytes * Math.max(...only.map((step) => SCRATCH_FACTORS[step] ?? 0))
   const dir = storeDirectory(root, options)
   const needed = storeBytes + scratchBytes - (existsSync(dir) ? await directoryBytes(dir) : 0)

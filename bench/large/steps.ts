@@ -3,17 +3,22 @@ import { readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { runBalsa } from '../command.ts'
 import { closedLoop } from '../load.ts'
+import { freeBasePort } from '../ports.ts'
 import { PeakMemory, usageOf, waitUntilIdle } from '../processes.ts'
-import { type BalsaCluster, waitForArchive } from './balsa.ts'
-import { type Cluster, followerOf, termOf } from './cluster.ts'
+import { BalsaCluster, waitForArchive } from './balsa.ts'
+import { type Cluster, followerOf, Node, PEER_PORT_OFFSET, termOf } from './cluster.ts'
 import { type DataSet, directoryBytes, keyOf, PREFIX, TENTH_PREFIX } from './data.ts'
 
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
 const PAGE_KEYS = 500
-const SETTLE_TIMEOUT_MS = 120_000
+const SAMPLE_KEYS = 1000
+
+/** A node warms up once, after twelve quiet seconds. */
+const WARM_UP_SECONDS = 20
 
 /** Results by name. A name ends with its unit. */
 export type Figures = Readonly<Record<string, number | undefined>>
@@ -23,6 +28,8 @@ export interface Run<C extends Cluster = Cluster> extends DataSet {
   /** The duration of a rate measurement. */
   readonly seconds: number
   readonly idleSeconds: number
+  readonly settleSeconds: number
+  readonly basePort: number
   /** An empty directory for the step's files. */
   readonly scratch: string
   readonly report: (name: string, figures: Figures) => void
@@ -52,12 +59,12 @@ export async function observe(
   const startedAt = performance.now()
   const figures = await operation()
   const seconds = secondsSince(startedAt)
-  const { anonymousMb, mappedMb } = memory.peak()
+  const { anonymousMb, withMappedMb } = memory.peak()
   report(name, {
     seconds,
     ...(figures ?? {}),
     nodeAnonymousMb: anonymousMb,
-    nodeMappedMb: mappedMb,
+    nodeWithMappedMb: withMappedMb,
     longestPauseMs: await cluster.longestPauseMs(),
     // A single node elects itself at every start.
     elections: cluster.nodes.length > 1 ? (await termOf(cluster)) - term : undefined,
@@ -65,16 +72,18 @@ export async function observe(
 }
 
 /** Lets background work finish, so that it does not count toward the next step. */
-export function settle(cluster: Cluster): Promise<void> {
-  return waitUntilIdle(pidsOf(cluster), SETTLE_TIMEOUT_MS)
+export function settle({ cluster, settleSeconds }: Run): Promise<void> {
+  return waitUntilIdle(pidsOf(cluster), settleSeconds * 1000)
 }
 
 function size(run: Run): Promise<void> {
   return observe(run, 'size', async () => ({ seconds: undefined, diskMb: await diskMb(run.cluster) }))
 }
 
-function idle(run: Run): Promise<void> {
-  return observe(run, 'idle', async () => {
+async function idle(run: Run): Promise<void> {
+  await sleep(Math.min(run.idleSeconds, WARM_UP_SECONDS) * 1000)
+  await settle(run)
+  await observe(run, 'idle', async () => {
     const written = (): number => pidsOf(run.cluster).reduce((sum, pid) => sum + writtenBytes(pid), 0)
     const before = written()
     await sleep(run.idleSeconds * 1000)
@@ -91,7 +100,7 @@ async function restart(run: Run): Promise<void> {
   ] as const) {
     const node = await followerOf(cluster)
     // Leave something in the log to replay.
-    await underLoad(run, () => sleep(2000))
+    await underLoad(run, () => sleep(2000), 10)
     await observe(run, name, async () => {
       await node.stop(signal)
       const startedAt = performance.now()
@@ -109,7 +118,7 @@ async function replace(run: Run): Promise<void> {
   await observe(run, 'replace a node', async () => {
     await node.stop('SIGKILL')
     await rm(node.dataDir, { recursive: true })
-    return underLoad(run, () => cluster.rebuild(node))
+    return underLoad(run, () => cluster.rebuild(node), 10)
   })
 }
 
@@ -137,7 +146,7 @@ async function rates(run: Run<BalsaCluster>): Promise<void> {
       const result = await closedLoop({ op, inFlight, warmUpMs: measureMs / 4, measureMs, run: call })
       return { seconds: undefined, perSecond: result.opsPerSecond, p99Ms: result.p99, errors: result.errors }
     })
-    await settle(run.cluster)
+    await settle(run)
   }
 }
 
@@ -188,7 +197,7 @@ async function deleteTenth(run: Run<BalsaCluster>): Promise<void> {
     await cluster.client.compact(revision)
     // Cleanup starts with the next checkpoint.
     await sleep(run.seconds * 1000)
-    await settle(cluster)
+    await settle(run)
     return { freedMb: before - (await diskMb(cluster)) }
   })
 }
@@ -202,14 +211,44 @@ function save(run: Run<BalsaCluster>, name: string, args: readonly string[], fil
   )
 }
 
-async function restore({ scratch, report }: Run, name: string, source: string): Promise<void> {
-  report(name, {
-    ...(await runBalsa(['restore', source, '--dir', join(scratch, 'restored'), '--nodes', '1'])),
+/** Restores one node and starts it. Throws unless it has as many keys as the store, and the same sample of them. */
+async function restore(run: Run<BalsaCluster>, name: string, source: string): Promise<void> {
+  const node = new Node(run.scratch, await freeBasePort(run.basePort, 1, PEER_PORT_OFFSET), 0)
+  const target = ['--node', node.id, '--members', node.id, '--data', node.dataDir]
+  run.report(name, { ...(await runBalsa(['restore', source, ...target, '--cluster-name', 'restored'])) })
+  await rm(source, { recursive: true })
+
+  await using restored = new BalsaCluster([node], run.cluster.memoryMib, 'restored')
+  using memory = new PeakMemory(() => [node.pid])
+  const startedAt = performance.now()
+  restored.start(node)
+  await node.serving()
+  const seconds = secondsSince(startedAt)
+  // The hot keys have changed since.
+  const hotKeys = new Set(hotKeysOf(run).map(String))
+  const sample = Array.from({ length: SAMPLE_KEYS }, () => keyOf(randomInt(run.keys))).filter(
+    (key) => !hotKeys.has(String(key)),
+  )
+  const contentOf = async ({ client }: BalsaCluster): Promise<unknown> => ({
+    count: await client.count({ prefix: PREFIX }),
+    sample: await Promise.all(
+      sample.map(async (key) => {
+        const { value, modRevision } = (await client.get(key))!
+        return { value: Buffer.from(value), modRevision }
+      }),
+    ),
   })
+  if (!isDeepStrictEqual(await contentOf(restored), await contentOf(run.cluster)))
+    throw new Error(`${name}: the restored keys differ from the original ones`)
+  run.report(`${name}, first start`, { seconds, ...memory.peak(), comparedKeys: sample.length })
 }
 
-/** Runs an operation while about 1,000 hot keys per second are overwritten. */
-async function underLoad(run: Run, operation: () => Promise<Figures | void>): Promise<Figures> {
+/** Runs an operation while a batch of hot keys is overwritten every 10 ms. */
+async function underLoad(
+  run: Run,
+  operation: () => Promise<Figures | void>,
+  batchKeys = 1,
+): Promise<Figures> {
   const value = randomBytes(run.valueBytes)
   const hotKeys = hotKeysOf(run)
   const stop = new AbortController()
@@ -217,7 +256,10 @@ async function underLoad(run: Run, operation: () => Promise<Figures | void>): Pr
   const load = async (): Promise<void> => {
     for (let next = 0; !stop.signal.aborted;) {
       const startedAt = performance.now()
-      const pairs = Array.from({ length: 10 }, () => ({ key: hotKeys[next++ % hotKeys.length]!, value }))
+      const pairs = Array.from({ length: batchKeys }, () => ({
+        key: hotKeys[next++ % hotKeys.length]!,
+        value,
+      }))
       await run.cluster.putMany(pairs)
       slowestPutMs = Math.max(slowestPutMs, performance.now() - startedAt)
       await sleep(Math.max(0, startedAt + 10 - performance.now()))
