@@ -7,6 +7,9 @@ import { showProgress } from '../progress.ts'
 import { jsonEntry } from '../values.ts'
 import { withClient, type Call } from '../with-client.ts'
 
+/** Lines are written in batches of about this many characters. Each write is a round trip to another thread. */
+const BATCH_LENGTH = 64 * 1024
+
 /** `balsa export PREFIX FILE`: writes a consistent snapshot of the entries as JSON lines. */
 export function addExport(program: Command, invocation: Invocation): void {
   const command = program
@@ -35,12 +38,20 @@ async function exportTo(
   using progress = showProgress(invocation.context.stderr, 'exporting', 0)
   let keys = 0
   let bytes = 0
+  let lines = ''
+  const flush = async (): Promise<void> => {
+    const batch = Buffer.from(lines)
+    lines = ''
+    await target.write(batch)
+    progress.update((bytes += batch.length), keys)
+  }
   try {
     for await (const entry of client.scan({ prefix }, callOptions(options))) {
-      const line = Buffer.from(`${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`)
-      await target.write(line)
-      progress.update((bytes += line.length), ++keys)
+      lines += `${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`
+      keys++
+      if (lines.length >= BATCH_LENGTH) await flush()
     }
+    if (lines !== '') await flush()
     await target.finish()
     return keys
   } catch (error) {
