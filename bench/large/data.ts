@@ -7,8 +7,8 @@ export const KEY_BYTES = 35
 
 export const PREFIX = 'large/'
 
-/** The prefix of every tenth key. */
-export const TENTH_PREFIX = `${PREFIX}0`
+/** The keys whose numbers end with 0 to 4. */
+export const HALF = Object.freeze({ from: PREFIX, to: `${PREFIX}5` })
 
 /** etcd's default limit is 1.5 MiB per request. */
 const MAX_BATCH_BYTES = 1_000_000
@@ -27,18 +27,12 @@ export function keyOf(number: number): Buffer {
   return Buffer.from(PREFIX + [...digits].reverse().join(''))
 }
 
-/** The keys that a store lacks: every `stride`th, from number `from` on. */
-export interface MissingKeys {
-  readonly from: number
-  readonly stride: number
-}
-
-/** Writes random values to the missing keys, and reports its progress every few seconds. */
+/** Writes random values to the keys from number `from` on, and reports every few seconds where to resume. */
 export async function fill(
   cluster: Cluster,
   { keys, valueBytes }: DataSet,
-  { from, stride }: MissingKeys,
-  onProgress: (text: string, missing: MissingKeys) => void,
+  from: number,
+  onProgress: (text: string, resumeAt: number) => void,
 ): Promise<void> {
   const batchKeys = Math.max(1, Math.min(cluster.maxBatchKeys, Math.floor(MAX_BATCH_BYTES / valueBytes)))
   const startedAt = performance.now()
@@ -48,13 +42,13 @@ export async function fill(
   const worker = async (): Promise<void> => {
     while (next < keys) {
       const first = next
-      const length = Math.min(batchKeys, Math.ceil((keys - first) / stride))
-      next += length * stride
+      const length = Math.min(batchKeys, keys - first)
+      next += length
       inFlight.add(first)
       const values = randomBytes(length * valueBytes)
       await cluster.putMany(
         Array.from({ length }, (_, i) => ({
-          key: keyOf(first + i * stride),
+          key: keyOf(first + i),
           value: values.subarray(i * valueBytes, (i + 1) * valueBytes),
         })),
       )
@@ -63,7 +57,7 @@ export async function fill(
       reportedAt = performance.now()
       const secondsLeft = Math.round(((reportedAt - startedAt) / 1000) * ((keys - next) / (next - from)))
       const text = `${Math.floor((100 * next) / keys)}% of ${keys.toLocaleString('en')} keys, ${secondsLeft} s left`
-      onProgress(text, { from: Math.min(next, ...inFlight), stride })
+      onProgress(text, Math.min(next, ...inFlight))
     }
   }
   await Promise.all(Array.from({ length: IN_FLIGHT }, worker))

@@ -11,7 +11,7 @@ import { freeBasePort } from '../ports.ts'
 import { formatNumber } from '../statistics.ts'
 import { BalsaCluster } from './balsa.ts'
 import { type Cluster, Node, PEER_PORT_OFFSET } from './cluster.ts'
-import { directoryBytes, fill, KEY_BYTES, type MissingKeys } from './data.ts'
+import { directoryBytes, fill, KEY_BYTES } from './data.ts'
 import { EtcdCluster } from './etcd.ts'
 import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } from './steps.ts'
 
@@ -24,8 +24,9 @@ const INDEX_BYTES_PER_KEY = 75
 const SCRATCH_FACTORS: Readonly<Record<string, number>> = {
   backup: 2.05,
   export: 1.4,
-  'etcd-snapshot': 4.1,
+  'etcd-snapshot': 2.8,
   archive: 2.05,
+  delete: 0.5,
 }
 
 const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_STEPS)]
@@ -50,8 +51,8 @@ interface Options {
 interface StoreState {
   /** Members remember each other's ports. */
   readonly basePort: number
-  /** After an interrupted fill, or the delete step. */
-  readonly missing: MissingKeys
+  /** Fewer than all after an interrupted fill. */
+  readonly filledKeys: number
 }
 
 const program = new Command('npm run bench -- large')
@@ -83,6 +84,7 @@ const program = new Command('npm run bench -- large')
     `
 Memory is the peak of the largest node (node…), or of the balsa command that the step runs.
 Anonymous memory must stay below the limit. Mapped files are page cache, which the kernel can reclaim.
+The delete step runs last, and uses up the store: the next run fills a new one.
 
 Example: npm run bench -- large --keys 10000000 --dir /var/tmp/large --only restart,rates`,
   )
@@ -141,22 +143,24 @@ async function measureStore(
 ): Promise<void> {
   const dir = storeDirectory(root, options)
   const stateFile = join(dir, 'state.json')
-  const { basePort, missing }: StoreState = existsSync(stateFile)
+  // The delete step leaves a store that cannot be reused.
+  if (!existsSync(stateFile)) await rm(dir, { recursive: true, force: true })
+  const { basePort, filledKeys }: StoreState = existsSync(stateFile)
     ? (JSON.parse(await readFile(stateFile, 'utf8')) as StoreState)
     : {
         basePort: await freeBasePort(options.basePort, options.nodes, PEER_PORT_OFFSET),
-        missing: { from: 0, stride: 1 },
+        filledKeys: 0,
       }
   // Otherwise the benchmark would write to whatever listens there.
   if ((await freeBasePort(basePort, options.nodes, PEER_PORT_OFFSET)) !== basePort)
     throw new Error(`the store in ${dir} needs the ports from ${basePort}, which are in use`)
-  const saveState = (keys: MissingKeys): void =>
-    writeFileSync(stateFile, JSON.stringify({ basePort, missing: keys } satisfies StoreState))
+  const saveState = (keys: number): void =>
+    writeFileSync(stateFile, JSON.stringify({ basePort, filledKeys: keys } satisfies StoreState))
   const scratch = join(dir, 'scratch')
   const removeScratch = (): Promise<void> => rm(scratch, { recursive: true, force: true })
   await removeScratch()
   await mkdir(dir, { recursive: true })
-  saveState(missing)
+  saveState(filledKeys)
 
   log(`${options.keys.toLocaleString('en')} keys: starting the nodes in ${dir}`)
   const nodes = Array.from({ length: options.nodes }, (_, i) => new Node(dir, basePort, i))
@@ -164,14 +168,14 @@ async function measureStore(
   for (const node of nodes) cluster.start(node)
   await Promise.all(nodes.map((node) => node.serving()))
   const run: Run = { ...options, cluster, scratch, report }
-  const onProgress = (text: string, left: MissingKeys): void => {
+  const onProgress = (text: string, resumeAt: number): void => {
     log(`  ${text}`)
-    saveState(left)
+    saveState(resumeAt)
   }
-  if (missing.from < options.keys) {
-    const name = missing.from === 0 && missing.stride === 1 ? 'fill' : 'fill the missing keys'
-    await observe(run, name, () => fill(cluster, options, missing, onProgress))
-    saveState({ from: options.keys, stride: 1 })
+  if (filledKeys < options.keys) {
+    const name = filledKeys === 0 ? 'fill' : 'fill the rest'
+    await observe(run, name, () => fill(cluster, options, filledKeys, onProgress))
+    saveState(options.keys)
   }
 
   const steps = Object.entries(COMMON_STEPS).map(([name, step]) => ({ name, start: () => step(run) }))
@@ -180,7 +184,7 @@ async function measureStore(
       steps.push({ name, start: () => step({ ...run, cluster }) })
   for (const { name, start } of steps.filter((step) => options.only.includes(step.name))) {
     log(`${options.keys.toLocaleString('en')} keys: ${name}`)
-    if (name === 'delete') saveState({ from: 0, stride: 10 })
+    if (name === 'delete') await rm(stateFile)
     await settle(run)
     await mkdir(run.scratch)
     await start().finally(removeScratch)

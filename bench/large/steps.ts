@@ -10,12 +10,15 @@ import { freeBasePort } from '../ports.ts'
 import { PeakMemory, usageOf, waitUntilIdle } from '../processes.ts'
 import { BalsaCluster, waitForArchive } from './balsa.ts'
 import { type Cluster, followerOf, Node, PEER_PORT_OFFSET, termOf } from './cluster.ts'
-import { type DataSet, directoryBytes, keyOf, PREFIX, TENTH_PREFIX } from './data.ts'
+import { type DataSet, directoryBytes, HALF, keyOf, PREFIX } from './data.ts'
 
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
 const PAGE_KEYS = 500
 const SAMPLE_KEYS = 1000
+
+/** Cleanup is over if the nodes write next to nothing for this long. It pauses between checkpoints. */
+const QUIET_SECONDS = 30
 
 /** A node warms up once, after twelve quiet seconds. */
 const WARM_UP_SECONDS = 20
@@ -44,7 +47,7 @@ export const BALSA_STEPS = {
   export: exportKeys,
   'etcd-snapshot': etcdSnapshot,
   archive,
-  delete: deleteTenth,
+  delete: deleteHalf,
 }
 
 /** Reports an operation's own figures, its duration, and what it did to the nodes. */
@@ -56,6 +59,8 @@ export async function observe(
   const term = await termOf(cluster)
   await cluster.longestPauseMs()
   using memory = new PeakMemory(() => pidsOf(cluster))
+  const cpuMsOf = (pid: number): number => usageOf(pid)?.cpuMs ?? 0
+  const cpuMsBefore = new Map(pidsOf(cluster).map((pid) => [pid, cpuMsOf(pid)]))
   const startedAt = performance.now()
   const figures = await operation()
   const seconds = secondsSince(startedAt)
@@ -63,6 +68,8 @@ export async function observe(
   report(name, {
     seconds,
     ...(figures ?? {}),
+    nodeCpuSeconds:
+      Math.max(...pidsOf(cluster).map((pid) => cpuMsOf(pid) - (cpuMsBefore.get(pid) ?? 0))) / 1000,
     nodeAnonymousMb: anonymousMb,
     nodeWithMappedMb: withMappedMb,
     longestPauseMs: await cluster.longestPauseMs(),
@@ -84,10 +91,8 @@ async function idle(run: Run): Promise<void> {
   await sleep(Math.min(run.idleSeconds, WARM_UP_SECONDS) * 1000)
   await settle(run)
   await observe(run, 'idle', async () => {
-    const written = (): number => pidsOf(run.cluster).reduce((sum, pid) => sum + writtenBytes(pid), 0)
-    const before = written()
-    await sleep(run.idleSeconds * 1000)
-    return { clusterWritesMbPerDay: ((written() - before) / 1e6 / run.idleSeconds) * 86_400 }
+    const bytes = await bytesWrittenDuring(run.cluster, run.idleSeconds)
+    return { clusterWritesMbPerDay: (bytes / 1e6 / run.idleSeconds) * 86_400 }
   })
 }
 
@@ -184,21 +189,23 @@ async function archive(run: Run<BalsaCluster>): Promise<void> {
 }
 
 /** Deletes keys that are spread over all files, which is the worst case for reclaiming their space. */
-async function deleteTenth(run: Run<BalsaCluster>): Promise<void> {
+async function deleteHalf(run: Run<BalsaCluster>): Promise<void> {
   const { cluster } = run
   let revision = 0
-  await observe(run, 'delete a tenth', () =>
+  await observe(run, 'delete half', () =>
     underLoad(run, async () => {
-      revision = (await cluster.client.deleteRange({ prefix: TENTH_PREFIX })).revision
+      revision = (await cluster.client.deleteRange(HALF)).revision
     }),
   )
-  await observe(run, 'compact, until idle', async () => {
+  await observe(run, 'compact and reclaim', async () => {
     const before = await diskMb(cluster)
+    const startedAt = performance.now()
     await cluster.client.compact(revision)
-    // Cleanup starts with the next checkpoint.
-    await sleep(run.seconds * 1000)
-    await settle(run)
-    return { freedMb: before - (await diskMb(cluster)) }
+    const responseMs = performance.now() - startedAt
+    let busyAt = performance.now()
+    while (secondsSince(busyAt) < QUIET_SECONDS)
+      if ((await bytesWrittenDuring(cluster, 1)) > 1e6) busyAt = performance.now()
+    return { seconds: (busyAt - startedAt) / 1000, responseMs, freedMb: before - (await diskMb(cluster)) }
   })
 }
 
@@ -281,6 +288,13 @@ function pidsOf({ nodes }: Cluster): number[] {
 /** The size of the largest data directory. */
 async function diskMb({ nodes }: Cluster): Promise<number> {
   return Math.max(...(await Promise.all(nodes.map(({ dataDir }) => directoryBytes(dataDir))))) / 1e6
+}
+
+async function bytesWrittenDuring(cluster: Cluster, seconds: number): Promise<number> {
+  const written = (): number => pidsOf(cluster).reduce((sum, pid) => sum + writtenBytes(pid), 0)
+  const before = written()
+  await sleep(seconds * 1000)
+  return written() - before
 }
 
 /** Counts whole pages, but not the file system's journal. */
