@@ -251,15 +251,21 @@ export class RowDirectory {
 
   /** The live changes in all rows as of the last checkpoint. */
   liveRows(): LiveRows {
-    const pairs = new BigUint64Array(this.#end - 1)
-    const words = new Uint32Array(pairs.buffer)
+    // This takes a single event loop turn, which is too short to sort millions of rows.
+    const masks = new Uint16Array(this.#changeSizes.bucketCount * BUCKET_ROWS)
+    const offsets = new Map<number, number>()
+    let [bucket, offset] = [-1, 0]
     for (let slot = 1; slot < this.#end; slot++) {
-      const number = this.#revisions[slot] === 0 ? 0 : this.#numbers[slot]!
-      words[2 * slot - 2] = (number % 0x1_0000) * 0x1_0000 + this.#live[slot]!
-      words[2 * slot - 1] = Math.floor(number / 0x1_0000)
+      if (this.#revisions[slot] === 0) continue
+      const number = this.#numbers[slot]!
+      if (Math.floor(number / BUCKET_ROWS) !== bucket) {
+        bucket = Math.floor(number / BUCKET_ROWS)
+        if (!offsets.has(bucket)) offsets.set(bucket, offsets.size * BUCKET_ROWS)
+        offset = offsets.get(bucket)!
+      }
+      masks[offset + (number - bucket * BUCKET_ROWS)] = this.#live[slot]!
     }
-    pairs.sort()
-    return new LiveRows(words)
+    return new LiveRows(offsets, masks)
   }
 }
 
@@ -273,6 +279,11 @@ export class RowSizes {
   /** The size of all rows. */
   get bytes(): number {
     return this.#bytes
+  }
+
+  /** The number of buckets that have rows. */
+  get bucketCount(): number {
+    return this.#buckets.size
   }
 
   /** Makes room for this many locations. */
@@ -371,29 +382,19 @@ export class RowRanges {
 
 /** A snapshot of which changes in each row are their keys' current ones. */
 export class LiveRows {
-  /**
-   * Two words per row, sorted by row number: the low 16 bits of the number with the mask of live changes, then the
-   * rest of the number.
-   */
-  readonly #words: Uint32Array
+  /** For each bucket of row numbers, where its masks start. */
+  readonly #offsets: ReadonlyMap<number, number>
+  readonly #masks: Uint16Array
 
-  constructor(words: Uint32Array) {
-    this.#words = words
+  constructor(offsets: ReadonlyMap<number, number>, masks: Uint16Array) {
+    this.#offsets = offsets
+    this.#masks = masks
   }
 
   /** A mask with one bit per change in a row, starting at the lowest bit. 0 for an unknown row. */
   of(number: number): number {
-    const words = this.#words
-    let low = 0
-    let high = words.length / 2
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (words[2 * middle + 1]! * 0x1_0000 + (words[2 * middle]! >>> 16) < number) low = middle + 1
-      else high = middle
-    }
-    if (2 * low === words.length) return 0
-    const found = words[2 * low + 1]! * 0x1_0000 + (words[2 * low]! >>> 16)
-    return found === number ? words[2 * low]! & 0xffff : 0
+    const offset = this.#offsets.get(Math.floor(number / BUCKET_ROWS))
+    return offset === undefined ? 0 : this.#masks[offset + (number % BUCKET_ROWS)]!
   }
 }
 
