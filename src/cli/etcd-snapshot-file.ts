@@ -16,10 +16,9 @@ export function describeSnapshot(
   snapshot: EtcdSnapshot,
   accessControl: EtcdRestoreOptions['rights']['table'],
 ): { words: string; json: object; warnings: string[] } {
-  const { revision, compactedRevision, liveChanges, leases, users, authEnabled, sha256, hasChecksum } =
-    snapshot
+  const { revision, compactedRevision, keys, leases, users, authEnabled, sha256, hasChecksum } = snapshot
   const counts = {
-    keys: liveChanges.length,
+    keys,
     leases: leases.length,
     users: users.length,
     roles: accessControl.roles.length,

@@ -117,8 +117,11 @@ class Tree {
 
   add(element: Element): void {
     // bbolt panics when it rebalances below a branch with a single child, so each page keeps at least two elements
-    // and leaves two for the next page.
-    if (this.#bytes > PAGE_BYTES && this.#elements.length > 2) {
+    // and leaves two for the next page. If they need an overflow page, it is filled too.
+    if (
+      this.#elements.length > 2 &&
+      pagesFor(this.#bytes) > pagesFor(this.#bytes - sizeOf(this.#elements.at(-1)!))
+    ) {
       const last = this.#elements.pop()!
       this.#flushPage()
       this.#elements = [last]
@@ -166,13 +169,17 @@ function treePage(id: number, elements: readonly Element[], flags: number): Buff
 
 /** Allocates a page with its header and enough overflow pages to hold `bytes`. */
 function newPage(id: number, kind: number, elements: number, bytes: number): Buffer {
-  const pages = Math.ceil(bytes / PAGE_BYTES)
+  const pages = pagesFor(bytes)
   const page = Buffer.alloc(pages * PAGE_BYTES)
   page.writeBigUInt64LE(BigInt(id))
   page.writeUInt16LE(kind, 8)
   page.writeUInt16LE(elements, 10)
   page.writeUInt32LE(pages - 1, 12)
   return page
+}
+
+function pagesFor(bytes: number): number {
+  return Math.ceil(bytes / PAGE_BYTES)
 }
 
 function sizeOf([key, value]: Element): number {

@@ -75,7 +75,7 @@ export async function importSnapshot(
 function* rowsOf(snapshot: EtcdSnapshot): Generator<SnapshotRow> {
   const leases = new Set(snapshot.leases.map(({ id }) => id))
   let changes: EtcdChange[] = []
-  let [number, size, liveMask, changeIndex, keys] = [0, 0, 0, 0, 0]
+  let [number, size, liveMask, changeIndex] = [0, 0, 0, 0]
   const finishRow = (): SnapshotRow => {
     const body = Buffer.allocUnsafe(size)
     let at = 0
@@ -84,8 +84,7 @@ function* rowsOf(snapshot: EtcdSnapshot): Generator<SnapshotRow> {
     return { key, value: sealedRecord(key, body), liveMask }
   }
   for (let change of snapshot.changes()) {
-    if (changeIndex++ === snapshot.liveChanges[keys]) {
-      keys++
+    if (snapshot.isLive(changeIndex++)) {
       liveMask |= 1 << changes.length
       // In etcd, a key whose lease is missing never expires.
       if (change.lease !== 0n && !leases.has(change.lease)) change = { ...change, lease: 0n }

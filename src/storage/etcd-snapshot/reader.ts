@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto'
 import type { FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
 import { DamagedDataError } from '../../errors.ts'
+import { KeyIndex } from '../../kv/index/key-index.ts'
 import { MAX_FIRST_REVISION } from '../../kv/succession.ts'
 import type { ChangeMetadata } from '../../kv/rows/change.ts'
 import { WireError } from '../../wire/protobuf.ts'
-import { keyString } from '../../wire/transaction.ts'
 import { type BoltEntry, BoltReader, MalformedError } from './bolt-reader.ts'
 import {
   HASH_BYTES,
@@ -48,8 +48,10 @@ interface History {
    * The end of the last range of revisions that have no changes, which a restore leaves behind; 0 if there is none.
    */
   readonly sparseUpTo: number
-  /** For each existing key, the index of its latest change among all changes, in ascending order. */
-  readonly liveChanges: Float64Array
+  /** The number of existing keys. */
+  readonly keys: number
+  /** True if the change at this index of `changes` is the current value of its key. */
+  readonly isLive: (changeIndex: number) => boolean
   /** The total size of all keys and values. */
   readonly bytes: number
 }
@@ -142,8 +144,11 @@ async function verifyHistory(
   compactedRevision: number,
   report: ProgressCallback,
 ): Promise<History> {
-  const newest = new Map<string, number>()
-  const changed = new Set<string>()
+  // A node's index, in which a key's location is the index of its latest change. A Map would need more memory, all of
+  // it in V8's heap, and holds at most 2^24 keys.
+  const index = new KeyIndex()
+  const { cells } = index
+  const live = new BitSet()
   let revision = Math.max(1, compactedRevision)
   let [sparseUpTo, changeIndex, bytes, reported] = [0, 0, 0, 0]
   for (const entry of bolt.entries('key')) {
@@ -152,26 +157,48 @@ async function verifyHistory(
     if (next > revision) {
       if (next > revision + 1 || change === undefined) sparseUpTo = next
       revision = next
-      changed.clear()
     }
     if (change === undefined) continue
-    const key = keyString(change.key)
-    if (next > compactedRevision) {
-      if (changed.has(key))
+    const { key, value } = change
+    let cell = index.find(key)
+    if (cell === 0) cell = index.add(key)
+    else {
+      if (next > compactedRevision && cells.revision(cell) === next)
         throw new MalformedError(
           `revision ${next} changes a key twice (run \`etcdctl compact ${next}\` first)`,
         )
-      changed.add(key)
+      live.set(cells.location(cell), false)
     }
-    if (change.value === undefined) newest.delete(key)
-    else newest.set(key, changeIndex)
+    cells.put(cell, changeIndex, change, 0, 0)
+    live.set(changeIndex, value !== undefined)
     changeIndex++
-    bytes += key.length + (change.value?.length ?? 0)
+    bytes += key.length + (value?.length ?? 0)
     if (bytes - reported < BYTES_PER_TURN) continue
     report((reported = bytes))
     await setImmediate()
   }
-  return { revision, sparseUpTo, bytes, liveChanges: Float64Array.from(newest.values()).sort() }
+  return { revision, sparseUpTo, bytes, keys: live.size, isLive: live.has.bind(live) }
+}
+
+class BitSet {
+  #bytes = new Uint8Array(1)
+  size = 0
+
+  has(bit: number): boolean {
+    return ((this.#bytes[bit >>> 3] ?? 0) & (1 << (bit & 7))) !== 0
+  }
+
+  set(bit: number, isSet: boolean): void {
+    if (this.has(bit) === isSet) return
+    const at = bit >>> 3
+    if (at >= this.#bytes.length) {
+      const bytes = new Uint8Array(2 * at)
+      bytes.set(this.#bytes)
+      this.#bytes = bytes
+    }
+    this.#bytes[at]! ^= 1 << (bit & 7)
+    this.size += isSet ? 1 : -1
+  }
 }
 
 /**

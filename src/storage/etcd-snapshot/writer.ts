@@ -10,7 +10,7 @@ import type { Permission, RightsTable } from '../../wire/access-control.ts'
 import { type Destination, nullDestination, StateBuilder } from '../snapshot/builder.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { BoltWriter } from './bolt-writer.ts'
-import { type Entry, ExternalSort } from './external-sort.ts'
+import { ExternalSort } from './external-sort.ts'
 import {
   Access,
   REVISION_BYTES,
@@ -54,8 +54,8 @@ export interface EtcdSnapshotOptions extends ScratchOptions {
  * then read `chunks`.
  *
  * etcd needs all changes in revision order. In Balsa, the changes up to the compacted revision are unordered, and
- * some are obsolete (see `Cleaner`). They are therefore sorted by key first, to find the latest for each key, and
- * then by revision along with the rest.
+ * some are obsolete (see `Cleaner`). A sort by key, without the values, finds the obsolete ones. The values are sorted
+ * only by revision, which is cheap because most of them are already in that order.
  */
 export class EtcdSnapshotWriter implements AsyncDisposable {
   readonly destination: Destination = {
@@ -150,8 +150,8 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
       const revKey = revisionKey(revision, this.#changeCount++, isDeletion)
       const entry = entryOf(change)
       const value = storedKey.encode(isDeletion ? { ...entry, modRevision: 0 } : entry)
-      if (revision > this.#meta.compactedRevision) await this.#byRevision.add([revKey, value])
-      else await this.#byKey.add([joinKey(key, revKey), value])
+      await this.#byRevision.add([revKey, value])
+      if (revision <= this.#meta.compactedRevision) await this.#byKey.add([joinKey(key, revKey), NO_BYTES])
     }
   }
 
@@ -159,8 +159,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     const { revision, compactedRevision, rights } = this.#meta
     // etcd can still watch from the revision it was compacted to, whereas Balsa has dropped that revision's changes.
     const compacted = compactedRevision === 0 ? 0 : Math.min(compactedRevision + 1, revision)
-    await this.#keepNewest(compacted)
-    const last = await this.#putChanges()
+    const last = await this.#putChanges(this.#obsoleteChanges(compacted))
     // A restored cluster starts above its last change. `etcdutl --bump-revision` records that the same way.
     if (revision > Math.max(1, last, compacted)) await this.#bolt.put('key', revisionKey(revision), NO_BYTES)
     await this.#putAccessControl(rights.table)
@@ -176,32 +175,37 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
   }
 
   /**
-   * Keeps the latest change to each key up to the compacted revision, except for deletions that can no longer be
-   * watched.
+   * Yields, in order, the revision keys of the changes that were replaced at or before the compacted revision, and of
+   * the deletions that can no longer be watched.
    */
-  async #keepNewest(compacted: number): Promise<void> {
-    const keep = async ([revKey, value]: Entry): Promise<void> => {
-      if (revKey[REVISION_BYTES] === TOMBSTONE && readRevision(revKey) < compacted) return
-      // Copy them, or a few surviving entries would keep many blocks in memory.
-      await this.#byRevision.add([Buffer.from(revKey), Buffer.from(value)])
-    }
-    let newest: { key: Buffer; change: Entry } | undefined
+  async *#obsoleteChanges(compacted: number): AsyncGenerator<Buffer, undefined> {
+    const obsolete = new ExternalSort(this.#scratch)
+    // Copy the key, or a few entries would keep many blocks in memory.
+    const drop = (revKey: Buffer): Promise<void> => obsolete.add([Buffer.from(revKey), NO_BYTES])
+    let kept: { key: Buffer; revKey: Buffer } | undefined
     for await (const block of this.#byKey.sorted()) {
-      for (const [joined, value] of block) {
+      for (const [joined] of block) {
         const [key, revKey] = splitKey(joined)
-        if (newest !== undefined && !newest.key.equals(key)) await keep(newest.change)
-        newest = { key, change: [revKey, value] }
+        if (kept?.key.equals(key)) await drop(kept.revKey)
+        const isOldDeletion = revKey[REVISION_BYTES] === TOMBSTONE && readRevision(revKey) < compacted
+        if (isOldDeletion) await drop(revKey)
+        kept = isOldDeletion ? undefined : { key, revKey }
       }
     }
-    if (newest !== undefined) await keep(newest.change)
+    for await (const block of obsolete.sorted()) for (const [revKey] of block) yield revKey
   }
 
-  /** Returns the revision of the last change. */
-  async #putChanges(): Promise<number> {
+  /** Writes all changes but the obsolete ones. Returns the revision of the last change. */
+  async #putChanges(obsolete: AsyncIterator<Buffer, undefined>): Promise<number> {
     let last = 0
     let sub = 0
+    let nextObsolete = (await obsolete.next()).value
     for await (const block of this.#byRevision.sorted()) {
       for (const [revKey, value] of block) {
+        if (nextObsolete?.equals(revKey)) {
+          nextObsolete = (await obsolete.next()).value
+          continue
+        }
         const revision = readRevision(revKey)
         sub = revision === last ? sub + 1 : 0
         last = revision

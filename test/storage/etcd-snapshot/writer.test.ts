@@ -79,6 +79,16 @@ describe('the etcd snapshot writer', () => {
     })
   })
 
+  it('drops obsolete changes that are spread over many sorted runs', async () => {
+    const changes = Array.from({ length: 20_000 }, (_, i) => `${i + 2} k${i % 7000} ${i}`)
+    const state = { revision: 20_001, compactedRevision: 20_001 }
+    assert.deepEqual(await written(changes.toReversed(), state), {
+      revision: 20_001,
+      compacted: 20_001,
+      changes: changes.slice(-7000),
+    })
+  })
+
   it('writes a tree of three levels, with values that span pages', async () => {
     const changes = Array.from({ length: 600 }, (_, i) => `${i + 2} k${i} ${'v'.repeat(1 + i * 10)}`)
     assert.deepEqual(await written(changes, { revision: 601 }), { revision: 601, compacted: 0, changes })
