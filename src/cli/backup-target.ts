@@ -22,6 +22,9 @@ const GROUP_READ_WRITE = 0o060
 /** A partial backup that has not been written to for this long is considered abandoned. */
 const ABANDONED_MS = 60 * 60_000
 
+/** A file is synced after this many bytes, because a large backlog would delay the syncs of a node on the same disk. */
+const SYNC_BYTES = 64 * 1024 * 1024
+
 /** Matches a path to one of this process's file descriptors. */
 const DESCRIPTOR_PATH = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
 
@@ -84,6 +87,7 @@ class FileTarget implements BackupTarget {
   readonly #partialPath: string
   readonly #file: FileHandle
   readonly #force: boolean
+  #unsyncedBytes = 0
 
   private constructor(path: string, partialPath: string, file: FileHandle, force: boolean) {
     this.#path = path
@@ -109,6 +113,9 @@ class FileTarget implements BackupTarget {
   write(bytes: Uint8Array): Promise<void> {
     return this.#withWriteErrors(async () => {
       for (let done = 0; done < bytes.length;) done += (await this.#file.write(bytes, done)).bytesWritten
+      if ((this.#unsyncedBytes += bytes.length) < SYNC_BYTES) return
+      this.#unsyncedBytes = 0
+      await this.#file.datasync()
     })
   }
 
