@@ -51,6 +51,8 @@ export interface DiskSpace {
 }
 
 export interface DatabaseOptions {
+  /** Open tables are memory-mapped. Default: 1,000. */
+  readonly maxOpenFiles?: number | undefined
   readonly createIfMissing: boolean
   readonly writeBufferSize: number
   readonly cacheSize: number

@@ -6,7 +6,7 @@ import { BrokenInvariantError, DamagedDataError } from '../../errors.ts'
 import type { KeyEntry, StateMachine } from '../../kv/types.ts'
 import { readBackup } from '../../storage/backup/content.ts'
 import { type LaterChanges, replayChanges } from '../../storage/backup/replay.ts'
-import { NodeDisk } from '../../storage/node-disk.ts'
+import { NodeDisk, SEQUENTIAL_ACCESS } from '../../storage/node-disk.ts'
 import { nullDestination } from '../../storage/snapshot/builder.ts'
 import { LevelStateStore } from '../../storage/state/level-state-store.ts'
 import { keyAfter, prefixEnd, WHOLE_RANGE } from '../../wire/range.ts'
@@ -82,7 +82,7 @@ export async function withState(
   const dir = await mkdtemp(join(tmpdir(), 'balsa-archive-'))
   try {
     const store = new LevelStateStore({
-      disk: await NodeDisk.open(dir),
+      disk: await NodeDisk.open(dir, SEQUENTIAL_ACCESS),
       name: 'state',
       clock,
       createIfMissing: true,

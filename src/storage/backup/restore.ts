@@ -23,7 +23,7 @@ import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { Mark, MARK_FILE } from '../log/mark.ts'
 import { convertState, READ_OPTIONS, sortDatabaseName } from '../migration/conversion.ts'
-import { NodeDisk, TEMP_SUFFIX } from '../node-disk.ts'
+import { NodeDisk, SEQUENTIAL_ACCESS, TEMP_SUFFIX } from '../node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../peers-file.ts'
 import { countsAsData } from '../private-directory.ts'
 import type { SnapshotMeta } from '../snapshot/snapshot.ts'
@@ -147,7 +147,7 @@ type Disks = [Disk, ...Disk[]]
 async function prepareNodes({
   nodes,
   onDirectoryClaimed,
-  openDisk = (path) => NodeDisk.open(path),
+  openDisk = (path) => NodeDisk.open(path, SEQUENTIAL_ACCESS),
 }: NewCluster): Promise<Disks> {
   const disks: Disk[] = []
   for (const { directory } of nodes) disks.push(await requireEmpty(await openDisk(directory)))
