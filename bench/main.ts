@@ -13,7 +13,6 @@ import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
 import { htmlReport } from './report.ts'
 import { tableOf } from './table.ts'
-import { measureWatch } from './watch.ts'
 import { listOf, oneOf, wholeNumber } from './option-parsers.ts'
 import { isFast, OPS } from './workload.ts'
 
@@ -29,7 +28,6 @@ interface Options extends MeasureOptions {
   readonly availability?: boolean
   readonly console?: boolean
   readonly archive?: boolean
-  readonly watchers?: number
   readonly leases?: number
   readonly keyMemory?: boolean
 }
@@ -93,7 +91,6 @@ const program = new Command('npm run bench --')
     '--availability',
     'instead, measure puts per second while the leader is killed and restarted; runs for three times --seconds at the first --in-flight',
   )
-  .option('--watchers <n>', 'instead, measure event delivery to this many watchers', wholeNumber)
   .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
   .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
   .option('--console', 'instead, measure the cost of ten console tabs, and how quickly they show a dead node')
@@ -105,8 +102,6 @@ await program.parseAsync()
 async function bench(options: Options): Promise<void> {
   const settings = { ...options, valueBytes: options.valueBytes[0]! }
   if (options.availability) return availability(options)
-  if (options.watchers !== undefined)
-    return printResults(options, await measureWatch({ ...settings, watchers: options.watchers }, log))
   if (options.leases !== undefined)
     return printResults(options, await measureLeases({ leases: options.leases }, log))
   if (options.archive) return printResults(options, await measureArchive(settings, log))

@@ -10,7 +10,7 @@ import { duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
 import { startEtcd } from './etcd-cluster.ts'
 import { LEADER_FAULTS, measureDowntime, type LeaderFault } from './downtime.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
-import { measureWatchOf, type WatchBenchResult } from '../watch.ts'
+import { measureWatchOf, type WatchBenchResult, type WatchLoad } from '../watch-load.ts'
 import { checkPrerequisites } from './preconditions.ts'
 import { leaderBytesOf, measureQuiet, type QuietResult } from './quiet.ts'
 import {
@@ -62,7 +62,7 @@ const program = new Command('npm run bench -- etcd')
     'Compare Balsa with etcd on this machine, alternating between two three-node clusters. Parts: ' +
       "(a) unary calls from h2load; (b) Balsa's client library, which batches calls, against etcd's best " +
       'unbatched result in (a); (c) downtime after kill -9 of the leader or a leadership transfer; ' +
-      '(d) watchers of one prefix on one node; (e) transactions, locks, ranges, and events on a quiet ' +
+      '(d) watchers of one key on one node; (e) transactions, locks, ranges, and events on a quiet ' +
       'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table.',
   )
   .option('--parts <list>', `parts to run: ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
@@ -200,7 +200,7 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
       for (const system of [etcd, balsa]) {
         await settle([etcd, balsa])
         signal.throwIfAborted()
-        results.watches.push(await measureWatchOf(system, options, log))
+        results.watches.push(await measureWatchOf(system, fanOutOf(options), log))
       }
     })
   }
@@ -308,6 +308,13 @@ async function print(
   if (watches.length > 0) console.log(watchTable(watches))
   if (quiet.length > 0) console.log(quietTable(quiet))
   if (silences.etcd.length > 0) console.log(downtimeTable(options.harm, silences))
+}
+
+/** Every put matches all watches. The burst produces at most five million events. */
+function fanOutOf({ watchers, valueBytes, warmUp, seconds }: Options): WatchLoad {
+  const burst = Math.min(5000, Math.ceil(5_000_000 / watchers))
+  const load = { watches: watchers, matches: watchers, connections: 1, rate: 100, burst }
+  return { ...load, valueBytes: Math.max(4, valueBytes), warmUp, seconds }
 }
 
 function log(text: string): void {

@@ -1,7 +1,7 @@
 import Table from 'cli-table3'
 import { linePlot, stackPlots } from '../plot.ts'
 import { percentileOf, formatNumber, spreadOf, type Spread } from '../statistics.ts'
-import type { WatchBenchResult } from '../watch.ts'
+import type { WatchBenchResult } from '../watch-load.ts'
 import type { LeaderFault } from './downtime.ts'
 import type { Run } from './pairs.ts'
 import type { QuietResult } from './quiet.ts'
@@ -125,25 +125,31 @@ export function downtimeTable(fault: LeaderFault, downtimes: Downtimes): string 
   return table.toString()
 }
 
-/** Formats the watch results as medians across pairs, with one row per system. */
+const WATCH_ROWS = Object.freeze([
+  ['p50', 'latency p50, ms'],
+  ['p99', 'latency p99, ms'],
+  ['max', 'latency max, ms'],
+  ['events', 'events measured'],
+  ['missing', 'missing events'],
+  ['unexpected', 'unexpected events'],
+  ['cpuMicrosecondsPerEvent', 'CPU per event, µs'],
+  ['kilobytesPerWatch', 'memory per watch, KiB'],
+  ['openMs', 'opening all watches, ms'],
+  ['slowestPutWhileOpening', 'slowest put while opening, ms'],
+  ['slowestPutWhileClosing', 'slowest put while closing, ms'],
+  ['maxEventsPerSecond', 'maximum events per second'],
+] as const)
+
+/** Formats the watch results as medians across pairs, with one column per system and API. */
 export function watchTable(results: readonly WatchBenchResult[]): string {
-  const values = (each: WatchBenchResult): number[] => [
-    ...[each.eventsPerSecond, each.lagP50, each.lagP99],
-    ...[each.putP50, each.putP50WithoutWatchers, each.kilobytesPerWatcher],
-  ]
-  const table = newTable([
-    'watchers',
-    'events/s',
-    'lag p50 ms',
-    'p99 ms',
-    'put p50 ms',
-    'no watchers',
-    'KB each',
-  ])
-  for (const system of new Set(results.map((result) => result.system))) {
-    const matching = results.filter((result) => result.system === system)
-    const columns = values(matching[0]!).map((_, i) => matching.map((each) => values(each)[i]!))
-    table.push([system, ...columns.map((column) => formatNumber(spreadOf(column).median))])
+  const labelOf = ({ system, api }: WatchBenchResult): string => `${system}, ${api} API`
+  const labels = [...new Set(results.map(labelOf))]
+  const table = newTable([`${results[0]!.watches} watches`, ...labels])
+  for (const [field, name] of WATCH_ROWS) {
+    if (results[0]![field] === undefined) continue
+    const columns = labels.map((label) => results.filter((result) => labelOf(result) === label))
+    const medians = columns.map((column) => spreadOf(column.map((result) => result[field]!)).median)
+    table.push([name, ...medians.map(formatNumber)])
   }
   return table.toString()
 }
