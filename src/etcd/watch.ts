@@ -61,6 +61,7 @@ export interface WatchStreamDeps {
 export class WatchStream implements IncomingListener {
   readonly #deps: WatchStreamDeps
   readonly #stream: EtcdStream
+  readonly #watcherDeps: WatcherDeps
   readonly #watchers = new Map<string, Watcher>()
   #nextId = 0
   #isClosed = false
@@ -78,6 +79,17 @@ export class WatchStream implements IncomingListener {
   constructor(deps: WatchStreamDeps, stream: EtcdStream) {
     this.#deps = deps
     this.#stream = stream
+    this.#watcherDeps = {
+      node: deps.node,
+      method: deps.method,
+      stream,
+      isCongested: this.#isCongested,
+      onEnd: (id, cancellation) => {
+        this.#watchers.delete(id)
+        if (cancellation === undefined) this.#fail(errors.stopped)
+        else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
+      },
+    }
     // Clients wait for the response headers before sending requests.
     stream.sendHeaders()
     this.#every(PROGRESS_INTERVAL_MS, () => {
@@ -124,7 +136,8 @@ export class WatchStream implements IncomingListener {
     if (this.#isClosed) return
     this.#isClosed = true
     for (const timer of this.#timers) timer.cancel()
-    void this.#closeWatchers()
+    // Deferred, because this may be called during a turn, and turns do not nest.
+    queueMicrotask(() => void this.#closeWatchers())
   }
 
   async #closeWatchers(): Promise<void> {
@@ -137,8 +150,8 @@ export class WatchStream implements IncomingListener {
       }
       return true
     }
-    let hasMore = closeSome()
-    while (hasMore)
+    // Even the first batch needs a turn, because thousands of streams can end simultaneously.
+    for (let hasMore = true; hasMore;)
       hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
     this.#watchers.clear()
   }
@@ -162,10 +175,8 @@ export class WatchStream implements IncomingListener {
   }
 
   #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
-    const { node, callers, format, method } = this.#deps
-    const { from, to } = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
-    // Copy the keys, because a small Buffer keeps 8 KiB of Node's pool alive.
-    const range = { from: new Uint8Array(from), to: to && new Uint8Array(to) }
+    const { node, callers, format } = this.#deps
+    const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
     if (refusal !== undefined)
@@ -181,28 +192,15 @@ export class WatchStream implements IncomingListener {
       return new Promise((resolve) => node.clock.after(FULL_DELAY_MS, resolve))
     }
     const id = request.watch_id === '0' ? this.#allocateId() : request.watch_id
-    this.#send({ watch_id: id, created: true })
-    const expiresAtMs = callers.expiryOf(this.#stream, Infinity)
     const watcher = new Watcher(
-      {
-        node,
-        format,
-        stream: this.#stream,
-        request: { ...request, key: range.from, range_end: NO_BYTES },
-        range,
-        user,
-        expiresAtMs,
-        id: new Uint8Array(method.responseSerialize(id === '0' ? {} : { watch_id: id })),
-        isCongested: this.#isCongested,
-      },
-      (cancellation) => {
-        this.#watchers.delete(id)
-        if (cancellation === undefined) this.#fail(errors.stopped)
-        else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
-      },
+      this.#watcherDeps,
+      id,
+      request,
+      user,
+      callers.expiryOf(this.#stream, Infinity),
     )
     this.#watchers.set(id, watcher)
-    watcher.open()
+    watcher.open(range, request.prev_kv, format)
   }
 
   #allocateId(): string {
@@ -313,19 +311,15 @@ const MAX_BUFFERED_BYTES = 128 * 1024 * 1024
 const NO_PUTS = 0
 const NO_DELETIONS = 1
 
+/** What the watches of a stream share. */
 export interface WatcherDeps {
   readonly node: EtcdNode
-  readonly format: EventFormat<EtcdEventBatch>
+  readonly method: Method
   readonly stream: EtcdStream
-  /** The watch ID, encoded as a WatchResponse field. */
-  readonly id: Uint8Array
-  readonly request: WatchCreateRequest
-  readonly range: KeyRange
-  readonly user: string | undefined
-  /** When the client's token expires, in milliseconds since the epoch; Infinity if it has no token. */
-  readonly expiresAtMs: number
   /** True if the client has a large backlog. `drained` is called when the watch can continue. */
   readonly isCongested: () => boolean
+  /** Called when the server ends a watch: with the final response, or with nothing if the whole stream must end. */
+  readonly onEnd: (id: string, cancellation?: WatchCancellation) => void
 }
 
 /** The fields of a watch's final response, other than its ID. */
@@ -338,33 +332,56 @@ export interface WatchCancellation {
 export class Watcher implements WatchSink<EtcdEventBatch> {
   readonly user: string | undefined
   readonly #deps: WatcherDeps
-  /** Called when the server ends the watch: with the final response, or with nothing if the whole stream must end. */
-  readonly #onEnd: (cancellation?: WatchCancellation) => void
+  readonly #id: string
+  /** The watch ID, encoded as a WatchResponse field. */
+  readonly #idField: Uint8Array
+  /** Undefined if there are none. */
+  readonly #filters: readonly number[] | undefined
+  readonly #wantsProgress: boolean
+  readonly #wantsFragments: boolean
+  readonly #expiresAtMs: number
   #watch: OpenWatch | undefined
   /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
   #buffered: Uint8Array[] = []
   #bufferedBytes = 0
   #sentUpTo: number
   #hasEnded = false
-  readonly #isUnfiltered: boolean
   /** True if nothing has been sent since the last progress interval. */
   #isIdle = false
 
-  constructor(deps: WatcherDeps, onEnd: (cancellation?: WatchCancellation) => void) {
+  /**
+   * @param request not retained, because a node may have a million watches
+   * @param expiresAtMs when the client's token expires, in milliseconds since the epoch; Infinity if it has no token
+   */
+  constructor(
+    deps: WatcherDeps,
+    id: string,
+    request: WatchCreateRequest,
+    user: string | undefined,
+    expiresAtMs: number,
+  ) {
     this.#deps = deps
-    this.#onEnd = onEnd
-    this.user = deps.user
-    this.#isUnfiltered = deps.request.filters.length === 0
-    const start = uint(deps.request.start_revision)
+    this.#id = id
+    this.#idField = new Uint8Array(deps.method.responseSerialize(id === '0' ? {} : { watch_id: id }))
+    this.#filters = request.filters.length === 0 ? undefined : request.filters
+    this.#wantsProgress = request.progress_notify
+    this.#wantsFragments = request.fragment
+    this.user = user
+    this.#expiresAtMs = expiresAtMs
+    const start = uint(request.start_revision)
     this.#sentUpTo = start === 0 ? deps.node.revision : start - 1
   }
 
-  /** Starts the watch. */
-  open(): void {
-    const { node, format, request, range } = this.#deps
-    const { prev_kv: previous } = request
+  /** Confirms the watch to the client, and starts it. */
+  open({ from, to }: KeyRange, previous: boolean, format: EventFormat<EtcdEventBatch>): void {
+    const { node, stream } = this.#deps
+    const created = new Writer(64)
+    node.writeHeader(created, node.revision)
+    created.raw(this.#idField)
+    created.bool(3, true)
+    stream.send(created.finish())
     this.#watch = node.replica.watches.open(
-      { ...range, revision: this.#sentUpTo + 1, previous },
+      { from, to, revision: this.#sentUpTo + 1, previous },
       this,
       format,
     )
@@ -392,7 +409,7 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
 
   /** Sends a progress notification if the watch is idle and the client requested them. */
   notifyProgress(): void {
-    if (!this.#deps.request.progress_notify) return
+    if (!this.#wantsProgress) return
     if (this.#isIdle && this.#watch?.isLive && !this.startsInFuture) this.#respond([], this.revision)
     this.#isIdle = true
   }
@@ -408,31 +425,37 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
   }
 
   send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
-    const { expiresAtMs, id, request, stream } = this.#deps
     // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
-    if (expiresAtMs < Infinity && Date.now() >= expiresAtMs) return queueMicrotask(() => this.#end())
+    if (this.#expiresAtMs < Infinity && Date.now() >= this.#expiresAtMs)
+      return queueMicrotask(() => this.#end())
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
       this.#end(code === 'COMPACTED' ? { compact_revision: oldestRevision } : { cancel_reason: reason })
       return
     }
-    const { filters } = request
+    if (events.length === 0 && this.#buffered.length === 0) {
+      // Only progress, which every idle watch gets every few seconds.
+      this.#sentUpTo = Math.max(this.#sentUpTo, revision)
+      return
+    }
+    const filters = this.#filters
     if (
       response !== undefined &&
-      this.#isUnfiltered &&
+      filters === undefined &&
       response.length <= FRAGMENT_BYTES &&
       this.#buffered.length === 0
     ) {
       // The common case: the response was encoded once for all watches, and only needs the ID.
       this.#sentUpTo = revision
       this.#isIdle = false
-      stream.send([id, response])
+      this.#deps.stream.send([this.#idField, response])
       return
     }
-    const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))
-    const incomplete = this.#isUnfiltered
-      ? unfinished
-      : concatEvents(wanted.filter((event) => event.revision > revision))
+    const wanted = events.filter(
+      ({ isDeletion }) => filters?.includes(isDeletion ? NO_DELETIONS : NO_PUTS) !== true,
+    )
+    const incomplete =
+      filters === undefined ? unfinished : concatEvents(wanted.filter((event) => event.revision > revision))
     // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
       const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
@@ -459,24 +482,24 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
     if (this.#hasEnded) return
     this.#hasEnded = true
     this.#watch?.close()
-    this.#onEnd(cancellation)
+    this.#deps.onEnd(this.#id, cancellation)
   }
 
   #respond(events: readonly Uint8Array[], revision: number): void {
     this.#isIdle = false
     for (let from = 0, to: number; ; from = to) {
-      to = this.#deps.request.fragment ? endOfFragment(events, from) : events.length
+      to = this.#wantsFragments ? endOfFragment(events, from) : events.length
       this.#sendFragment(events.slice(from, to), revision, to < events.length)
       if (to >= events.length) return
     }
   }
 
   #sendFragment(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
-    const { id, node, stream } = this.#deps
+    const { node, stream } = this.#deps
     const parts: Uint8Array[] = []
     let writer = new Writer(64)
     node.writeHeader(writer, revision)
-    writer.raw(id)
+    writer.raw(this.#idField)
     writer.optionalBool(7, isFragment)
     for (const bytes of events) {
       if (bytes.length < SHARED_BYTES) writer.raw(bytes)

@@ -81,7 +81,8 @@ export class IntervalTree<Item extends HasRange> {
 
 /** Converts bytes to a string with one character per byte, which sorts in the same order. */
 export function keyOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
+  // Reading `bytes.buffer` would move a short array out of the heap, into an allocation of its own.
+  return (Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes)).toString('latin1')
 }
 
 function find<Item>(tree: Tree<Item>, key: string, onMatch: (item: Item) => void): void {

@@ -17,6 +17,8 @@ const CATCH_UP_STEP_BYTES = 256 * 1024
 
 /** The interval between progress messages to an idle watcher, in milliseconds. */
 export const PROGRESS_MS = 2000
+/** Multiples of this number (the golden ratio) have evenly spread fractional parts, however many there are. */
+const PHASE_STEP = 0.618034
 
 export interface WatchesDeps {
   /** The current state machine. Installing a snapshot replaces it. */
@@ -63,6 +65,15 @@ interface Watcher extends PassMember {
   rights: AccessControl | undefined
 }
 
+/**
+ * The watchers on one connection. They get their progress messages together, which takes one socket write instead of
+ * one each.
+ */
+interface ConnectionWatchers {
+  readonly watchers: Set<Watcher>
+  timer: Timer
+}
+
 /** A service's handle on a watch. */
 export interface OpenWatch {
   /** True if everything that the node has applied has been sent. */
@@ -85,7 +96,10 @@ export interface OpenWatch {
 export class Watches {
   readonly #deps: WatchesDeps
   readonly #quota: WatchQuota
-  readonly #open = new Set<Watcher>()
+  readonly #connections = new Map<unknown, ConnectionWatchers>()
+  /** The connections that are due for progress messages. */
+  readonly #due = new Set<ConnectionWatchers>()
+  #size = 0
   /**
    * Watchers that need to join a pass, or to leave theirs because they are closed. One connection can add many
    * thousands.
@@ -98,7 +112,8 @@ export class Watches {
   /** The number of changes that the other passes may read before the one furthest behind continues. */
   #credit = 0
   #otherSteps = 0
-  #timer: Timer | undefined
+  /** The fraction of the interval by which the newest connection's progress messages started early. */
+  #phase = 0
   #accessControl: AccessControl
 
   constructor(deps: WatchesDeps) {
@@ -117,13 +132,11 @@ export class Watches {
 
   /** The number of watches. */
   get size(): number {
-    return this.#open.size
+    return this.#size
   }
 
   countsByConnection(): Map<unknown, number> {
-    const counts = new Map<unknown, number>()
-    for (const { sink } of this.#open) counts.set(sink.connection, (counts.get(sink.connection) ?? 0) + 1)
-    return counts
+    return new Map(Array.from(this.#connections, ([connection, { watchers }]) => [connection, watchers.size]))
   }
 
   /** Returns why there is no room for another watch on a connection, or undefined if there is. */
@@ -143,9 +156,11 @@ export class Watches {
     format: EventFormat<unknown> = WATCH_RESPONSE_FORMAT,
   ): OpenWatch {
     const { machine } = this.#deps.state
-    const next = request.revision === 0 ? machine.revision + 1 : request.revision
+    const { from, to, revision, previous } = request
+    const next = revision === 0 ? machine.revision + 1 : revision
     const watcher: Watcher = {
-      request,
+      // Copy the keys, because a small Buffer keeps 8 KiB of Node's pool alive.
+      request: { from: new Uint8Array(from), to: to && new Uint8Array(to), revision, previous },
       format,
       sink,
       pass: undefined,
@@ -155,21 +170,12 @@ export class Watches {
       isClosed: false,
       rights: undefined,
     }
-    this.#open.add(watcher)
+    this.#watchersOn(sink.connection).add(watcher)
+    this.#size++
     this.#quota.count(sink.connection, request, 1)
     if (!this.#deps.mayServe()) this.#end(watcher)
     else if (this.#checkAccess(watcher)) this.#resume(watcher)
-    this.#timer ??= this.#deps.clock.after(PROGRESS_MS, this.#tick)
-    const { state } = this.#deps
-    const live = (): Pass<Watcher> | undefined => this.#live
-    return {
-      get isLive() {
-        const { pass, isClosed } = watcher
-        return !isClosed && pass !== undefined && pass === live() && pass.sentUpTo >= state.machine.revision
-      },
-      drained: () => this.#drained(watcher),
-      close: () => this.#remove(watcher),
-    }
+    return new WatchHandle(watcher, this.#controls)
   }
 
   /** Called after entries are applied. */
@@ -190,11 +196,20 @@ export class Watches {
 
   /** Ends all watches because the node is stopping. Their clients resume on another node. */
   close(): void {
-    this.#timer?.cancel()
-    for (const watcher of this.#open) this.#end(watcher)
+    for (const watcher of this.#all()) this.#end(watcher)
   }
 
   // ---- individual watchers ----
+
+  readonly #controls: WatchControls = {
+    isLive: ({ pass, isClosed }) =>
+      !isClosed &&
+      pass !== undefined &&
+      pass === this.#live &&
+      pass.sentUpTo >= this.#deps.state.machine.revision,
+    drained: (watcher) => this.#drained(watcher),
+    close: (watcher) => this.#remove(watcher),
+  }
 
   readonly #deliver: Deliver<Watcher> = (watcher, messages, from, upTo) => {
     if (!this.#checkAccess(watcher)) return
@@ -244,8 +259,15 @@ export class Watches {
   #remove(watcher: Watcher): void {
     if (watcher.isClosed) return
     watcher.isClosed = true
-    this.#open.delete(watcher)
-    this.#quota.count(watcher.sink.connection, watcher.request, -1)
+    const { connection } = watcher.sink
+    const { watchers, timer } = this.#connections.get(connection)!
+    watchers.delete(watcher)
+    if (watchers.size === 0) {
+      timer.cancel()
+      this.#connections.delete(connection)
+    }
+    this.#size--
+    this.#quota.count(connection, watcher.request, -1)
     this.#resume(watcher)
   }
 
@@ -424,18 +446,35 @@ export class Watches {
 
   // ---- sweeps over all watchers ----
 
-  /** Ends the watches that have lost their permission. Until the sweep reaches a watch, `#deliver` checks it. */
-  *#recheckAccess(): Steps {
-    for (const watcher of this.#open) yield void this.#checkAccess(watcher)
+  *#all(): Generator<Watcher> {
+    for (const { watchers } of this.#connections.values()) yield* watchers
   }
 
-  readonly #tick = (): void => {
-    this.#timer = undefined
-    if (!this.#deps.mayServe()) this.close()
-    if (this.#open.size === 0) return
-    this.#timer = this.#deps.clock.after(PROGRESS_MS, this.#tick)
-    this.#tasks.progress.run()
-  };
+  /** Ends the watches that have lost their permission. Until the sweep reaches a watch, `#deliver` checks it. */
+  *#recheckAccess(): Steps {
+    for (const watcher of this.#all()) yield void this.#checkAccess(watcher)
+  }
+
+  /**
+   * Returns a connection's watchers, and starts its timer if it has none yet. The timers are staggered, so that events
+   * do not wait behind a burst of progress messages, even if all clients connected simultaneously.
+   */
+  #watchersOn(connection: unknown): Set<Watcher> {
+    const known = this.#connections.get(connection)
+    if (known !== undefined) return known.watchers
+    const { clock } = this.#deps
+    const tick = (): void => {
+      added.timer = clock.after(PROGRESS_MS, tick)
+      if (!this.#deps.mayServe()) for (const watcher of added.watchers) this.#end(watcher)
+      this.#due.add(added)
+      this.#tasks.progress.run()
+    }
+    this.#phase = this.#connections.size === 0 ? 0 : (this.#phase + PHASE_STEP) % 1
+    const delayMs = Math.ceil(PROGRESS_MS * (1 - this.#phase))
+    const added: ConnectionWatchers = { watchers: new Set(), timer: clock.after(delayMs, tick) }
+    this.#connections.set(connection, added)
+    return added.watchers
+  }
 
   /**
    * Sends progress messages to idle watchers. A node without a leader sends none, so that clients move to another
@@ -443,18 +482,50 @@ export class Watches {
    */
   *#sendProgress(): Steps {
     let last = { revision: 0, messageIn: progressMessageFor(0) }
-    for (const watcher of this.#open) {
-      const { pass, sink, isIdle } = watcher
-      // The client may always have other responses queued. That must not stall a watch forever.
-      if (pass === undefined) this.#drained(watcher)
-      else if (this.#deps.isCurrent() && this.#checkAccess(watcher)) {
-        watcher.isIdle = true
-        const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#deps.state.machine.revision))
-        if (revision !== last.revision) last = { revision, messageIn: progressMessageFor(revision) }
-        if (isIdle && !sink.congested) sink.send(last.messageIn(watcher.format))
+    for (const connection of this.#due) {
+      this.#due.delete(connection)
+      for (const watcher of connection.watchers) {
+        const { pass, sink, isIdle } = watcher
+        // The client may always have other responses queued. That must not stall a watch forever.
+        if (pass === undefined) this.#drained(watcher)
+        else if (this.#deps.isCurrent() && this.#checkAccess(watcher)) {
+          watcher.isIdle = true
+          const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#deps.state.machine.revision))
+          if (revision !== last.revision) last = { revision, messageIn: progressMessageFor(revision) }
+          if (isIdle && !sink.congested) sink.send(last.messageIn(watcher.format))
+        }
+        yield
       }
-      yield
     }
+  }
+}
+
+interface WatchControls {
+  isLive(watcher: Watcher): boolean
+  drained(watcher: Watcher): void
+  close(watcher: Watcher): void
+}
+
+/** A class, because an object with closures and a getter takes several hundred bytes per watch. */
+class WatchHandle implements OpenWatch {
+  readonly #watcher: Watcher
+  readonly #controls: WatchControls
+
+  constructor(watcher: Watcher, controls: WatchControls) {
+    this.#watcher = watcher
+    this.#controls = controls
+  }
+
+  get isLive(): boolean {
+    return this.#controls.isLive(this.#watcher)
+  }
+
+  drained(): void {
+    this.#controls.drained(this.#watcher)
+  }
+
+  close(): void {
+    this.#controls.close(this.#watcher)
   }
 }
 

@@ -159,6 +159,31 @@ describe("streams of etcd's API", () => {
     assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [false, true])
   })
 
+  it('close their watches over several turns if many end simultaneously', async () => {
+    const clock = new ManualClock()
+    let closed = 0
+    const open = (): object => ({ close: () => (closed++, clock.spend(1)) })
+    const node = {
+      ...{ deps: {}, clock, revision: 1, whenServing() {}, writeHeader() {} },
+      replica: { machine: { rights: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
+    } as unknown as EtcdNode
+    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
+    const callers = { userOf: () => undefined, expiryOf: () => Infinity }
+    const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(clock) }
+    const streams = Array.from(
+      { length: 50 },
+      () => new WatchStream(parts, new StalledStream() as unknown as EtcdStream),
+    )
+    const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
+    for (const stream of streams) stream.message(create)
+    await clock.settle()
+    for (const stream of streams) stream.closed()
+    await new Promise(setImmediate)
+    assert.equal(closed, 4)
+    await clock.settle()
+    assert.equal(closed, 50)
+  })
+
   it('respond to every progress request with the state at the time it arrived', async () => {
     const stream = new StalledStream()
     const told: number[] = []

@@ -386,6 +386,41 @@ describe('watches', () => {
     assert.deepEqual(client.take(), [])
   })
 
+  it('send progress to one connection at a time, spread over the interval', async () => {
+    const { watches, clock } = await Fixture.create()
+    const request = { from: bytes('a'), to: undefined, revision: 0, previous: false }
+    const sent: { connection: number; at: number }[] = []
+    const all = Array.from({ length: 400 }, (_, i) => {
+      const connection = i % 40
+      const send = (): void => void sent.push({ connection, at: clock.now() })
+      return watches.open(request, Object.assign(new Client(), { connection, send }))
+    })
+    await clock.advance(PROGRESS_MS)
+    sent.length = 0
+    await clock.advance(PROGRESS_MS)
+    assert.equal(sent.length, 400)
+    const runs = sent.filter(({ connection }, i) => connection !== sent[i - 1]?.connection)
+    assert.equal(runs.length, 40, "a connection's messages share a socket write")
+    for (let i = 4; i < runs.length; i++) assert.ok(runs[i]!.at - runs[i - 4]!.at >= PROGRESS_MS / 20)
+    assert.deepEqual([...watches.countsByConnection().values()], Array(40).fill(10))
+    for (const watch of all) watch.close()
+    assert.deepEqual([watches.size, watches.countsByConnection().size, clock.timerCount], [0, 0, 0])
+  })
+
+  it('do no work for a watch that a change does not match', async () => {
+    const setting = await Fixture.create()
+    let visits = 0
+    for (let i = 0; i < 500; i++) {
+      const { client } = setting.watch({ from: `k${i}!`, to: `k${i}#` })
+      Object.defineProperty(client, 'congested', { get: () => (visits++, false) })
+    }
+    await setting.clock.settle()
+    visits = 0
+    setting.put('k7!', '1')
+    await setting.clock.settle()
+    assert.equal(visits, 1)
+  })
+
   it('read the history about once, whatever their ranges and start revisions', async () => {
     const setting = await Fixture.create()
     for (let i = 0; i < 400; i++) setting.put(`k${i % 100}!`, 'v')
