@@ -253,6 +253,7 @@ class ClientConnection implements AcceptedConnection {
       backlog: this.#backlog,
       limits: this.#limits,
       reader: turns && ((socket, receive) => turns.reader(socket, receive, this.#account)),
+      inTurn: turns && ((work) => turns.run(this.#account ?? this, work)),
     })
   }
 

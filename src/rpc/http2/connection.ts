@@ -32,6 +32,8 @@ export interface ConnectionOptions {
   /** Wraps the socket's data listener, to control when data is processed. Default: immediately. */
   readonly reader?:
     ((socket: Duplex, receive: (bytes: Buffer) => void) => (bytes: Buffer) => void) | undefined
+  /** Controls when the streams of a lost connection are closed, if it has many. Default: immediately. */
+  readonly inTurn?: ((work: () => void) => void) | undefined
   /** The clock used for limits. Default: the system clock. */
   readonly clock?: Pick<Clock, 'now'>
 }
@@ -63,6 +65,9 @@ const NO_BYTES = new Uint8Array(0)
 
 /** Maximum number of reset streams that a connection remembers. */
 const MAX_RESET_STREAMS = 1000
+
+/** A lost connection with this many streams closes them in a turn, because thousands can be lost simultaneously. */
+const MANY_STREAMS = 16
 
 /**
  * How long the peer gets to read the close reason, in milliseconds, and how many of its bytes are discarded
@@ -123,7 +128,7 @@ export class Connection implements StreamOwner, FrameHandler {
   /** Creates the server side of a connection. */
   static accept(socket: Duplex, listener: ConnectionListener, options: ConnectionOptions): Connection {
     const connection = new Connection(true, listener, options)
-    connection.attach(socket, options.reader)
+    connection.attach(socket, options)
     return connection
   }
 
@@ -133,12 +138,12 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   /** Attaches a connected socket. The connection takes responsibility for closing it. */
-  attach(socket: Duplex, reader?: ConnectionOptions['reader']): void {
+  attach(socket: Duplex, { reader, inTurn }: ConnectionOptions = {}): void {
     this.#socket = socket
     const receive = (chunk: Buffer): void => this.receive(chunk)
     socket.on('data', reader?.(socket, receive) ?? receive)
     socket.on('error', (error: Error) => (this.#closeReason ??= error.message))
-    socket.on('close', () => this.#end())
+    socket.on('close', () => this.#end(this.#streams.size >= MANY_STREAMS ? inTurn : undefined))
     this.sendQueue.attach(socket)
   }
 
@@ -442,10 +447,15 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#socket?.end()
   }
 
-  #end(): void {
+  #end(inTurn?: ConnectionOptions['inTurn']): void {
     if (this.#stage === 'closed') return
     this.#stage = 'closed'
     this.#reader.stop()
+    if (inTurn === undefined) this.#closeStreams()
+    else inTurn(() => this.#closeStreams())
+  }
+
+  #closeStreams(): void {
     for (const stream of [...this.#streams.values()]) stream.abort(ErrorCode.Cancel)
     this.sendQueue.stop()
     const socket = this.#socket

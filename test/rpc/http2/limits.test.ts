@@ -37,6 +37,23 @@ function request(stream: number, block = REQUEST, flags: number = Flag.EndHeader
 }
 
 describe('an HTTP/2 server', () => {
+  it('closes the streams of a lost connection in a turn if there are many', async () => {
+    for (const [count, closedBeforeTurn] of [
+      [3, 3],
+      [50, 0],
+    ] as const) {
+      const waiting: (() => void)[] = []
+      const accepted = server({}, { inTurn: (work: () => void) => waiting.push(work) })
+      for (let i = 0; i < count; i++) accepted.receive(request(2 * i + 1))
+      const closed = (): number =>
+        accepted.streams.filter(({ events }) => events.at(-1) === 'closed 8').length
+      await once(accepted.socket.destroy(), 'close')
+      assert.deepEqual([accepted.isClosed, closed()], [true, closedBeforeTurn])
+      for (const work of waiting) work()
+      assert.equal(closed(), count)
+    }
+  })
+
   it('truncates oversized headers without affecting other streams', () => {
     const accepted = server({ headerBytes: 1000 })
     const kept = Buffer.from('\x40\x01x\x011', 'latin1')
