@@ -65,8 +65,7 @@ export async function measureWatchOf(
   const usage = () => usageOf(node.pid) ?? { cpuMs: NaN, rssBytes: NaN }
   const report = (text: string): void => log(`${system.name}, ${system.api} API: ${text}`)
   const [firstMeasured, firstOfBurst] = [warmUp * rate, (warmUp + seconds) * rate]
-  const writer = new DialedConnection(leader.address, { windowBytes: 2 ** 20 })
-  using _writer = { [Symbol.dispose]: () => writer.close() }
+  using writer = new DisposableConnection(leader.address, { windowBytes: 2 ** 20 })
   using watchers = new Watchers(system.api, node.address, load, firstOfBurst + burst)
 
   const putNumber = (number: number): Promise<void> => {
@@ -129,6 +128,12 @@ export async function measureWatchOf(
     slowestPutWhileOpening,
     slowestPutWhileClosing,
     maxEventsPerSecond: burst === 0 ? undefined : (burst * matches * 1000) / burstMs,
+  }
+}
+
+class DisposableConnection extends DialedConnection implements Disposable {
+  [Symbol.dispose](): void {
+    this.close()
   }
 }
 
