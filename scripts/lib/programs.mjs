@@ -23,6 +23,7 @@ export const CAMPAIGNS = {
   'disk-faults': ['campaigns/disk-faults/main.ts', 'inject write errors with strace'],
   'disk-space': ['campaigns/disk-space/main.ts', 'check that disk space is reclaimed'],
   http2: ['campaigns/http2/main.ts', 'fuzz the HTTP/2 implementation'],
+  fuzz: ['campaigns/fuzz/main.ts', 'fuzz the parsers with coverage guidance'],
   interop: ['campaigns/interop/main.ts', 'test gRPC clients in Go, Python and JavaScript'],
   compat: ['campaigns/compat/main.ts', 'run other software against Balsa'],
   'move-etcd': ['campaigns/move-etcd/main.ts', 'migrate data from and to etcd'],
