@@ -25,7 +25,7 @@ import {
   type Segment,
   type Span,
 } from './catalog.ts'
-import { type Compression, ZLIB } from './compression.ts'
+import { type Compression, isDecompressionError, ZLIB } from './compression.ts'
 import { readRevisions } from './overlaps.ts'
 import { decodePieces, encodePiece, type Piece, Summarizer, summaryText } from './pieces.ts'
 import {
@@ -136,7 +136,7 @@ export class Archive {
     try {
       yield* isEncrypted(base) ? this.#decryptBase(base) : this.#compression.gunzip(this.store.get(base.name))
     } catch (error) {
-      if (!String((error as NodeJS.ErrnoException).code).startsWith('Z_')) throw error
+      if (!isDecompressionError(error)) throw error
       throw damagedBackup(this.#pathOf(base), 'decompression failed', error)
     }
   }

@@ -107,7 +107,23 @@ function decodeHeader(bytes: Buffer, name: string): { summary: BaseSummary; byte
         'Use the version of Balsa that wrote it, or a newer one.',
     )
   }
-  return { summary: JSON.parse(bytes.toString('utf8', first, second)) as BaseSummary, bytes: third }
+  const summary = parseSummary(bytes.toString('utf8', first, second))
+  if (summary === undefined) throw damagedBackup(name, 'the header is malformed')
+  return { summary, bytes: third }
+}
+
+function parseSummary(text: string): BaseSummary | undefined {
+  try {
+    const summary = JSON.parse(text) as BaseSummary
+    const { cluster, events, featureLevel, keyChanges, recipients } = summary
+    const isValid =
+      Array.isArray(recipients) &&
+      [cluster, ...(recipients as unknown[])].every((field) => typeof field === 'string') &&
+      [events, featureLevel, keyChanges].every(Number.isSafeInteger)
+    return isValid ? summary : undefined
+  } catch {
+    return undefined
+  }
 }
 
 /** Reads a backup only as far as its metadata. Throws DamagedDataError. */

@@ -1,8 +1,10 @@
 import { createHash } from 'node:crypto'
 import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../errors.ts'
+import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
+import { WireError } from '../wire/protobuf.ts'
 import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
 import type { Span } from './catalog.ts'
-import { ZLIB } from './compression.ts'
+import { isDecompressionError, ZLIB } from './compression.ts'
 import type { Content } from './stores/object-store.ts'
 
 export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
@@ -17,6 +19,9 @@ const HASH_BYTES = 32
  * between blocks.
  */
 const BLOCK_BYTES = 128 * 1024
+
+/** A block exceeds `BLOCK_BYTES` by one record, whose largest change or event fit in a message. The rest is margin. */
+const MAX_BLOCK_BYTES = 4 * MAX_MESSAGE_BYTES
 
 /**
  * Encodes a segment: the lines `balsa changes 1` and `FIRST LAST`, deflated blocks of records, and a SHA-256 of
@@ -73,9 +78,15 @@ export async function* decodeSegment(
 ): AsyncGenerator<RevisionRecord, undefined> {
   const { format, body } = unwrapSegment(bytes, span, name)
   if (format !== Format.Records) throw damagedSegment(name, span, 'it does not contain records')
-  for (const block of framesOf(body)) {
-    const records = await compression.inflate(block)
-    for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
+  try {
+    for (const block of framesOf(body)) {
+      const records = await compression.inflate(block, MAX_BLOCK_BYTES)
+      for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
+    }
+  } catch (error) {
+    if (error instanceof WireError || isDecompressionError(error))
+      throw damagedSegment(name, span, `a block is malformed (${error.message})`)
+    throw error
   }
 }
 
@@ -123,10 +134,12 @@ export function toFrame(content: Uint8Array): Buffer {
   return frame
 }
 
+/** Throws WireError if the last frame is truncated. */
 export function* framesOf(bytes: Buffer): Generator<Buffer> {
   for (let offset = 0; offset < bytes.length;) {
     const start = offset + 4
-    offset = start + bytes.readUInt32BE(offset)
+    offset = start > bytes.length ? Infinity : start + bytes.readUInt32BE(offset)
+    if (offset > bytes.length) throw new WireError('a frame is truncated')
     yield bytes.subarray(start, offset)
   }
 }

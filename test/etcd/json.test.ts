@@ -123,6 +123,13 @@ describe("etcd's JSON", () => {
       assert.throws(() => codec.read('etcdserverpb.TxnRequest', request), { message: `proto: ${message}` })
   })
 
+  it('formats an invalid value once, however often its field is repeated', (t) => {
+    const request = `{${'"limit":1,'.repeat(100)}"limit":"x"}`
+    const stringify = t.mock.method(JSON, 'stringify')
+    assert.throws(() => codec.read('etcdserverpb.RangeRequest', request), /\(line 1:1010\): invalid value/)
+    assert.ok(stringify.mock.callCount() <= 2, 'once for the position and once for the message')
+  })
+
   describe('in one body', () => {
     let node: LiveNode
     before(async () => (node = await startLiveNode()))

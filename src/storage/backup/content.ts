@@ -137,6 +137,8 @@ function tallyOf(builder: StateBuilder): BackupTally {
 }
 
 function metaOf(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
+  const texts: unknown[] = [head.clusterName, head.clusterId, head.nodeId, head.version, head.createdAt]
+  if (texts.some((text) => typeof text !== 'string')) throw damagedBackup(name, 'its header is damaged')
   const meta = decodeHeadMeta(head, name, format)
   const { revision, position } = meta
   if (head.revision !== revision || head.index !== position.index || head.term !== position.term) {

@@ -149,8 +149,8 @@ async function readFirstLine(bytes: ByteQueue, name: string): Promise<{ line: Ui
 }
 
 function headOf(content: Uint8Array, name: string): BackupFileHead {
-  const head = decodeChecked(content)
-  if (typeof head !== 'object' || head === null) throw damagedBackup(name, 'its header is damaged')
+  const head = (decodeChecked(content) ?? {}) as Partial<BackupFileHead>
+  if (typeof head.meta !== 'string') throw damagedBackup(name, 'its header is damaged')
   return head as BackupFileHead
 }
 

@@ -90,11 +90,14 @@ export class BoltReader {
   *#tree(root: Buffer): Generator<BoltEntry> {
     let previous: Buffer | undefined
     for (const leaf of this.#leaves(root, 0, { pages: this.#pages })) {
+      let unusedBytes = leaf.length
       for (const at of elementsOf(leaf)) {
         const keyAt = at + leaf.readUInt32LE(at + 4)
         const valueAt = keyAt + leaf.readUInt32LE(at + 8)
         const end = valueAt + leaf.readUInt32LE(at + 12)
         if (end > leaf.length) throw new MalformedError('an entry extends past the end of its page')
+        // Otherwise a small file could hold any amount of data.
+        if ((unusedBytes -= end - keyAt) < 0) throw new MalformedError('its entries overlap')
         const key = leaf.subarray(keyAt, valueAt)
         if (previous !== undefined && previous.compare(key) >= 0)
           throw new MalformedError('its entries are out of order')
@@ -109,7 +112,9 @@ export class BoltReader {
   }
 
   *#leaves(page: Buffer, depth: number, budget: { pages: number }): Generator<Buffer> {
-    if (depth > MAX_DEPTH || budget.pages-- === 0) throw new MalformedError('its pages do not form a tree')
+    // A tree uses each page once, including overflow pages.
+    budget.pages -= Math.ceil(page.length / this.#pageSize)
+    if (depth > MAX_DEPTH || budget.pages < 0) throw new MalformedError('its pages do not form a tree')
     const kind = page.length < PAGE_HEADER ? undefined : page.readUInt16LE(8)
     if (kind === PageKind.Leaf) yield page
     else if (kind !== PageKind.Branch) throw new MalformedError('a page is neither a branch nor a leaf')

@@ -129,9 +129,14 @@ function firstKey(content: Buffer): Buffer {
 }
 
 function lastKey(content: Buffer): Buffer {
-  let key: Buffer = Buffer.alloc(0)
-  for (const { shared, suffix } of entriesOf(content)) key = Buffer.concat([key.subarray(0, shared), suffix])
-  return key
+  // Built in place, because copying each shared prefix takes quadratic time. No key is longer than its block.
+  const key = Buffer.allocUnsafe(content.length)
+  let length = 0
+  for (const { shared, suffix } of entriesOf(content)) {
+    if (shared > length) throw new FormatError('a key shares more bytes than the previous key has')
+    length = shared + suffix.copy(key, shared)
+  }
+  return key.subarray(0, length)
 }
 
 function assertKey(found: Buffer, expected: Buffer, which: string): void {
