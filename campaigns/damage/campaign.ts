@@ -3,9 +3,10 @@ import * as path from 'node:path'
 import { StopError } from '../../src/errors.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Rng } from '../sim/engine/rng.ts'
-import { contentOf, type Content } from './content.ts'
+import { type Comparison, contentComparison } from './content.ts'
 import { corrupt, FILE_CLASSES, type Corruption } from './corruption.ts'
 import { makeImage, type Image } from './images.ts'
+import { largeComparison } from './large-store.ts'
 
 export type Verdict = 'detected' | 'harmless' | 'missed'
 
@@ -20,6 +21,8 @@ export interface Outcome extends Corruption {
 export interface CampaignOptions {
   readonly seed: number
   readonly count: number
+  /** Damage the state's tables of a store that starts without verifying its values. */
+  readonly large?: boolean | undefined
   /** Run only this case. */
   readonly only?: number | undefined
   readonly onOutcome?: (outcome: Outcome) => void
@@ -33,42 +36,40 @@ const REFUSALS: readonly number[] = [4, 7]
  * either refuse it or find the logical content unchanged.
  */
 export async function runCampaign(options: CampaignOptions): Promise<Outcome[]> {
-  const { seed, count, only } = options
+  const { seed, count, large = false, only } = options
   const parent = temporaryDirectory()
-  const image = await makeImage(parent, seed)
+  const image = await makeImage(parent, seed, undefined, large)
   const reference = path.join(parent, 'reference')
   copyImage(image.directory, reference)
-  const expected = await contentOf(reference)
-  const classes = Object.keys(FILE_CLASSES)
+  const comparison = await (large ? largeComparison : contentComparison)(reference)
+  const classes = large ? ['state tables'] : Object.keys(FILE_CLASSES)
   const outcomes: Outcome[] = []
   for (let number = 0; number < count; number++) {
     if (only !== undefined && number !== only) continue
     const fileClass = classes[number % classes.length]!
     const outcome = await runCase(
       image,
-      expected,
+      comparison,
       { number, fileClass, seed },
       path.join(parent, `case-${number}`),
     )
     options.onOutcome?.(outcome)
     outcomes.push(outcome)
   }
+  comparison.close?.()
   return outcomes
 }
 
 async function runCase(
   image: Image,
-  expected: Content,
+  comparison: Comparison,
   { number, fileClass, seed }: { number: number; fileClass: string; seed: number },
   directory: string,
 ): Promise<Outcome> {
   copyImage(image.directory, directory)
   const corruption = corrupt(directory, image, fileClass, Rng.of(seed, `case ${number}`))
   try {
-    const found = await contentOf(directory)
-    const differs = (Object.keys(expected) as (keyof Content)[]).filter(
-      (part) => found[part] !== expected[part],
-    )
+    const differs = await comparison.compare(directory)
     const verdict = differs.length === 0 ? 'harmless' : 'missed'
     return { ...corruption, number, verdict, detail: differs.join(', ') }
   } catch (error) {

@@ -14,11 +14,32 @@ export function configFor(directory: string): NodeConfig {
   return resolveConfig({ flags: { id: 'n1', data: directory, peers: MEMBERS } }).config
 }
 
-/** Opens and verifies a data directory as a starting node would. Throws a StopError. */
-export async function load(directory: string): Promise<LoadedReplica> {
+/**
+ * Opens and verifies a data directory as a starting node would. Throws a StopError.
+ *
+ * @param asLarge behave like a large store, which has summaries and tables that contain only rows
+ */
+export async function load(directory: string, asLarge = false): Promise<LoadedReplica> {
   const config = configFor(directory)
-  const disk = await NodeDisk.open(directory)
-  return loadReplica(config, { disk, clock: systemClock(), logger: pino({ level: 'silent' }) })
+  const disk = await NodeDisk.open(directory, asLarge ? { maxBufferBytes: 64 * 1024 } : {})
+  const summaries = asLarge ? { recentBytes: 0, maxFraction: 1 } : undefined
+  return loadReplica(config, { disk, summaries, clock: systemClock(), logger: pino({ level: 'silent' }) })
+}
+
+export interface Comparison {
+  /** Resolves to what differs from the undamaged directory. Rejects if the node finds the damage. */
+  compare(directory: string): Promise<string[]>
+  close?(): void
+}
+
+export async function contentComparison(reference: string): Promise<Comparison> {
+  const expected = await contentOf(reference)
+  return {
+    async compare(directory) {
+      const found = await contentOf(directory)
+      return (Object.keys(expected) as (keyof Content)[]).filter((part) => found[part] !== expected[part])
+    },
+  }
 }
 
 /** A digest of each part of a directory's content. */

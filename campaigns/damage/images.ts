@@ -20,6 +20,9 @@ export interface Image {
 const STARTS = 6
 const BATCHES = 12
 const ENTRIES = 25
+export const KEYS = 400
+const VALUE_BYTES = 300
+const LARGE_VALUE_BYTES = 24_000
 
 const NO_SESSION = { session: 0, sequence: 0, firstUnacked: 0 }
 
@@ -27,17 +30,23 @@ const NO_SESSION = { session: 0, sequence: 0, firstUnacked: 0 }
  * Creates a data directory with content in every kind of file. It is opened several times, written to, checkpointed,
  * and finally left as `kill -9` would leave it.
  */
-export async function makeImage(parent: string, seed: number, starts = STARTS): Promise<Image> {
+export async function makeImage(
+  parent: string,
+  seed: number,
+  starts = STARTS,
+  asLarge = false,
+): Promise<Image> {
   const work = path.join(parent, 'work')
   const older: string[] = []
   const rng = Rng.of(seed, 'content')
   let last: LogPosition = LOG_START
   for (let start = 1; start <= starts; start++) {
-    const loaded = await load(work)
+    const loaded = await load(work, asLarge)
     await loaded.directory.starts.recordStart(loaded.directory.logStore.batchNumber)
+    await loaded.directory.crashes?.reset()
     await replay(loaded)
     for (let batch = 1; batch <= BATCHES; batch++) {
-      last = await append(loaded, last, start, rng)
+      last = await append(loaded, last, start, rng, asLarge ? LARGE_VALUE_BYTES : VALUE_BYTES)
       if (batch % 5 === 0) await checkpoint(loaded)
       if (start > starts - 2 && batch % 4 === 0)
         older.push(copy(work, path.join(parent, `image-${older.length}`)))
@@ -57,25 +66,27 @@ export async function append(
   last: LogPosition,
   term: number,
   rng: Rng,
+  maxValueBytes = VALUE_BYTES,
 ): Promise<LogPosition> {
   const { directory, machine } = loaded
-  const entries = sealEntries(last, term, proposals(last, machine.revision, rng))
+  const entries = sealEntries(last, term, proposals(last, machine.revision, rng, maxValueBytes))
   const hardState = { currentTerm: term, votedFor: rng.pick(['n1', 'n2']) }
   await directory.logStore.append([{ id: last.index, hardState, entries, reset: undefined }])
   for (const entry of entries) machine.applyPart(entry)
   return machine.applied
 }
 
-/** Writes a checkpoint, including the rows cleaned since the last one. */
-async function checkpoint({ directory, machine }: LoadedReplica): Promise<void> {
+/** Writes a checkpoint, including the rows cleaned since the last one, and any summaries. */
+export async function checkpoint({ directory, machine }: LoadedReplica): Promise<void> {
   while (machine.tidy()) continue
   const frozen = machine.freeze()
   if (frozen === undefined) return
   await directory.stateStore.writeCheckpoint(frozen, 100_000)
   machine.checkpointWritten()
+  while (await directory.stateStore.summarize!(machine.rowRanges())) continue
 }
 
-function proposals(last: LogPosition, revision: number, rng: Rng): Proposal[] {
+function proposals(last: LogPosition, revision: number, rng: Rng, maxValueBytes: number): Proposal[] {
   return Array.from({ length: ENTRIES }, (_, i) => {
     if (i === 0) return { kind: EntryKind.Session, data: encodeSessionChange({ type: 'open', ttlMs: 0 }) }
     if (i === 1) return { kind: EntryKind.Time, data: encodeTimeStamp(last.index) }
@@ -84,16 +95,26 @@ function proposals(last: LogPosition, revision: number, rng: Rng): Proposal[] {
       return { kind: EntryKind.Command, data: encodeCommand({ ...NO_SESSION, operation }) }
     }
     const session = i % 3 === 0 ? last.index + 1 : 0
-    const command = { session, sequence: session === 0 ? 0 : i, firstUnacked: 0, operation: operation(rng) }
+    const command = {
+      session,
+      sequence: session === 0 ? 0 : i,
+      firstUnacked: 0,
+      operation: operation(rng, maxValueBytes),
+    }
     return { kind: EntryKind.Command, data: encodeCommand(command) }
   })
 }
 
-function operation(rng: Rng): Operation {
-  const key = Buffer.from(`key/${rng.below(400)}`)
+export function keyOf(number: number): Buffer {
+  return Buffer.from(`key/${number}`)
+}
+
+function operation(rng: Rng, maxValueBytes: number): Operation {
+  const key = keyOf(rng.below(KEYS))
   if (rng.chance(0.15)) return { type: 'delete', key }
   // Half of it is compressible, so that both kinds of blocks occur.
-  const value = Buffer.from(Array.from({ length: rng.below(300) }, (_, i) => (i % 2 ? 46 : rng.below(256))))
+  const value = Buffer.alloc(rng.below(maxValueBytes), 46)
+  for (let i = 0; i < value.length; i += 2) value[i] = rng.below(256)
   return { type: 'put', key, value }
 }
 

@@ -6,6 +6,7 @@ interface Flags {
   readonly count: number
   readonly seed: number
   readonly only?: number
+  readonly large?: boolean
   readonly verbose?: boolean
 }
 
@@ -23,16 +24,19 @@ const program = new Command('npm run campaign -- damage')
   .option('--count <count>', 'number of corruptions', parseInteger, 630)
   .option('--seed <seed>', 'random seed, to replay a run', parseInteger, 1)
   .option('--only <number>', 'run only this corruption', parseInteger)
+  .option('--large', 'damage a store that verifies its values only after it has started')
   .option('--verbose', 'print every outcome')
-const { count, seed, only, verbose } = program.parse().opts<Flags>()
+const { count, seed, only, large, verbose } = program.parse().opts<Flags>()
 
 function printOutcome({ number, fileClass, file, what, verdict, detail }: Outcome): void {
   if (verdict !== 'missed' && !verbose && only === undefined) return
   console.log(`${number} ${verdict}: ${fileClass}, ${file} ${what}\n    ${detail}`)
 }
 
-console.log(`seed ${seed}; replay one with \`npm run campaign -- damage --seed ${seed} --only NUMBER\``)
-const outcomes = await runCampaign({ seed, count, only, onOutcome: printOutcome })
+console.log(
+  `seed ${seed}; replay one with \`npm run campaign -- damage ${large ? '--large ' : ''}--seed ${seed} --only NUMBER\``,
+)
+const outcomes = await runCampaign({ seed, count, only, large, onOutcome: printOutcome })
 console.log(table(outcomes))
 console.log(lastLine(outcomes))
 process.exitCode = outcomes.some(({ verdict }) => verdict === 'missed') ? 1 : 0

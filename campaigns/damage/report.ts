@@ -1,9 +1,8 @@
 import type { Outcome, Verdict } from './campaign.ts'
-import { FILE_CLASSES } from './corruption.ts'
 
 /** A campaign's results by file class. */
 export function table(outcomes: readonly Outcome[]): string {
-  const rows = Object.keys(FILE_CLASSES).map((fileClass) => {
+  const rows = [...new Set(outcomes.map(({ fileClass }) => fileClass))].map((fileClass) => {
     const of = outcomes.filter((outcome) => outcome.fileClass === fileClass)
     return [fileClass, of.length, count(of, 'detected'), count(of, 'harmless'), count(of, 'missed')]
   })

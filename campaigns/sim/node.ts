@@ -300,6 +300,7 @@ export class SimulatedNode {
       pickIncarnation: () => 1 + this.#rng.below(2 ** 31),
       limits: plan.limits,
       tuning: plan.tuning,
+      summaries: plan.summaries,
       join: joiner?.findCluster,
     }).catch(async (error: unknown) => {
       if (!(this.isDamaged && error instanceof DamagedDataError)) throw error
@@ -311,6 +312,9 @@ export class SimulatedNode {
       return undefined
     })
     if (loaded === undefined) return
+    if (loaded.loadedFrom === 'summaries') this.#world.stored?.count('starts from summaries', 1)
+    if (loaded.loadedFrom === 'stale summaries')
+      this.#world.broken('stored rows', `the summaries of ${this.id} do not match its rows`)
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
     const dial = this.#world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
     const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))

@@ -1,6 +1,7 @@
 import { KV_LIMITS, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
 import type { NodeId } from '../../src/raft/types.ts'
+import type { SummarySettings } from '../../src/storage/state/row-summaries.ts'
 import { Rng } from './engine/rng.ts'
 import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
@@ -33,6 +34,8 @@ export interface Plan {
   readonly cacheBytes: number
   readonly limits: KvLimits
   readonly tuning: Omit<KvTuning, 'cacheBytes'>
+  /** If set, even a tiny store starts from summaries of its rows. */
+  readonly summaries: SummarySettings | undefined
   readonly history: RetentionPolicy
   readonly clients: number
   /** The number of concurrent operations per client. */
@@ -171,6 +174,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     cacheBytes: rng.pick([0, 4096, 1024 * 1024]),
     limits: limitsOf(rng, options),
     tuning: tuningOf(seed),
+    summaries: Rng.of(seed, 'summaries').pick([undefined, { recentBytes: 0, maxFraction: Infinity }]),
     history: historyOf(seed),
     clients,
     workers: rate === undefined ? usualWorkers : FIXED_RATE_WORKERS,

@@ -59,11 +59,11 @@ export class StoredStates {
     const { revision, compactedRevision } = decodeMeta(rows.get(META)!)
     this.#revisions.set(name, revision)
     if (deleted === 0 && !isSnapshot) return
-    this.#count('rows deleted', deleted)
+    this.count('rows deleted', deleted)
     const stored = this.#changesOf(rows)
     const problem = this.#ledger.storedProblem(stored, revision, compactedRevision)
     if (problem !== undefined) this.#broken('stored rows', `${name} at revision ${revision}: ${problem}`)
-    if (isSnapshot && hasGaps(rows)) this.#count('snapshots of cleaned stores', 1)
+    if (isSnapshot && hasGaps(rows)) this.count('snapshots of cleaned stores', 1)
     this.#countGuards(name, stored, compactedRevision)
   }
 
@@ -82,7 +82,7 @@ export class StoredStates {
     const last = this.#revisions.get(state) ?? 0
     for (const [key, value] of changes) {
       if (!key.startsWith(ROW) || value === undefined) continue
-      this.#count('changes moved', this.#changesIn(value).filter(({ revision }) => revision <= last).length)
+      this.count('changes moved', this.#changesIn(value).filter(({ revision }) => revision <= last).length)
     }
   }
 
@@ -92,14 +92,14 @@ export class StoredStates {
       if (change.revision > (newest.get(change.key)?.revision ?? 0)) newest.set(change.key, change)
     }
     const before = this.#guards.get(state) ?? []
-    this.#count('guards dismissed', [...before].filter((key) => !newest.has(key)).length)
+    this.count('guards dismissed', [...before].filter((key) => !newest.has(key)).length)
     const guards = [...newest.values()].filter(
       ({ value, revision }) => value === undefined && revision <= compactedRevision,
     )
     this.#guards.set(state, new Set(guards.map(({ key }) => key)))
   }
 
-  #count(what: string, times: number): void {
+  count(what: string, times: number): void {
     if (times > 0) this.counts.set(what, (this.counts.get(what) ?? 0) + times)
   }
 }

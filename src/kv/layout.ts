@@ -13,12 +13,21 @@ import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.
 /**
  * The first byte of each key in the state store: `c` plus an id for a client session, `e` plus a number for an event
  * waiting to be archived, `l` plus an id for a lease, `m` for the metadata of the whole state, and `r` plus a number
- * for a row of changes. Numbers are 8 bytes, big-endian, so that the store sorts them correctly.
+ * for a row of changes. `a` and `b` plus a number are a node's own summaries of rows, which are not part of the state.
+ * Numbers are 8 bytes, big-endian, so that the store sorts them correctly.
  *
  * Rows sort last, and new rows are only ever appended. Otherwise LevelDB would merge the last table of rows with each
  * new one, rewriting it every time.
  */
-export const Prefix = { Session: 0x63, Event: 0x65, Lease: 0x6c, Meta: 0x6d, Row: 0x72 } as const
+export const Prefix = {
+  Summary: 0x61,
+  SummaryMasks: 0x62,
+  Session: 0x63,
+  Event: 0x65,
+  Lease: 0x6c,
+  Meta: 0x6d,
+  Row: 0x72,
+} as const
 
 /** The key of the metadata. */
 export const META_KEY: Uint8Array = Buffer.from([Prefix.Meta])

@@ -1,8 +1,9 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../clock.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
-import { ConfigurationError } from '../errors.ts'
+import { ConfigurationError, DamagedDataError } from '../errors.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../kv/limits.ts'
+import type { StoredRows } from '../kv/rows/loader.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { configurationOf, type Configuration, type IndexedConfiguration } from '../raft/configuration.ts'
@@ -17,6 +18,7 @@ import type { Disk } from '../storage/disk.ts'
 import { TRIM_STEP_BYTES } from '../storage/log/log-trimming.ts'
 import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
+import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 import { withAuditLog } from './audit.ts'
 import { Members } from './members.ts'
@@ -28,6 +30,8 @@ export interface LoadedReplica {
   readonly initial: Configuration
   readonly directory: DataDirectory
   readonly machine: StateMachine
+  /** What the index was built from. `stale summaries` means that the rows had to be read after all. */
+  readonly loadedFrom?: 'rows' | 'summaries' | 'stale summaries'
   readonly recovered: RecoveredLog
   /** Loads the state machine from another state store, such as a snapshot's. */
   readonly restore: (store: StateStore) => Promise<StateMachine>
@@ -47,6 +51,8 @@ export interface LoadOptions {
   readonly limits?: KvLimits
   /** Tuning for the state machine; `cacheBytes` comes from the config. Default: `KV_TUNING`. */
   readonly tuning?: Omit<KvTuning, 'cacheBytes'>
+  /** Default: `SUMMARY_SETTINGS`, or no summaries if scrubbing is off. */
+  readonly summaries?: SummarySettings | undefined
   /** Logs startup progress. Default: a new reporter that starts now. */
   readonly progress?: ReportProgress
 }
@@ -65,7 +71,10 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     clock,
     progress: (done, total) => progress('migrating data from an earlier version', done, total),
   })
+  // Values that are not verified now are left to the scrubber.
+  const summaries = options.summaries ?? (config.scrubBytesPerSecond > 0 ? SUMMARY_SETTINGS : undefined)
   const directory = await openDataDirectory(disk, {
+    summaries,
     ...identity,
     clock,
     join: options.join ?? (config.bootstrap === false ? () => refuseToFound(disk) : undefined),
@@ -74,11 +83,15 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   })
   try {
     const tuning = { ...KV_TUNING, ...options.tuning, cacheBytes: config.cacheBytes }
-    const restore = async (store: StateStore): Promise<StateMachine> => {
-      const machine = await KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning)
+    const restore = async (store: StateStore, rows?: StoredRows): Promise<StateMachine> => {
+      const machine = await KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning, rows)
       return config.audit ? withAuditLog(machine, logger) : machine
     }
-    const machine = await restore(directory.stateStore)
+    const { machine, loadedFrom } = await loadState(directory, restore)
+    if (!directory.isVerified)
+      logger.info({ loadedFrom }, 'the files of values will be verified in the background')
+    if (loadedFrom === 'stale summaries')
+      logger.warn('the summaries of the data were out of date, so all values were read')
     const recovered = await directory.logStore.open({
       tailBytes: config.logTailBytes,
       anchorIndex: machine.applied.index,
@@ -99,6 +112,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
       initial,
       directory,
       machine,
+      loadedFrom,
       restore,
       progress,
       recovered: { ...recovered, configurations },
@@ -107,6 +121,25 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     await directory.close()
     throw error
   }
+}
+
+/** Builds the index from the summaries if they can be used, and otherwise reads and verifies every value. */
+async function loadState(
+  directory: DataDirectory,
+  restore: (store: StateStore, rows?: StoredRows) => Promise<StateMachine>,
+): Promise<Pick<LoadedReplica, 'loadedFrom' | 'machine'>> {
+  const { stateStore: store, isVerified } = directory
+  const rows = isVerified ? undefined : store.summarizedRows?.()
+  try {
+    if (rows !== undefined) return { machine: await restore(store, rows), loadedFrom: 'summaries' }
+  } catch (error) {
+    // An older release deletes rows without updating their summaries. Real damage is found again below.
+    if (!(error instanceof DamagedDataError)) throw error
+  }
+  const machine = await restore(store)
+  if (rows !== undefined) await store.removeSummaries?.()
+  if (isVerified) await directory.crashes?.reset()
+  return { machine, loadedFrom: rows === undefined ? 'rows' : 'stale summaries' }
 }
 
 function refuseToFound({ path }: Disk): never {

@@ -2,6 +2,7 @@ import type { Clock } from '../clock.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
 import { DamagedDataError, type OlderCopyError } from '../errors.ts'
 import { AddressFile, type AddressStore } from './address-file.ts'
+import { CrashCount } from './crash-count.ts'
 import { PeersFile } from './peers-file.ts'
 import { readVerdict, writeVerdict } from './verdict-file.ts'
 import { damaged } from './disk-failure.ts'
@@ -23,6 +24,7 @@ import { Mark } from './log/mark.ts'
 import { createSnapshotBuilder } from './snapshot/builder.ts'
 import type { SnapshotBuilder } from './snapshot/snapshot.ts'
 import { StartsFile, type StartStore } from './starts-file.ts'
+import type { SummarySettings } from './state/row-summaries.ts'
 import { STATE_PREFIX, StateDirectories } from './state/state-directories.ts'
 import type { StateStore } from './state/state-store.ts'
 
@@ -50,6 +52,8 @@ export interface DataDirectoryOptions extends ExpectedIdentity {
   readonly join?: FindCluster | undefined
   /** Also call `join` on later starts, as long as nothing has been written to the log. */
   readonly joinWhileUnused?: boolean
+  /** Lets a large state start without reading its values. Default: all files are verified. */
+  readonly summaries?: SummarySettings | undefined
 }
 
 /** A node's data directory, open and locked against other processes. */
@@ -58,6 +62,10 @@ export interface DataDirectory {
   readonly identity: Identity
   /** True if this start created the directory. */
   readonly firstStart: boolean
+  /** True if all of the state's files were verified, so that its values should be too. */
+  readonly isVerified: boolean
+  /** Absent if every start verifies all values. */
+  readonly crashes?: CrashCount | undefined
   /** Not open yet: opening it needs the state's applied index, so the state machine must be restored first. */
   readonly logStore: LogStore
   /** The open store of the current state. `replaceState` swaps it. */
@@ -136,9 +144,16 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const state = readState(database, disk.path)
     if (state === undefined) throw damaged(`The log in ${disk.path} has no state record`)
     const { clock } = options
-    const states = new StateDirectories(disk, clock, state.stateDirectory)
+    const { summaries } = options
+    const crashes = summaries && (await CrashCount.open(disk))
+    const isVerified =
+      summaries === undefined ||
+      crashes!.isSuspect ||
+      (await disk.databaseBytes(state.stateDirectory)) <= summaries.recentBytes
+    if (!isVerified) await crashes!.increment()
+    const states = new StateDirectories(disk, clock, state.stateDirectory, summaries)
     opened.unshift(states)
-    await states.open(identity === undefined)
+    await states.open({ createIfMissing: identity === undefined, verifiesRows: isVerified })
     if (identity === undefined) await assertEmpty(disk, states.store)
     const peers = await (identity === undefined ? PeersFile.create(disk) : PeersFile.open(disk))
     const draw = options.pickIncarnation ?? randomIncarnation
@@ -158,6 +173,8 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       path: disk.path,
       identity: ownIdentity,
       firstStart: identity === undefined,
+      isVerified,
+      crashes,
       logStore,
       get stateStore() {
         return states.store

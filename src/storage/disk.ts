@@ -56,6 +56,8 @@ export interface DatabaseOptions {
   readonly createIfMissing: boolean
   readonly writeBufferSize: number
   readonly cacheSize: number
+  /** The tables whose keys all start with this byte are not verified on opening. */
+  readonly unverifiedPrefix?: number | undefined
 }
 
 /** A file written in place. */

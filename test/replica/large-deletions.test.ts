@@ -131,3 +131,15 @@ describe('a deletion of many keys', () => {
     assert.equal(pass(1000), 1)
   })
 })
+
+describe('a long cleanup', () => {
+  it('continues between heartbeats on a quiet node', async (t) => {
+    const driven = await DriverFixture.leading()
+    let steps = 0
+    t.mock.method(driven.machine, 'tidy', () => ++steps < 600)
+    // Cleanup resumes after the next checkpoint.
+    driven.driver.write(write(putMany('k', 1)))
+    for (let elapsed = 0; elapsed < 2000; elapsed++) await driven.clock.advance(1)
+    assert.ok(steps >= 600, `${steps} steps in two seconds`)
+  })
+})

@@ -155,7 +155,7 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    while (this.#checkpoint !== undefined) await this.#checkpoint\n`,
+        find: `    await this.#awaitCheckpoint()\n`,
         replace: ``,
       },
     ],

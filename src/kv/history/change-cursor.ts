@@ -40,6 +40,8 @@ export class ChangeCursor implements ChangeRead {
   #next = 0
   #delivered = 0
   #lastCopy: object
+  /** True if a row was absent since the last change. It was either cleaned, or lost with a part of a revision. */
+  #hasSkippedRow = false
 
   /**
    * @param revision the first revision to deliver: after the compaction, and at most one past the latest
@@ -87,16 +89,17 @@ export class ChangeCursor implements ChangeRead {
     for (; this.#row <= newRows.last; this.#row++, this.#position = 0) {
       budget -= ROW_BYTES
       const row = rows.byNumber(this.#row)
+      this.#hasSkippedRow ||= row === undefined
       while (row?.next()) {
         const { revision, position } = row
         if (position < this.#position || revision < this.#next) continue
         this.#position = position
         if (revision !== this.#next) this.#endRevision()
         if (revision > newest) return false
-        if (revision !== this.#next)
+        if (revision !== this.#next || (this.#hasSkippedRow && !this.#isNext(row.key)))
           throw damaged(numberedKey(Prefix.Row, this.#row), `changes are missing before revision ${revision}`)
         if (!isFirst && (budget < 0 || (this.#delivered === 0 && revision >= before))) return true
-        isFirst = false
+        isFirst = this.#hasSkippedRow = false
         this.#position = position + 1
         this.#delivered++
         budget -= CHANGE_BYTES + (row.value?.length ?? 0)
@@ -108,6 +111,11 @@ export class ChangeCursor implements ChangeRead {
     }
     this.#endRevision()
     return false
+  }
+
+  #isNext(key: Uint8Array): boolean {
+    const { index, undoLog } = this.#deps
+    return index.cells.compare(undoLog.record(this.#undoNumber).cell, key) === 0
   }
 
   skip(): number {

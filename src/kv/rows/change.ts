@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { bytesFieldSize, NO_BYTES, Reader, varintSize, WireError } from '../../wire/protobuf.ts'
+import { bytesFieldSize, NO_BYTES, Reader, varintSize, WireError, type Writer } from '../../wire/protobuf.ts'
 import type { RecordedLease } from '../../wire/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { SEAL_SIZE } from '../layout.ts'
@@ -154,6 +154,7 @@ function putField(bytes: Buffer, start: number, tag: number, value: number): num
  */
 export class RowReader implements Change {
   readonly #reader: Reader
+  readonly #hasValues: boolean
   /** The current change's zero-based position in the row, or -1 before the first. */
   position = -1
   revision = 0
@@ -173,8 +174,12 @@ export class RowReader implements Change {
   #valueStart = -1
   #valueEnd = 0
 
-  /** @param row may or may not be sealed; its checksum is not verified */
-  constructor(row: Uint8Array) {
+  /**
+   * @param row may or may not be sealed; its checksum is not verified
+   * @param hasValues false for changes written by `summarize`. Only the length of their values is valid
+   */
+  constructor(row: Uint8Array, hasValues = true) {
+    this.#hasValues = hasValues
     this.#reader = new Reader(row)
   }
 
@@ -184,8 +189,8 @@ export class RowReader implements Change {
     if (reader.end - reader.position <= SEAL_SIZE) return false
     const start = reader.position
     reader.expect(CHANGE_TAG, 'a row')
-    const end = reader.uint() + reader.position
-    if (end > reader.end) throw new WireError('a row ends in the middle of a change')
+    let end = reader.uint() + reader.position
+    if (end > reader.end && this.#hasValues) throw new WireError('a row ends in the middle of a change')
     this.position++
     this.size = end - start
     this.createRevision = this.version = this.checksum = this.ttlMs = 0
@@ -208,13 +213,22 @@ export class RowReader implements Change {
       } else if (tag === 0x32) {
         const length = reader.uint()
         this.#valueStart = reader.position
-        reader.position = this.#valueEnd = this.#valueStart + length
+        this.#valueEnd = this.#valueStart + length
+        if (this.#hasValues) reader.position = this.#valueEnd
+        else end -= length
       } else if (tag === 0x40) this.ttlMs = reader.uint()
       else if (tag === 0x48) this.isOwnLease = reader.bool()
       else reader.skip(tag)
     }
     if (reader.position !== end) throw new WireError('a change exceeds its declared length')
     return true
+  }
+
+  /** Writes the current change without the bytes of its value. Its declared lengths still include them. */
+  summarize(writer: Writer): void {
+    const { buffer, position } = this.#reader
+    writer.raw(buffer.subarray(position - this.size, this.isDeletion ? position : this.#valueStart))
+    if (!this.isDeletion && this.#valueEnd < position) writer.raw(buffer.subarray(this.#valueEnd, position))
   }
 
   get isDeletion(): boolean {

@@ -23,6 +23,9 @@ const RELEASES_PER_STEP = 2000
 const CHECKS_PER_STEP = 10_000
 const READS_PER_STEP = 8
 
+/** One checkpoint deletes at most this many rows, because it lists them in a single event loop turn. */
+export const MAX_DELETES = 50_000
+
 interface CleanerDeps {
   readonly index: KeyIndex
   readonly undoLog: UndoLog
@@ -60,6 +63,8 @@ export class Cleaner {
   #end: number
   /** During a full pass, the newest revision whose tombstones can be dropped afterward. Otherwise 0. */
   #tombstonesUpTo = 0
+  /** After a full pass, the next slot whose tombstones are dropped. */
+  #nextToDrop = 1
   /** In this pass, a row is cleaned if at most this fraction of its bytes is needed. */
   #threshold = MIN_THRESHOLD
 
@@ -102,8 +107,8 @@ export class Cleaner {
     this.#written = written
     this.#compactedRevision = compactedRevision
     this.#lastRow = lastRow
-    if (this.#next < this.#end) return
-    this.#next = 1
+    if (this.#next < this.#end || this.#tombstonesUpTo > 0) return
+    this.#next = this.#nextToDrop = 1
     this.#end = directory.end
     this.#threshold =
       directory.neededFraction() >= TARGET_UTILIZATION
@@ -148,6 +153,7 @@ export class Cleaner {
     let reads = 0
     for (let checks = 0; this.#next < this.#end; this.#next++, checks++) {
       if (checks === CHECKS_PER_STEP || reads === READS_PER_STEP) return true
+      if (this.#pendingDeletes.length === MAX_DELETES) return false
       const slot = this.#next
       if (!this.#isWorthCleaning(slot)) continue
       if (directory.neededIn(slot) > 0) {
@@ -157,8 +163,7 @@ export class Cleaner {
       directory.retire(slot)
       this.#pendingDeletes.push(slot)
     }
-    this.#dropTombstones()
-    return false
+    return this.#dropTombstones()
   }
 
   #isWorthCleaning(slot: number): boolean {
@@ -211,13 +216,19 @@ export class Cleaner {
     undoLog.setLocation(ref, moved)
   }
 
-  /** Called at the end of a pass. After a full pass, the earlier tombstones have nothing left to mask. */
-  #dropTombstones(): void {
-    if (this.#tombstonesUpTo === 0) return
+  /**
+   * Called at the end of a pass. After a full pass, the earlier tombstones have nothing left to mask. Returns whether
+   * there are more to drop.
+   */
+  #dropTombstones(): boolean {
+    if (this.#tombstonesUpTo === 0) return false
     const { directory } = this.#deps
-    for (let slot = 1; slot < directory.end; slot++) {
+    for (let checks = 0; this.#nextToDrop < directory.end; checks++) {
+      if (checks === CHECKS_PER_STEP) return true
+      const slot = this.#nextToDrop++
       if (directory.isUpTo(slot, this.#tombstonesUpTo)) directory.dropTombstones(slot)
     }
     this.#tombstonesUpTo = 0
+    return false
   }
 }

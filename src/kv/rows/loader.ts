@@ -1,16 +1,29 @@
 import { DamagedDataError } from '../../errors.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
+import { inSlices } from '../index/key-sort.ts'
 import { UndoLog } from '../index/undo-log.ts'
 import type { StoreContents } from '../key-space.ts'
-import { checkSeal, damaged, keyNumber, type Meta, META_KEY, Prefix, prefixBytes } from '../layout.ts'
+import {
+  checkSeal,
+  damaged,
+  keyNumber,
+  type Meta,
+  META_KEY,
+  numberedKey,
+  Prefix,
+  prefixBytes,
+} from '../layout.ts'
 import type { Leases } from '../leases.ts'
 import { SetHash } from '../set-hash.ts'
 import type { StateReader } from '../types.ts'
 import { RowReader } from './change.ts'
 import { RowDirectory } from './row-directory.ts'
 
-/** The number of keys to process before letting other work run. */
-const KEYS_PER_TURN = 20_000
+/** A verified row, with its number. */
+export type StoredRow = readonly [number: number, changes: RowReader]
+
+/** All rows of a store in order, in pages. */
+export type StoredRows = AsyncIterable<readonly StoredRow[]>
 
 /**
  * Reads all of a store's rows and builds the index from them. Verifies every row, that no change since the compaction
@@ -23,15 +36,34 @@ const KEYS_PER_TURN = 20_000
  * Also attaches the keys to their leases, which must have no keys yet.
  *
  * Throws DamagedDataError.
+ *
+ * @param rows need not have their values
  */
-export async function loadContents(reader: StateReader, meta: Meta, leases: Leases): Promise<StoreContents> {
+export async function loadContents(
+  reader: StateReader,
+  meta: Meta,
+  leases: Leases,
+  rows: StoredRows = wholeRows(reader),
+): Promise<StoreContents> {
   const loader = new Loader(meta, leases)
-  for await (const page of reader.scan(prefixBytes(Prefix.Row))) {
-    for (const [storeKey, row] of page) loader.add(storeKey, row)
-  }
+  for await (const page of rows) for (const row of page) loader.add(row[0], row[1])
   const steps = loader.finish()
   while (steps.next().done !== true) await reader.pause()
   return loader.contents
+}
+
+async function* wholeRows(reader: StateReader): StoredRows {
+  for await (const page of reader.scan(prefixBytes(Prefix.Row))) yield page.map(checkedRow)
+}
+
+/** Verifies the record of a row. Throws DamagedDataError. */
+export function checkedRow([storeKey, row]: readonly [Uint8Array, Uint8Array]): StoredRow {
+  checkSeal(storeKey, row)
+  return [keyNumber(storeKey), new RowReader(row)]
+}
+
+function damagedRow(number: number, problem: string, cause?: unknown): DamagedDataError {
+  return damaged(numberedKey(Prefix.Row, number), problem, cause)
 }
 
 class Loader {
@@ -44,6 +76,8 @@ class Loader {
    * otherwise 0.
    */
   #bases = new Float64Array(1024)
+  /** The cells of all keys, in the order in which they were allocated. */
+  #cells = new Uint32Array(1024)
   /** The lease of each key's newest change, by cell. The leases of older changes may no longer exist. */
   readonly #leased = new Map<number, bigint>()
 
@@ -64,22 +98,33 @@ class Loader {
     }
   }
 
-  add(storeKey: Uint8Array, row: Uint8Array): void {
-    checkSeal(storeKey, row)
+  add(number: number, change: RowReader): void {
     const { directory, compactedRevision, lastRow } = this.contents
-    const number = keyNumber(storeKey)
-    if (number > lastRow) throw damaged(storeKey, 'it is newer than the checkpoint')
+    if (number > lastRow) throw damagedRow(number, 'it is newer than the checkpoint')
     const slot = directory.add(number)
     try {
-      for (const change = new RowReader(row); change.next();) {
+      while (change.next()) {
         const location = directory.addChange(slot, change.revision, change.size, change.isDeletion)
         if (change.revision <= compactedRevision) this.#addBase(change, location)
-        else this.#addRecent(change, location, storeKey)
+        else this.#addRecent(change, location, number)
       }
     } catch (error) {
       if (error instanceof DamagedDataError) throw error
-      throw damaged(storeKey, 'it cannot be decoded', error)
+      throw damagedRow(number, 'it cannot be decoded', error)
     }
+  }
+
+  #cellOf(key: Uint8Array): number {
+    const { index } = this.contents
+    const found = index.find(key)
+    if (found !== 0) return found
+    const count = index.size
+    if (count === this.#cells.length) {
+      const grown = new Uint32Array(2 * count)
+      grown.set(this.#cells)
+      this.#cells = grown
+    }
+    return (this.#cells[count] = index.add(key))
   }
 
   /** Adds a change from at or before the compaction. Only each key's newest one is needed. */
@@ -87,8 +132,7 @@ class Loader {
     const { index, directory, undoLog, compactedRevision } = this.contents
     const { cells } = index
     const { key } = change
-    let cell = index.find(key)
-    if (cell === 0) cell = index.add(key)
+    const cell = this.#cellOf(key)
     if (cells.revision(cell) <= compactedRevision) {
       if (change.revision < cells.revision(cell)) return
       if (cells.location(cell) !== 0) this.#release(cells.location(cell))
@@ -106,16 +150,15 @@ class Loader {
   }
 
   /** Adds a change from after the compaction. These arrive in order. */
-  #addRecent(change: RowReader, location: number, storeKey: Uint8Array): void {
+  #addRecent(change: RowReader, location: number, number: number): void {
     const { index, undoLog, directory, compactedRevision } = this.contents
     const { cells } = index
     const { key, revision } = change
     const maySkip = revision > this.#revision && revision <= this.#meta.mirroring.sparseUpTo
     if (revision !== this.#revision && revision !== this.#settled + 1 && !maySkip)
-      throw damaged(storeKey, `changes are missing before revision ${revision}`)
+      throw damagedRow(number, `changes are missing before revision ${revision}`)
     this.#revision = revision
-    let cell = index.find(key)
-    if (cell === 0) cell = index.add(key)
+    const cell = this.#cellOf(key)
     const before = cells.revision(cell)
     const ref = undoLog.push(cell, cells.location(cell), revision, cells.undoRef(cell))
     if (ref >= this.#bases.length) {
@@ -156,28 +199,34 @@ class Loader {
 
   /** Finalizes and verifies the index. Yields periodically, so that other work can run. */
   *finish(): Generator<void> {
-    const { index, directory, hash, leases, compactedRevision } = this.contents
-    const { cells } = index
+    const { index, directory, hash } = this.contents
     const { revision, keysHash, rows } = this.#meta
     if (this.#settled !== revision) throw damaged(META_KEY, 'the newest changes are missing')
     if (directory.size !== rows) throw damaged(META_KEY, `found ${directory.size} rows, expected ${rows}`)
-    for (const [cell, lease] of this.#leased) {
-      if (!leases.attach(cell, cells.keyLength(cell), lease))
-        throw damaged(META_KEY, `lease ${lease} is missing`)
-    }
-    const deleted: number[] = []
-    for (const [i, cell] of index.all().entries()) {
-      if (!cells.isDeleted(cell)) addToHash(hash, index, cell, leases.of(cell), 1)
-      else if (cells.revision(cell) <= compactedRevision) deleted.push(cell)
-      if (i % KEYS_PER_TURN === 0) yield
-    }
+    const all = this.#cells
+    let kept = 0
+    yield* inSlices(index.size, (first, end) => {
+      for (let i = first; i < end; i++) if (this.#finishKey(all[i]!)) all[kept++] = all[i]!
+    })
     if (hash.value !== keysHash) throw damaged(META_KEY, 'some keys are missing or unexpected')
-    // These keys can no longer be read. Their deletions remain as tombstones; see `Cleaner`.
-    for (const cell of deleted) {
+    yield* index.sortKeys(all.subarray(0, kept))
+  }
+
+  /** Returns false if the key has left the index. */
+  #finishKey(cell: number): boolean {
+    const { index, directory, hash, leases, compactedRevision } = this.contents
+    const { cells } = index
+    const lease = this.#leased.size === 0 ? 0n : (this.#leased.get(cell) ?? 0n)
+    if (lease !== 0n && !leases.attach(cell, cells.keyLength(cell), lease))
+      throw damaged(META_KEY, `lease ${lease} is missing`)
+    if (!cells.isDeleted(cell)) addToHash(hash, index, cell, lease, 1)
+    else if (cells.revision(cell) <= compactedRevision) {
+      // The key can no longer be read. Its deletion remains as a tombstone; see `Cleaner`.
       directory.markTombstone(cells.location(cell))
       index.remove(cell)
+      return false
     }
-    yield* index.sortKeys()
+    return true
   }
 }
 

@@ -13,7 +13,7 @@ const RETIRED = Infinity
 export const ROW_BYTES = 28
 
 /** Sizes are summed in buckets of this many consecutive row numbers. */
-const BUCKET_ROWS = 32
+export const BUCKET_ROWS = 32
 
 /** Sizes from this value up are stored in KiB, so that even the largest change fits. */
 const KIB_THRESHOLD = 2 ** 15
@@ -359,6 +359,11 @@ export class RowRanges {
   /** The bytes used by the rows with numbers in [`from`, `to`). */
   between(from: number, to: number): number {
     return this.#sums[this.#before(to)]! - this.#sums[this.#before(from)]!
+  }
+
+  /** The number of the first bucket with rows, from this bucket on. */
+  bucketFrom(bucket: number): number | undefined {
+    return this.#buckets[this.#before(bucket * BUCKET_ROWS)]
   }
 
   /** A row number that splits a range in half, or undefined if the range is too short. */

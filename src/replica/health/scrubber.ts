@@ -86,11 +86,13 @@ export class Scrubber {
 
   /** Returns false if the pass was cut short. */
   async #run(): Promise<boolean> {
-    const { clock, logger, failed } = this.#deps
+    const { clock, directory, logger, failed } = this.#deps
     const startedAt = clock.now()
     this.#resumeAt = startedAt
     try {
       const bytes = await this.#scrub()
+      // If this fails, a later start merely verifies more than it has to.
+      await directory.crashes?.reset().catch(() => {})
       logger.info({ bytes, milliseconds: Math.round(clock.now() - startedAt) }, 'scrubbing found no damage')
       return true
     } catch (error) {

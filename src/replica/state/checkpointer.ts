@@ -59,8 +59,8 @@ export class Checkpointer {
   #reclaiming: Promise<void> | undefined
   /** True if there may be more space to reclaim. */
   #mayReclaim = true
-  /** True if the state machine may have cleanup to do. */
-  #needsCleanup = true
+  /** True if the state machine may have cleanup to do. A field, because it is read at every heartbeat. */
+  needsCleanup = true
   #paused = false
   /** True if the last checkpoint was triggered by size, in which case the next one gets no head start. */
   #triggeredBySize = false
@@ -92,8 +92,7 @@ export class Checkpointer {
   /** Writes a checkpoint if one is due, and does some cleanup in between. Store errors propagate. */
   async writeIfDue(): Promise<void> {
     if (this.#writing !== undefined || this.#paused) return
-    for (let step = 0; step < CLEANUP_STEPS && this.#needsCleanup; step++)
-      this.#needsCleanup = this.#state.machine.tidy()
+    if (this.needsCleanup) this.cleanUp()
     const {
       checkpointIntervalMs,
       checkpointBytes,
@@ -116,7 +115,15 @@ export class Checkpointer {
     this.#reclaim()
   }
 
-  /** Starts a space reclamation step, unless there is too little to free. */
+  /** Does a few milliseconds of cleanup. Returns whether more can be done now. Throws DamagedDataError. */
+  cleanUp(): boolean {
+    if (this.#writing !== undefined || this.#paused) return false
+    for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++)
+      this.needsCleanup = this.#state.machine.tidy()
+    return this.needsCleanup
+  }
+
+  /** Starts a step that reclaims space and summarizes rows, unless there is too little of either to do. */
   #reclaim(): void {
     if (!this.#mayReclaim || this.#reclaiming !== undefined || this.#paused) return
     const { machine } = this.#state
@@ -126,9 +133,14 @@ export class Checkpointer {
       this.#mayReclaim = more
       this.#reclaiming = undefined
     }
-    // A failure here only wastes space. If the disk is broken, the next checkpoint will fail.
-    this.#reclaiming = this.#store
-      .reclaim?.(machine.rowRanges(), this.#settings.isLow?.() ? 0 : spare)
+    // A failure here only wastes space or startup time. If the disk is broken, the next checkpoint will fail, and the
+    // scrubber finds damage.
+    const [store, rows, isLow] = [this.#store, machine.rowRanges(), this.#settings.isLow?.() ?? false]
+    const summarize = async (mayReclaim: boolean): Promise<boolean> =>
+      (!isLow && !this.#paused && (await store.summarize?.(rows)) === true) || mayReclaim
+    this.#reclaiming = store
+      .reclaim?.(rows, isLow ? 0 : spare)
+      .then(summarize)
       .then(onReclaimed, () => onReclaimed(false))
   }
 
@@ -182,7 +194,7 @@ export class Checkpointer {
   resume(store: StateStore): void {
     this.#store = store
     this.#index = this.#state.machine.applied.index
-    this.#needsCleanup = this.#mayReclaim = true
+    this.needsCleanup = this.#mayReclaim = true
     this.#paused = false
   }
 
@@ -200,7 +212,7 @@ export class Checkpointer {
     if (!checkpoint.isComplete) return
     this.#index = checkpoint.upTo.index
     this.#writtenAt = this.#clock.now()
-    this.#needsCleanup = true
+    this.needsCleanup = true
   }
 
   async #writeAll(checkpoint: Checkpoint): Promise<void> {

@@ -1,3 +1,4 @@
+import { stat } from 'node:fs/promises'
 import * as path from 'node:path'
 import {
   CorruptFileError,
@@ -18,6 +19,8 @@ export interface VerifyOptions {
   readonly pace?: Pace
   /** Called periodically with the number of bytes verified so far, and the total. */
   readonly progress?: (bytes: number, totalBytes: number) => void
+  /** Checks only the size of the tables whose keys all start with this byte. */
+  readonly skipPrefix?: number | undefined
 }
 
 /** The number of files and bytes that were verified. */
@@ -43,7 +46,18 @@ const MAX_ATTEMPTS = 5
 export async function verifyDatabase(directory: string, options: VerifyOptions = {}): Promise<VerifyResult> {
   const verifier = new DatabaseVerifier(directory, options)
   const live = await verifier.live()
-  await verifier.tables([...live.tables.values()])
+  const { skipPrefix } = options
+  const isSkipped = ({ smallest, largest }: TableEntry): boolean =>
+    skipPrefix !== undefined && smallest[0] === skipPrefix && largest[0] === skipPrefix
+  const tables: TableEntry[] = []
+  await Promise.all(
+    Array.from(live.tables.values(), async (table) => {
+      if (!isSkipped(table) || !(await verifier.hasSize(table))) tables.push(table)
+    }),
+  )
+  // A slow pass over a large database may be cut short by a restart, so it does not always begin with the same tables.
+  const first = options.pace === undefined ? 0 : Math.floor(Math.random() * tables.length)
+  await verifier.tables([...tables.slice(first), ...tables.slice(0, first)])
   await verifier.writeAhead()
   return verifier.done
 }
@@ -79,7 +93,9 @@ class DatabaseVerifier {
     this.#files += 2 // CURRENT and MANIFEST
     this.#totalBytes = tables.reduce((sum, { size }) => sum + size, this.#bytes)
     let buffer = Buffer.allocUnsafe(0)
+    let current: LiveFiles | undefined
     for (const entry of tables) {
+      if (current?.tables.has(entry.number) === false) continue
       try {
         await withFile(this.#tablePath(entry), (file, size) =>
           verifyTable(
@@ -97,11 +113,17 @@ class DatabaseVerifier {
         this.#files++
       } catch (error) {
         if (!(error instanceof CorruptFileError)) throw error
-        const current = await this.live()
+        current = await this.live()
         if (current.tables.has(entry.number)) throw error
         // A compaction has replaced this table. The next check reads the new ones.
       }
     }
+  }
+
+  /** False also if the table cannot be found. Verifying it then says why. */
+  async hasSize(entry: TableEntry): Promise<boolean> {
+    const found = await stat(this.#tablePath(entry)).catch(() => undefined)
+    return found?.size === entry.size
   }
 
   async writeAhead(): Promise<void> {

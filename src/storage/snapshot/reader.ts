@@ -1,4 +1,4 @@
-import { checkSeal, decodeMeta, keyNumber, META_KEY, Prefix } from '../../kv/layout.ts'
+import { checkSeal, decodeMeta, keyNumber, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
 import type { LiveRows } from '../../kv/rows/row-directory.ts'
 import type { DatabaseIterator, DatabaseRange, DatabaseSnapshot } from '../disk.ts'
 import { ChunkWriter, initialCursor, decodeSnapshotMeta } from './chunk.ts'
@@ -73,7 +73,8 @@ class StoreSnapshot implements StateSnapshot {
 }
 
 function rangeFrom({ chunks, lastKey, valueOffset }: SnapshotCursor): DatabaseRange {
-  if (chunks === 0) return {}
+  // Only the node's own summaries sort before the sessions.
+  if (chunks === 0) return { gte: prefixBytes(Prefix.Session) }
   return valueOffset > 0 ? { gte: lastKey } : { gt: lastKey }
 }
 

@@ -1,12 +1,14 @@
 import { prefixEnd } from '../../wire/range.ts'
 import type { Clock } from '../../clock.ts'
+import type { StoredRows } from '../../kv/rows/loader.ts'
 import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import { assert } from '../../raft/assert.ts'
-import type { Database, DatabaseBatch, DatabaseOptions, Disk } from '../disk.ts'
+import type { Database, DatabaseBatch, DatabaseOptions, DatabaseRange, Disk } from '../disk.ts'
 import { openSnapshot, OpenSnapshots } from '../snapshot/reader.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
+import { RowSummaries, type SummarySettings } from './row-summaries.ts'
 import type { StateStore } from './state-store.ts'
 import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
 
@@ -32,6 +34,10 @@ export interface LevelStateStoreOptions {
   readonly clock: Clock
   /** True only on the first start. After that, a missing database counts as damage. */
   readonly createIfMissing: boolean
+  /** Whether to verify the tables that contain only rows before opening. Default: true. */
+  readonly verifiesRows?: boolean
+  /** Default: the store writes no summaries. */
+  readonly summaries?: SummarySettings | undefined
 }
 
 /** Stores the state machine's checkpoints in LevelDB. */
@@ -40,6 +46,9 @@ export class LevelStateStore implements StateStore {
   #database: Database | undefined
   /** The checkpoint that is being written. */
   #checkpoint: Promise<void> | undefined
+  #summaries: RowSummaries | undefined
+  /** The latest write of summaries. A checkpoint must not overtake it. */
+  #summariesWritten: Promise<void> | undefined
   readonly #snapshots = new OpenSnapshots()
 
   constructor(options: LevelStateStoreOptions) {
@@ -47,11 +56,14 @@ export class LevelStateStore implements StateStore {
   }
 
   async open(): Promise<void> {
-    const { disk, name, createIfMissing } = this.#options
-    const options: DatabaseOptions = { ...OPTIONS, createIfMissing }
+    const { disk, name, createIfMissing, verifiesRows = true } = this.#options
+    // Every row has its own checksum, and the index knows which rows and values must exist.
+    const unverifiedPrefix = verifiesRows ? undefined : Prefix.Row
+    const options: DatabaseOptions = { ...OPTIONS, createIfMissing, unverifiedPrefix }
     const database = await disk.openDatabase(name, options)
     try {
       await rollBackUnfinished(database)
+      this.#summaries = await RowSummaries.open((gte, lt) => pagesOf(database, { gte, lt }))
     } catch (error) {
       // An open database keeps its directory locked.
       await database.close()
@@ -72,23 +84,7 @@ export class LevelStateStore implements StateStore {
   async *scan(prefix: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array][]> {
     const end = prefixEnd(prefix)
     await this.#awaitCheckpoint()
-    const iterator = this.#requireDatabase().iterator(
-      end === undefined ? { gte: prefix } : { gte: prefix, lt: end },
-    )
-    // The next page is read while the caller works on this one.
-    let next = iterator.nextv(PAGE_ROWS)
-    try {
-      for (;;) {
-        const page = await next
-        if (page.length === 0) return
-        next = iterator.nextv(PAGE_ROWS)
-        next.catch(() => {})
-        yield page
-      }
-    } finally {
-      await next.catch(() => {})
-      await iterator.close()
-    }
+    yield* pagesOf(this.#requireDatabase(), end === undefined ? { gte: prefix } : { gte: prefix, lt: end })
   }
 
   async write(changes: Iterable<StateChange>): Promise<void> {
@@ -121,7 +117,8 @@ export class LevelStateStore implements StateStore {
       batch = new SlicedBatch(this.#requireDatabase().batch())
       await this.#flushMemtable()
     }
-    for (const change of final) if (batch.add(change)) await this.pause()
+    if (this.#summariesWritten !== undefined) await this.#summariesWritten
+    for (const change of this.#summaries!.track(final)) if (batch.add(change)) await this.pause()
     await batch.write()
     if (useSeparateTable) await this.#flushMemtable()
   }
@@ -136,6 +133,33 @@ export class LevelStateStore implements StateStore {
     const isOverLimit = (await deletedBytes(this.#requireDatabase(), rows)) > allowedBytes
     snapshots.blockReclaim = isOverLimit && snapshots.count > 0
     return isOverLimit && snapshots.count === 0 && reclaimRows(this.#requireDatabase(), rows)
+  }
+
+  async summarize(rows: RowRanges): Promise<boolean> {
+    const [summaries, settings] = [this.#summaries!, this.#options.summaries]
+    if (settings === undefined || rows.between(0, MAX_ROW_NUMBER) <= settings.recentBytes) return false
+    // Not `#awaitCheckpoint`, because another checkpoint could begin before that returns.
+    while (this.#checkpoint !== undefined) await this.#checkpoint
+    const meta = this.get(META_KEY)
+    const buckets = summaries.begin(rows, meta === undefined ? 0 : decodeMeta(meta).lastRow, settings)
+    const built = new Map<number, Buffer | undefined>()
+    for (const bucket of buckets) built.set(bucket, await summaries.build(bucket, settings))
+    while (this.#checkpoint !== undefined) await this.#checkpoint
+    const changes = summaries.finish(built)
+    if (changes.length > 0) await (this.#summariesWritten = this.write(changes))
+    return buckets.length > 0
+  }
+
+  get hasSummaries(): boolean {
+    return this.#summaries!.size > 0
+  }
+
+  summarizedRows(): StoredRows | undefined {
+    return this.hasSummaries ? this.#summaries!.rows() : undefined
+  }
+
+  removeSummaries(): Promise<void> {
+    return this.write(this.#summaries!.clear())
   }
 
   rowBytes(): Promise<number> {
@@ -163,6 +187,27 @@ export class LevelStateStore implements StateStore {
   #requireDatabase(): Database {
     if (this.#database === undefined) throw new BrokenInvariantError('The state store is not open')
     return this.#database
+  }
+}
+
+async function* pagesOf(
+  database: Database,
+  range: DatabaseRange,
+): AsyncGenerator<[Uint8Array, Uint8Array][]> {
+  const iterator = database.iterator(range)
+  // The next page is read while the caller works on this one.
+  let next = iterator.nextv(PAGE_ROWS)
+  try {
+    for (;;) {
+      const page = await next
+      if (page.length === 0) return
+      next = iterator.nextv(PAGE_ROWS)
+      next.catch(() => {})
+      yield page
+    }
+  } finally {
+    await next.catch(() => {})
+    await iterator.close()
   }
 }
 

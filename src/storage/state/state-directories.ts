@@ -1,11 +1,14 @@
 import type { Clock } from '../../clock.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import type { Disk } from '../disk.ts'
-import { LevelStateStore } from './level-state-store.ts'
+import { LevelStateStore, type LevelStateStoreOptions } from './level-state-store.ts'
+import type { SummarySettings } from './row-summaries.ts'
 import type { StateStore } from './state-store.ts'
 
 /** State databases are named with this prefix followed by a number. */
 export const STATE_PREFIX = 'state-'
+
+type OpenOptions = Pick<LevelStateStoreOptions, 'createIfMissing' | 'verifiesRows'>
 
 /**
  * Manages the current state, and any others left next to it. The log's state record names the current one. A crash
@@ -14,12 +17,14 @@ export const STATE_PREFIX = 'state-'
 export class StateDirectories {
   readonly #disk: Disk
   readonly #clock: Clock
+  readonly #summaries: SummarySettings | undefined
   #name: string
   #store: StateStore | undefined
   #lastNumber = 0
 
   /** @param name the current state */
-  constructor(disk: Disk, clock: Clock, name: string) {
+  constructor(disk: Disk, clock: Clock, name: string, summaries?: SummarySettings) {
+    this.#summaries = summaries
     this.#disk = disk
     this.#clock = clock
     this.#name = name
@@ -31,8 +36,8 @@ export class StateDirectories {
   }
 
   /** Opens the current state and removes all others. The state is only created on the first start. */
-  async open(createIfMissing: boolean): Promise<void> {
-    this.#store = await this.#open(this.#name, createIfMissing)
+  async open(options: OpenOptions): Promise<void> {
+    this.#store = await this.#open(this.#name, options)
     for (const name of await this.#disk.list()) {
       if (!name.startsWith(STATE_PREFIX)) continue
       this.#lastNumber = Math.max(this.#lastNumber, Number(name.slice(STATE_PREFIX.length)) || 0)
@@ -45,7 +50,8 @@ export class StateDirectories {
   }
 
   async replace(name: string, adopt: (store: StateStore) => Promise<void>): Promise<void> {
-    const store = await this.#open(name, false)
+    // These tables have just been written, and loading the state verifies each of their rows.
+    const store = await this.#open(name, { createIfMissing: false, verifiesRows: false })
     try {
       await adopt(store)
     } catch (error) {
@@ -63,8 +69,9 @@ export class StateDirectories {
     await this.#store?.close()
   }
 
-  async #open(name: string, createIfMissing: boolean): Promise<StateStore> {
-    const store = new LevelStateStore({ disk: this.#disk, name, clock: this.#clock, createIfMissing })
+  async #open(name: string, options: OpenOptions): Promise<StateStore> {
+    const [disk, clock, summaries] = [this.#disk, this.#clock, this.#summaries]
+    const store = new LevelStateStore({ disk, name, clock, summaries, ...options })
     await store.open()
     return store
   }

@@ -1,3 +1,4 @@
+import type { StoredRows } from '../../kv/rows/loader.ts'
 import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange, StateReader } from '../../kv/types.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
@@ -25,6 +26,18 @@ export interface StateStore extends StateReader {
    * @param rows the rows that have not been deleted
    */
   reclaim?(rows: RowRanges, allowedBytes: number): Promise<boolean>
+  /**
+   * Writes some more summaries of rows, which shorten the next start. Returns whether there is more to do. Rejects with
+   * DamagedDataError if it finds a damaged row.
+   */
+  summarize?(rows: RowRanges): Promise<boolean>
+  readonly hasSummaries?: boolean
+  /**
+   * The rows, without their values where they have a summary, or undefined if none has. Read them before anything is
+   * written.
+   */
+  summarizedRows?(): StoredRows | undefined
+  removeSummaries?(): Promise<void>
   /**
    * The disk space used by rows, including deleted rows that have not been reclaimed. Absent if the store has no
    * files.

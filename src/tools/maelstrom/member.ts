@@ -114,6 +114,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     path: 'memory',
     identity: newIdentity({ nodeId, clusterName: CLUSTER_NAME, members }, randomIncarnation()),
     firstStart: true,
+    isVerified: true,
     logStore,
     stateStore,
     newStateName: () => 'none',

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { KeyCells } from '../../../src/kv/index/key-cells.ts'
-import { KeyIndex, KeyTable, sortByKey } from '../../../src/kv/index/key-index.ts'
+import { KeyIndex, KeyTable } from '../../../src/kv/index/key-index.ts'
+import { sortByKey } from '../../../src/kv/index/key-sort.ts'
 
 const MIB = 1024 * 1024
 
@@ -158,7 +159,6 @@ describe('the key table', () => {
     }
     assert.ok(known.size > 1000)
     for (let i = 0; i < 20_000; i++) assert.equal(table.find(Buffer.from(`${i}`)), known.get(`${i}`) ?? 0)
-    assert.deepEqual(new Set(table.cells()), new Set(known.values()))
   })
 })
 
@@ -191,6 +191,14 @@ describe('sorting keys', () => {
   it('yields to other work', () => {
     assert.ok(checkSort(mixed(60_000, (i) => `${i % 10}/${i}`)) >= 1)
   })
+
+  it('splits a long list into short steps, even if nearly all of its keys continue with zeros', () => {
+    const zeros = '\0'.repeat(6)
+    const keys = mixed(70_000, (i) =>
+      i < 20 ? `id${'\0'.repeat(i)}` : `id${zeros}${i % 2 ? '\xff\xff' : ''}${i}`,
+    )
+    assert.ok(checkSort(keys) >= 20)
+  })
 })
 
 describe('the key index', () => {
@@ -220,7 +228,7 @@ describe('the key index', () => {
           assert.equal(index.size, known.size)
         }
         for (const each of before) apply(each, false)
-        run(index.sortKeys())
+        run(index.sortKeys(Uint32Array.from(known.values())))
         for (const each of after) apply(each, true)
         apply({ type: 'from', key: Buffer.alloc(0) }, true)
       }),
@@ -236,8 +244,7 @@ describe('the key index', () => {
         const number = order === 'ascending' ? i : order === 'descending' ? count - 1 - i : (i * 7919) % count
         return Buffer.from(number.toString().padStart(6, '0'))
       }
-      for (let i = 0; i < 1000; i++) index.add(keyOf(i))
-      run(index.sortKeys())
+      run(index.sortKeys(Uint32Array.from({ length: 1000 }, (_, i) => index.add(keyOf(i)))))
       for (let i = 1000; i < count; i++) index.add(keyOf(i))
       const names = (from = ''): string[] =>
         [...index.within({ from: Buffer.from(from), to: undefined }, false, true)].flatMap((cells) =>

@@ -4,6 +4,7 @@ import { keyNumber } from '../../../src/kv/layout.ts'
 import type { KvTuning } from '../../../src/kv/limits.ts'
 import type { KeyRecord } from '../../../src/kv/types.ts'
 import { RowReader } from '../../../src/kv/rows/change.ts'
+import { MAX_DELETES } from '../../../src/kv/rows/cleaner.ts'
 import { bytes, changesOf, hashOf, readAt, Replica, restore, rowsOf } from '../support.ts'
 
 function compact(replica: Replica, revision: number): void {
@@ -305,6 +306,28 @@ describe('cleaning', () => {
     while (replica.machine.tidy());
     assert.equal(replica.machine.freeze(), undefined, 'there is nothing more to free')
     await checkStart(replica, ['a'])
+  })
+
+  it('spreads a large cleanup over several checkpoints', async () => {
+    const replica = await Replica.create({}, { ...tuning, rowChanges: 1 })
+    const { machine } = replica
+    const keys = Array.from({ length: MAX_DELETES / 2 + 1000 }, (_, i) => bytes(`k${i}`))
+    for (let round = 0; round < 3; round++)
+      for (let i = 0; i < keys.length; i += 1000)
+        replica.run({ type: 'putMany', puts: keys.slice(i, i + 1000).map((key) => ({ key, value: key })) })
+    compact(replica, machine.revision)
+    const deleted: number[] = []
+    replica.checkpoint()
+    for (;;) {
+      while (machine.tidy());
+      const frozen = machine.freeze()
+      if (frozen === undefined) break
+      const changes = [...changesOf(frozen)]
+      deleted.push(changes.filter(([, value]) => value === undefined).length)
+      replica.store.write(changes)
+      while (!machine.checkpointWritten());
+    }
+    assert.deepEqual(deleted, [MAX_DELETES, 2 * keys.length - MAX_DELETES])
   })
 
   it('uses at most about twice the space of the retained data', async () => {

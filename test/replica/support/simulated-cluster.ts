@@ -8,7 +8,7 @@ import { Network } from '../../../campaigns/sim/engine/network.ts'
 import { Process } from '../../../campaigns/sim/engine/process.ts'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { type NodeConfig, resolveConfig } from '../../../src/config/config.ts'
-import { loadReplica } from '../../../src/replica/loading.ts'
+import { loadReplica, type LoadOptions } from '../../../src/replica/loading.ts'
 import { Replica } from '../../../src/replica/replica.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { decodeCommand } from '../../../src/wire/command.ts'
@@ -79,13 +79,13 @@ export class SimulatedCluster {
     this.replica(this.leader).store.write(decodeCommand(write.data), write)
   }
 
-  start(id: string): void {
+  start(id: string, options: Pick<LoadOptions, 'summaries'> = {}): void {
     const process = new Process(id, this.events)
     this.#processes.set(id, process)
     const watcher = { written: ignore, traced: ignore, crashed: ignore }
     if (!this.#disks.has(id))
       this.#disks.set(id, new SimulatedDisk(this.events, new Rng(1), healthyDisk(1, 1), watcher))
-    this.events.after(0, () => void this.#start(id, process))
+    this.events.after(0, () => void this.#start(id, process, options))
   }
 
   /** Stops a node as SIGTERM does. */
@@ -106,7 +106,7 @@ export class SimulatedCluster {
     this.network.died(this.process(id), false)
   }
 
-  async #start(id: string, process: Process): Promise<void> {
+  async #start(id: string, process: Process, options: Partial<LoadOptions>): Promise<void> {
     const { clock } = process
     const write = (line: string): void =>
       void this.log.push(`${id}: ${(JSON.parse(line) as { msg: string }).msg}`)
@@ -114,7 +114,7 @@ export class SimulatedCluster {
     const peers = new Map(this.ids.map((peer) => [peer, peerAddress(peer)]))
     const config = { ...resolveConfig({}).config, id, peers, voters: peers.size, ...this.#settingsOf(id) }
     const disk = this.#disks.get(id)!.mount(process)
-    const loaded = await loadReplica(config, { disk, clock, logger, pickIncarnation: () => 1 })
+    const loaded = await loadReplica(config, { disk, clock, logger, pickIncarnation: () => 1, ...options })
     const { clusterId, incarnation } = loaded.directory.identity
     const self = { id, incarnation, clientAddress: clientAddress(id) }
     const transport = new StreamTransport({

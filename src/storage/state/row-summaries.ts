@@ -1,0 +1,227 @@
+import { damaged, keyNumber, numberedKey, Prefix, readRecord, sealedRecord } from '../../kv/layout.ts'
+import { RowReader } from '../../kv/rows/change.ts'
+import { checkedRow, type StoredRow } from '../../kv/rows/loader.ts'
+import { BUCKET_ROWS, countBits, type RowRanges } from '../../kv/rows/row-directory.ts'
+import type { StateChange } from '../../kv/types.ts'
+import { type Reader, Writer } from '../../wire/protobuf.ts'
+
+export interface SummarySettings {
+  /** The newest rows have no summaries, up to this many bytes. So a smaller store has none at all. */
+  readonly recentBytes: number
+  /** A summary is not stored if it is larger than this fraction of its rows, which are then quick to read anyway. */
+  readonly maxFraction: number
+}
+
+export const SUMMARY_SETTINGS: SummarySettings = Object.freeze({
+  recentBytes: 256 * 2 ** 20,
+  maxFraction: 0.3,
+})
+
+/** One step reads about this many bytes of rows. */
+const STEP_BYTES = 16 * 2 ** 20
+
+/** Reads the records whose keys are in [`from`, `to`), in pages. */
+type Scan = (from: Uint8Array, to: Uint8Array) => AsyncIterable<readonly [Uint8Array, Uint8Array][]>
+
+/** Which rows of a bucket are in its summary, and which of those have been deleted since. One bit per row. */
+interface Masks {
+  rows: number
+  deleted: number
+}
+
+/**
+ * Copies of the rows without their values, from which a large store builds its index at startup.
+ *
+ * Rows never change, so a summary stays true, except that rows get deleted. The checkpoint that deletes a row records
+ * that in the same batch. Summaries are local to a node, and optional: rows without one are read directly.
+ *
+ * A bucket of 32 consecutive row numbers has two records, or none:
+ *
+ *     message Summary { repeated bytes rows = 1; }  // see `RowReader.summarize`; one for each bit of `rows`
+ *     message Masks { uint32 rows = 1; uint32 deleted = 2; }
+ */
+export class RowSummaries {
+  readonly #scan: Scan
+  readonly #stored = new Map<number, Masks>()
+  /** The buckets whose rows are being read for a summary. */
+  readonly #building = new Map<number, Masks>()
+  /** The buckets before this one have been considered for a summary. */
+  #next = 0
+  /** Earlier buckets that have lost their summary. */
+  readonly #dropped = new Set<number>()
+
+  private constructor(scan: Scan) {
+    this.#scan = scan
+  }
+
+  /** Throws DamagedDataError. */
+  static async open(scan: Scan): Promise<RowSummaries> {
+    const summaries = new RowSummaries(scan)
+    for await (const page of scanPrefix(scan, Prefix.SummaryMasks))
+      for (const [key, record] of page)
+        summaries.#stored.set(keyNumber(key), readRecord(key, record, readMasks))
+    return summaries
+  }
+
+  /** The number of buckets that have a summary. */
+  get size(): number {
+    return this.#stored.size
+  }
+
+  /** Reads all rows in order, without their values where possible. Throws DamagedDataError. */
+  async *rows(): AsyncGenerator<readonly StoredRow[]> {
+    let next = 0
+    for await (const page of scanPrefix(this.#scan, Prefix.Summary)) {
+      for (const [key, record] of page) {
+        const bucket = keyNumber(key)
+        if (next < bucket) yield* this.#wholeRows(next * BUCKET_ROWS, bucket * BUCKET_ROWS)
+        yield this.#rowsIn(bucket, key, record)
+        next = bucket + 1
+      }
+    }
+    yield* this.#wholeRows(next * BUCKET_ROWS, Number.MAX_SAFE_INTEGER)
+  }
+
+  #rowsIn(bucket: number, key: Uint8Array, record: Uint8Array): StoredRow[] {
+    const masks = this.#stored.get(bucket)
+    if (masks === undefined) throw damaged(key, 'its list of rows is missing')
+    return readRecord(key, record, (reader) => {
+      const rows: StoredRow[] = []
+      for (let i = 0; i < BUCKET_ROWS; i++) {
+        if ((masks.rows & (1 << i)) === 0) continue
+        reader.tag()
+        const summary = reader.bytes()
+        if ((masks.deleted & (1 << i)) === 0)
+          rows.push([bucket * BUCKET_ROWS + i, new RowReader(summary, false)])
+      }
+      return rows
+    })
+  }
+
+  async *#wholeRows(from: number, to: number): AsyncGenerator<readonly StoredRow[]> {
+    for await (const page of this.#scan(numberedKey(Prefix.Row, from), numberedKey(Prefix.Row, to)))
+      yield page.map(checkedRow)
+  }
+
+  /** Passes on a checkpoint's final batch, and adds what its deletions of rows change in the summaries. */
+  *track(changes: Iterable<StateChange>): Generator<StateChange> {
+    const changed = new Set<number>()
+    for (const change of changes) {
+      yield change
+      if (change[0][0] !== Prefix.Row || change[1] !== undefined) continue
+      const number = keyNumber(change[0])
+      const bucket = Math.floor(number / BUCKET_ROWS)
+      const masks = this.#stored.get(bucket) ?? this.#building.get(bucket)
+      if (masks === undefined) continue
+      masks.deleted |= 1 << (number % BUCKET_ROWS)
+      if (this.#stored.has(bucket)) changed.add(bucket)
+    }
+    for (const bucket of changed) {
+      const masks = this.#stored.get(bucket)!
+      if (!isMostlyDeleted(masks)) yield masksRecord(bucket, masks)
+      else {
+        yield* removalOf(bucket)
+        this.#stored.delete(bucket)
+        if (masks.deleted !== masks.rows) this.#dropped.add(bucket)
+      }
+    }
+  }
+
+  /**
+   * Chooses the buckets for the next step, and tracks their deletions from now on. Call it between checkpoints.
+   *
+   * @param lastRow the last row of the last checkpoint. A crash would remove later rows, and reuse their numbers
+   */
+  begin(ranges: RowRanges, lastRow: number, { recentBytes }: SummarySettings): number[] {
+    const buckets: number[] = []
+    let bytes = 0
+    const choose = (bucket: number): void => {
+      if (this.#stored.has(bucket) || this.#building.has(bucket)) return
+      buckets.push(bucket)
+      this.#building.set(bucket, { rows: 0, deleted: 0 })
+      bytes += ranges.between(bucket * BUCKET_ROWS, (bucket + 1) * BUCKET_ROWS)
+    }
+    for (const bucket of this.#dropped) {
+      if (bytes >= STEP_BYTES) break
+      this.#dropped.delete(bucket)
+      choose(bucket)
+    }
+    while (bytes < STEP_BYTES) {
+      const bucket = ranges.bucketFrom(this.#next)
+      if (bucket === undefined) break
+      const end = (bucket + 1) * BUCKET_ROWS
+      if (end > lastRow + 1 || ranges.between(end, Infinity) < recentBytes) break
+      this.#next = bucket + 1
+      choose(bucket)
+    }
+    return buckets
+  }
+
+  /** Reads the rows of a chosen bucket. Returns undefined if a summary is not worthwhile. Throws DamagedDataError. */
+  async build(bucket: number, { maxFraction }: SummarySettings): Promise<Buffer | undefined> {
+    const masks = this.#building.get(bucket)!
+    const writer = new Writer()
+    let rowBytes = 0
+    for await (const page of this.#wholeRows(bucket * BUCKET_ROWS, (bucket + 1) * BUCKET_ROWS)) {
+      for (const [number, row] of page) {
+        masks.rows |= 1 << (number % BUCKET_ROWS)
+        const start = writer.begin(1)
+        while (row.next()) {
+          row.summarize(writer)
+          rowBytes += row.size
+        }
+        writer.end(start)
+      }
+    }
+    if (writer.length > maxFraction * rowBytes) return undefined
+    return sealedRecord(numberedKey(Prefix.Summary, bucket), writer.finish())
+  }
+
+  /** Ends a step. Call it between checkpoints, and write the result atomically before the next one. */
+  finish(built: ReadonlyMap<number, Buffer | undefined>): StateChange[] {
+    const changes: StateChange[] = []
+    for (const [bucket, masks] of this.#building) {
+      const summary = built.get(bucket)
+      masks.deleted &= masks.rows
+      if (summary === undefined || masks.deleted === masks.rows) continue
+      this.#stored.set(bucket, masks)
+      changes.push([numberedKey(Prefix.Summary, bucket), summary], masksRecord(bucket, masks))
+    }
+    this.#building.clear()
+    return changes
+  }
+
+  /** Forgets all summaries, and returns the changes that remove them. */
+  clear(): StateChange[] {
+    const changes = [...this.#stored.keys()].flatMap(removalOf)
+    this.#stored.clear()
+    return changes
+  }
+}
+
+function scanPrefix(scan: Scan, prefix: number): ReturnType<Scan> {
+  return scan(Buffer.of(prefix), Buffer.of(prefix + 1))
+}
+
+/** Startup would mostly skip such a summary, so it is replaced. */
+function isMostlyDeleted({ rows, deleted }: Masks): boolean {
+  const count = (mask: number): number => countBits(mask & 0xffff) + countBits(mask >>> 16)
+  return 2 * count(deleted) > count(rows)
+}
+
+function readMasks(reader: Reader): Masks {
+  const read = (): number => (reader.tag(), reader.uint() | 0)
+  return { rows: read(), deleted: read() }
+}
+
+function masksRecord(bucket: number, { rows, deleted }: Masks): StateChange {
+  const key = numberedKey(Prefix.SummaryMasks, bucket)
+  const writer = new Writer(16)
+  writer.uint(1, rows >>> 0)
+  writer.uint(2, deleted >>> 0)
+  return [key, sealedRecord(key, writer.finish())]
+}
+
+function removalOf(bucket: number): StateChange[] {
+  return [Prefix.Summary, Prefix.SummaryMasks].map((prefix) => [numberedKey(prefix, bucket), undefined])
+}
