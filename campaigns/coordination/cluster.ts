@@ -1,13 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { FaultsError, LocalTarget, randomSchedule } from '../../src/tools/chaos/index.ts'
+import { type FaultKind, FaultsError, LocalTarget, randomSchedule } from '../../src/tools/chaos/index.ts'
 import { Injector } from '../../src/tools/chaos/injector.ts'
 import { Watcher } from '../../src/tools/chaos/watcher.ts'
 import { grpcConnector } from '../../src/client/runtime.ts'
 import { systemClock } from '../../src/clock.ts'
+import { run } from '../../test/support/programs.ts'
 import { until } from '../../test/support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -16,31 +18,41 @@ const NODES = 3
 /** How long to wait for the nodes to come back after the last fault. */
 const RECOVERY_TIMEOUT_MS = 20_000
 
+interface StartOptions {
+  /** The `balsa` command of another build. */
+  readonly cli?: string | undefined
+  /** Additional settings for all nodes. */
+  readonly env?: Readonly<Record<string, string>>
+}
+
 /** A local `balsa cluster start`, with the node faults of `balsa chaos`. */
 export class FaultyCluster implements AsyncDisposable {
+  readonly #dir: string
   readonly #process: ChildProcess
   readonly #target: LocalTarget
   readonly #watcher: Watcher
   readonly #injector: Injector
 
-  private constructor(process: ChildProcess, target: LocalTarget) {
+  private constructor(dir: string, process: ChildProcess, target: LocalTarget) {
     const [clock, connector] = [systemClock(), grpcConnector()]
+    this.#dir = dir
     this.#process = process
     this.#target = target
     this.#watcher = new Watcher({ endpoints: target.endpoints, connector, clock })
     this.#injector = new Injector(target, this.#watcher, clock)
   }
 
-  static async start(dir: string): Promise<FaultyCluster> {
+  static async start(dir: string, options: StartOptions = {}): Promise<FaultyCluster> {
     const args = ['cluster', 'start', '--relay', '--nodes', `${NODES}`, '--dir', join(dir, 'cluster')]
     const env = {
       ...process.env,
       BALSA_ELECTION_MS: '500',
       BALSA_HEARTBEAT_MS: '50',
       BALSA_MIN_FREE_BYTES: '0',
+      ...options.env,
     }
     const node = process.env.BALSA_NODE ?? process.execPath
-    const child = spawn(node, [CLI, ...args, '--base-port', '0'], {
+    const child = spawn(node, [options.cli ?? CLI, ...args, '--base-port', '0'], {
       stdio: ['ignore', 'pipe', 'inherit'],
       env,
     })
@@ -50,7 +62,7 @@ export class FaultyCluster implements AsyncDisposable {
       if (child.exitCode !== null) throw new Error(`the cluster did not start:\n${output}`)
       await once(child.stdout, 'data')
     }
-    return new FaultyCluster(child, await LocalTarget.open(join(dir, 'cluster')))
+    return new FaultyCluster(join(dir, 'cluster'), child, await LocalTarget.open(join(dir, 'cluster')))
   }
 
   get endpoints(): string[] {
@@ -77,10 +89,10 @@ export class FaultyCluster implements AsyncDisposable {
     return leader === undefined || isPaused ? undefined : `${leader.id} in term ${leader.term}`
   }
 
-  /** Kills and pauses nodes according to a seed, then restores them all. Rejects if one exited unexpectedly. */
-  async injectFaults(seed: number, durationMs: number): Promise<void> {
+  /** Injects faults according to a seed, then restores all nodes. Rejects if one exited unexpectedly. */
+  async injectFaults(seed: number, durationMs: number, kinds: readonly FaultKind[] = ['kill', 'pause']): Promise<void> {
     const { nodes } = this.#target
-    for (const step of randomSchedule({ seed, nodes, kinds: ['kill', 'pause'], durationMs })) {
+    for (const step of randomSchedule({ seed, nodes, kinds, durationMs })) {
       if ('waitMs' in step) await sleep(step.waitMs)
       else if ('do' in step)
         await this.#injector.run(step).catch((error: unknown) => {
@@ -92,6 +104,16 @@ export class FaultyCluster implements AsyncDisposable {
     await this.#waitUntilRunning('a node exited unexpectedly', this.#injector.expectedAlive)
     await this.#injector.run({ do: 'start', node: 'all' })
     await this.#waitUntilRunning('a node did not come back', nodes)
+  }
+
+  /** Kills a node, deletes its data, and has it replaced: it leaves the cluster, joins as a learner, and is promoted. */
+  async replace(who: 'leader' | 'follower'): Promise<void> {
+    const [node = ''] = await this.#injector.nodesOf(who)
+    await this.#injector.run({ do: 'kill', node })
+    await rm(join(this.#dir, node), { recursive: true })
+    await this.#injector.run({ do: 'start', node })
+    const others = [...this.#target.endpoints].filter(([id]) => id !== node).map(([, address]) => address)
+    await run(process.execPath, [CLI, 'members', 'replace', node, '--endpoints', others.join()])
   }
 
   /** Waits until the nodes respond. */

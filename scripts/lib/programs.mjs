@@ -28,6 +28,7 @@ export const CAMPAIGNS = {
   compat: ['campaigns/compat/main.ts', 'run other software against Balsa'],
   'move-etcd': ['campaigns/move-etcd/main.ts', 'migrate data from and to etcd'],
   'compare-etcd': ['campaigns/compare-etcd/main.ts', "compare responses with etcd's"],
+  robustness: ['campaigns/robustness/main.ts', "have etcd's own validators judge the etcd API under faults"],
   maelstrom: ['campaigns/maelstrom/main.ts', 'run workloads on a Maelstrom-style network'],
   kubernetes: ['campaigns/kubernetes/main.ts', 'run the Helm chart on a real Kubernetes cluster'],
 }

@@ -1,0 +1,87 @@
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { isInstalled, run } from '../../test/support/programs.ts'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
+import { buildMutant } from './mutant.ts'
+import { runRound, TRAFFICS, type Traffic } from './round.ts'
+
+const CHECKER_SOURCE = fileURLToPath(new URL('checker', import.meta.url))
+const BUILD_TIMEOUT_MS = 30 * 60_000
+
+interface Flags {
+  readonly rounds: number
+  readonly seconds: number
+  readonly seed: number
+  readonly traffic?: Traffic
+  readonly dropEvent?: true
+}
+
+function parsePositiveInteger(text: string): number {
+  const number = Number(text)
+  if (!Number.isSafeInteger(number) || number < 1)
+    throw new InvalidArgumentError('Must be a positive integer.')
+  return number
+}
+
+const flags = new Command('npm run campaign -- robustness')
+  .description(
+    "Runs etcd's robustness traffic against three nodes under faults, and has etcd's validators judge the history. " +
+      'Needs Go.',
+  )
+  .option('--rounds <count>', 'number of rounds, each with a new cluster', parsePositiveInteger, 9)
+  .option('--seconds <seconds>', 'how long to inject faults in each round', parsePositiveInteger, 30)
+  .option('--seed <seed>', "random seed for the first round's faults", parsePositiveInteger, 1)
+  .addOption(new Option('--traffic <kind>', 'kind of traffic (default: each in turn)').choices(TRAFFICS))
+  .option('--drop-event', 'test a build that drops one watch event, which must fail')
+  .addOption(
+    new Option('--short', 'two rounds of 12 seconds, for CI')
+      .implies({ rounds: 2, seconds: 12 }),
+  )
+  .parse()
+  .opts<Flags>()
+
+let [passed, failed, skipped] = [0, 0, 0]
+if (await isInstalled('go', 'version')) await runCampaign(flags)
+else {
+  console.log('skipped: robustness needs Go, which is not installed')
+  skipped++
+}
+console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`)
+process.exitCode = failed > 0 ? 1 : 0
+
+async function runCampaign({ rounds, seconds, seed: firstSeed, traffic: only, dropEvent }: Flags): Promise<void> {
+  console.log("Building etcd's validators. The first build takes a few minutes.")
+  const checker = join(temporaryDirectory(), 'checker')
+  await run('go', ['build', '-buildvcs=false', '-o', checker], {
+    cwd: CHECKER_SOURCE,
+    timeoutMs: BUILD_TIMEOUT_MS,
+  })
+  const mutant = await buildMutant()
+
+  for (let round = 0; round < rounds; round++) {
+    const seed = firstSeed + round
+    const traffic = only ?? TRAFFICS[(seed - 1) % TRAFFICS.length]!
+    console.log(`Round ${round + 1} of ${rounds}: ${traffic} traffic, seed ${seed}`)
+    const cli = dropEvent ? mutant : undefined
+    const result = await runRound({ checker, cli, traffic, faults: { seed, durationMs: seconds * 1000 } })
+    const problems = Object.entries(result.checks).filter(([, problem]) => problem !== '')
+    for (const [name, problem] of problems)
+      console.log(`failed: robustness, seed ${seed}: ${name}: ${problem.slice(0, 1000)}`)
+    if (problems.length > 0) console.log(`  The history and logs are in ${result.keep()}`)
+    failed += problems.length
+    passed += Object.keys(result.checks).length - problems.length
+  }
+  if (dropEvent) return
+
+  console.log('Control: a build that drops one watch event must be rejected')
+  const control = await runRound({ checker, cli: mutant, traffic: 'kubernetes', faults: undefined })
+  const reason = /broke (Reliable|Resumable)/.exec(control.checks.watches ?? '')
+  if (reason === null) {
+    console.log(`failed: robustness: the dropped event was not reported; see ${control.keep()}`)
+    failed++
+  } else {
+    console.log(`  rejected: ${reason[0]}`)
+    passed++
+  }
+}

@@ -1,0 +1,33 @@
+import { cpSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { stop, transform } from 'esbuild'
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
+import type { Edit } from '../mutants/mutant.ts'
+import { SourceLocator } from '../mutants/source-locator.ts'
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url))
+
+/** The revision whose event the mutant never sends to etcd clients. */
+export const DROPPED_REVISION = 20
+
+const DROP_EVENT: Edit = {
+  file: 'src/etcd/watch.ts',
+  find: 'events.push(encoded)',
+  replace: `if (encoded.revision !== ${DROPPED_REVISION}) events.push(encoded)`,
+}
+
+/** Copies the build, and recompiles the file with the bug. Resolves to the copy's `balsa` command. */
+export async function buildMutant(): Promise<string> {
+  const root = temporaryDirectory()
+  for (const part of ['dist', 'protos', 'package.json'])
+    cpSync(join(ROOT, part), join(root, part), { recursive: true })
+  symlinkSync(join(ROOT, 'node_modules'), join(root, 'node_modules'))
+  for (const [file, source] of new SourceLocator(ROOT).edit([DROP_EVENT])) {
+    const { code } = await transform(source, { loader: 'ts', target: 'node20' })
+    const compiled = join(root, file.replace(/^src(.*)\.ts$/, 'dist$1.js'))
+    writeFileSync(compiled, code.replaceAll(/(from "\.[^"]*)\.ts"/g, '$1.js"'))
+  }
+  await stop()
+  return join(root, 'dist/cli/main.js')
+}
