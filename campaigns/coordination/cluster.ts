@@ -6,10 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { type FaultKind, FaultsError, LocalTarget, randomSchedule } from '../../src/tools/chaos/index.ts'
 import { Injector } from '../../src/tools/chaos/injector.ts'
-import { Watcher } from '../../src/tools/chaos/watcher.ts'
+import type { Action } from '../../src/tools/chaos/steps.ts'
+import { type NodeView, Watcher } from '../../src/tools/chaos/watcher.ts'
 import { grpcConnector } from '../../src/client/runtime.ts'
 import { systemClock } from '../../src/clock.ts'
-import { run } from '../../test/support/programs.ts'
 import { until } from '../../test/support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
@@ -89,8 +89,32 @@ export class FaultyCluster implements AsyncDisposable {
     return leader === undefined || isPaused ? undefined : `${leader.id} in term ${leader.term}`
   }
 
+  /** The leader of the latest term, if a majority follows it. */
+  get leader(): NodeView | undefined {
+    return this.#watcher.leader()
+  }
+
+  /** The last known status of a node. */
+  view(node: string): NodeView {
+    return this.#watcher.view(node)
+  }
+
+  /** Starts or ends one fault. */
+  inject(action: Action): Promise<void> {
+    return this.#injector.run(action)
+  }
+
+  /** Deletes the data of a node that is down. */
+  wipe(node: string): Promise<void> {
+    return rm(join(this.#dir, node), { recursive: true })
+  }
+
   /** Injects faults according to a seed, then restores all nodes. Rejects if one exited unexpectedly. */
-  async injectFaults(seed: number, durationMs: number, kinds: readonly FaultKind[] = ['kill', 'pause']): Promise<void> {
+  async injectFaults(
+    seed: number,
+    durationMs: number,
+    kinds: readonly FaultKind[] = ['kill', 'pause'],
+  ): Promise<void> {
     const { nodes } = this.#target
     for (const step of randomSchedule({ seed, nodes, kinds, durationMs })) {
       if ('waitMs' in step) await sleep(step.waitMs)
@@ -104,16 +128,6 @@ export class FaultyCluster implements AsyncDisposable {
     await this.#waitUntilRunning('a node exited unexpectedly', this.#injector.expectedAlive)
     await this.#injector.run({ do: 'start', node: 'all' })
     await this.#waitUntilRunning('a node did not come back', nodes)
-  }
-
-  /** Kills a node, deletes its data, and has it replaced: it leaves the cluster, joins as a learner, and is promoted. */
-  async replace(who: 'leader' | 'follower'): Promise<void> {
-    const [node = ''] = await this.#injector.nodesOf(who)
-    await this.#injector.run({ do: 'kill', node })
-    await rm(join(this.#dir, node), { recursive: true })
-    await this.#injector.run({ do: 'start', node })
-    const others = [...this.#target.endpoints].filter(([id]) => id !== node).map(([, address]) => address)
-    await run(process.execPath, [CLI, 'members', 'replace', node, '--endpoints', others.join()])
   }
 
   /** Waits until the nodes respond. */

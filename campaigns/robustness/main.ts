@@ -29,14 +29,16 @@ const flags = new Command('npm run campaign -- robustness')
     "Runs etcd's robustness traffic against three nodes under faults, and has etcd's validators judge the history. " +
       'Needs Go.',
   )
-  .option('--rounds <count>', 'number of rounds, each with a new cluster', parsePositiveInteger, 9)
-  .option('--seconds <seconds>', 'how long to inject faults in each round', parsePositiveInteger, 30)
+  .option('--rounds <count>', 'number of rounds, each with a new cluster', parsePositiveInteger, 10)
+  .option('--seconds <seconds>', 'how long to inject random faults in each round', parsePositiveInteger, 30)
   .option('--seed <seed>', "random seed for the first round's faults", parsePositiveInteger, 1)
   .addOption(new Option('--traffic <kind>', 'kind of traffic (default: each in turn)').choices(TRAFFICS))
   .option('--drop-event', 'test a build that drops one watch event, which must fail')
   .addOption(
-    new Option('--short', 'two rounds of 12 seconds, for CI')
-      .implies({ rounds: 2, seconds: 12 }),
+    new Option('--short', 'two rounds with 4 seconds of random faults, for CI').implies({
+      rounds: 2,
+      seconds: 4,
+    }),
   )
   .parse()
   .opts<Flags>()
@@ -44,13 +46,19 @@ const flags = new Command('npm run campaign -- robustness')
 let [passed, failed, skipped] = [0, 0, 0]
 if (await isInstalled('go', 'version')) await runCampaign(flags)
 else {
-  console.log('skipped: robustness needs Go, which is not installed')
+  console.log('######## SKIPPED: robustness: Go is not installed ########')
   skipped++
 }
 console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`)
 process.exitCode = failed > 0 ? 1 : 0
 
-async function runCampaign({ rounds, seconds, seed: firstSeed, traffic: only, dropEvent }: Flags): Promise<void> {
+async function runCampaign({
+  rounds,
+  seconds,
+  seed: firstSeed,
+  traffic: only,
+  dropEvent,
+}: Flags): Promise<void> {
   console.log("Building etcd's validators. The first build takes a few minutes.")
   const checker = join(temporaryDirectory(), 'checker')
   await run('go', ['build', '-buildvcs=false', '-o', checker], {
@@ -59,12 +67,15 @@ async function runCampaign({ rounds, seconds, seed: firstSeed, traffic: only, dr
   })
   const mutant = await buildMutant()
 
+  const totals: Record<string, number> = {}
   for (let round = 0; round < rounds; round++) {
     const seed = firstSeed + round
     const traffic = only ?? TRAFFICS[(seed - 1) % TRAFFICS.length]!
     console.log(`Round ${round + 1} of ${rounds}: ${traffic} traffic, seed ${seed}`)
     const cli = dropEvent ? mutant : undefined
     const result = await runRound({ checker, cli, traffic, faults: { seed, durationMs: seconds * 1000 } })
+    console.log(`  ${describe(result.counts)}`)
+    for (const [name, count] of Object.entries(result.counts)) totals[name] = (totals[name] ?? 0) + count
     const problems = Object.entries(result.checks).filter(([, problem]) => problem !== '')
     for (const [name, problem] of problems)
       console.log(`failed: robustness, seed ${seed}: ${name}: ${problem.slice(0, 1000)}`)
@@ -72,6 +83,7 @@ async function runCampaign({ rounds, seconds, seed: firstSeed, traffic: only, dr
     failed += problems.length
     passed += Object.keys(result.checks).length - problems.length
   }
+  console.log(`In total: ${describe(totals)}`)
   if (dropEvent) return
 
   console.log('Control: a build that drops one watch event must be rejected')
@@ -84,4 +96,10 @@ async function runCampaign({ rounds, seconds, seed: firstSeed, traffic: only, dr
     console.log(`  rejected: ${reason[0]}`)
     passed++
   }
+}
+
+function describe(counts: Readonly<Record<string, number>>): string {
+  return Object.entries(counts)
+    .map(([name, count]) => `${count} ${name}`)
+    .join(', ')
 }

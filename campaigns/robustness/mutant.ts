@@ -9,9 +9,9 @@ import { SourceLocator } from '../mutants/source-locator.ts'
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
 /** The revision whose event the mutant never sends to etcd clients. */
-export const DROPPED_REVISION = 20
+const DROPPED_REVISION = 20
 
-const DROP_EVENT: Edit = {
+export const DROP_EVENT: Edit = {
   file: 'src/etcd/watch.ts',
   find: 'events.push(encoded)',
   replace: `if (encoded.revision !== ${DROPPED_REVISION}) events.push(encoded)`,

@@ -3,14 +3,12 @@ import { once } from 'node:events'
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { BalsaClient } from '../../src/index.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
-import { until } from '../../test/support/until.ts'
 import { FaultyCluster } from '../coordination/cluster.ts'
-import { DROPPED_REVISION } from './mutant.ts'
+import { injectFaults, waitForWrites } from './faults.ts'
 
 /** The kinds of traffic in checker/main.go. */
-export const TRAFFICS = ['kubernetes', 'leases', 'kubernetes-churn'] as const
+export const TRAFFICS = ['kubernetes', 'leases', 'kubernetes-churn', 'puts', 'deletes'] as const
 export type Traffic = (typeof TRAFFICS)[number]
 
 const SETTINGS = {
@@ -22,9 +20,18 @@ const SETTINGS = {
   BALSA_LOG_TAIL_BYTES: '16KiB',
 }
 
-/** Enough traffic for the mutant's watches to continue past the event that it drops. */
-const MIN_REVISION = 5 * DROPPED_REVISION
-const TRAFFIC_TIMEOUT_MS = 60_000
+/** A round under faults that did less than this proves too little. Its faults wait for writes, so load does not matter. */
+const MIN_COUNTS = {
+  faults: 4,
+  responses: 400,
+  'failed requests': 1,
+  revisions: 100,
+  compactions: 3,
+  watches: 20,
+  events: 300,
+  'progress notifications': 1,
+}
+
 const PROGRESS_INTERVAL_MS = 5000
 
 interface RoundOptions {
@@ -43,7 +50,7 @@ interface Outcome {
   readonly counts: Readonly<Record<string, number>>
 }
 
-interface RoundResult extends Pick<Outcome, 'checks'> {
+interface RoundResult extends Outcome {
   /** Copies the history, logs and data to a directory that outlives this process, and returns its path. */
   keep(): string
 }
@@ -51,9 +58,12 @@ interface RoundResult extends Pick<Outcome, 'checks'> {
 /** Runs the checker against a new cluster. */
 export async function runRound(options: RoundOptions): Promise<RoundResult> {
   const dir = temporaryDirectory()
-  const checks = await check(dir, options).catch((error: unknown) => ({ run: String(error) }))
+  const outcome = await check(dir, options).catch((error: unknown) => ({
+    checks: { run: String(error) },
+    counts: {},
+  }))
   return {
-    checks,
+    ...outcome,
     keep() {
       const kept = mkdtempSync(join(tmpdir(), 'balsa-robustness-'))
       cpSync(dir, kept, { recursive: true })
@@ -62,9 +72,16 @@ export async function runRound(options: RoundOptions): Promise<RoundResult> {
   }
 }
 
-async function check(dir: string, { checker, cli, traffic, faults }: RoundOptions): Promise<Outcome['checks']> {
+async function check(dir: string, { checker, cli, traffic, faults }: RoundOptions): Promise<Outcome> {
   await using cluster = await FaultyCluster.start(dir, { cli, env: SETTINGS })
-  const args = ['--endpoints', cluster.endpoints.join(), '--traffic', traffic, '--history', join(dir, 'history')]
+  const args = [
+    '--endpoints',
+    cluster.endpoints.join(),
+    '--traffic',
+    traffic,
+    '--history',
+    join(dir, 'history'),
+  ]
   const child = spawn(checker, args)
   const closed = once(child, 'close')
   let [output, log] = ['', '']
@@ -80,7 +97,7 @@ async function check(dir: string, { checker, cli, traffic, faults }: RoundOption
   }, PROGRESS_INTERVAL_MS)
   let recovery = ''
   try {
-    await waitForTraffic(cluster.endpoints, () => log)
+    await waitForWrites(cluster, 'at the start')
     if (faults !== undefined)
       await injectFaults(cluster, faults.seed, faults.durationMs).catch((error: unknown) => {
         recovery = String(error)
@@ -93,24 +110,15 @@ async function check(dir: string, { checker, cli, traffic, faults }: RoundOption
     writeFileSync(join(dir, 'checker.log'), log + output)
   }
   if (child.exitCode !== 0) throw new Error(`the checker failed: ${log.slice(-900)}`)
-  const { checks, counts } = JSON.parse(output.trimEnd().split('\n').at(-1)!) as Outcome
-  const totals = Object.entries({ faults: cluster.faults, ...counts })
-  console.log(`  ${totals.map(([name, count]) => `${name}: ${count}`).join(', ')}`)
-  return { recovery, ...checks }
+  const outcome = JSON.parse(output.trimEnd().split('\n').at(-1)!) as Outcome
+  if (faults === undefined) return outcome
+  const counts = { faults: cluster.faults, ...outcome.counts }
+  return { checks: { recovery, ...outcome.checks, coverage: shortfalls(counts).join(', ') }, counts }
 }
 
-async function waitForTraffic(endpoints: string[], log: () => string): Promise<void> {
-  const client = new BalsaClient({ endpoints })
-  const hasTraffic = async (): Promise<boolean> =>
-    (await client.status()).nodes.some(({ revision }) => (revision ?? 0) >= MIN_REVISION)
-  try {
-    await until('the first writes', hasTraffic, { timeoutMs: TRAFFIC_TIMEOUT_MS, evidence: () => `: ${log()}` })
-  } finally {
-    await client.close()
-  }
-}
-
-async function injectFaults(cluster: FaultyCluster, seed: number, durationMs: number): Promise<void> {
-  await cluster.replace(seed % 2 === 0 ? 'follower' : 'leader')
-  await cluster.injectFaults(seed, durationMs, ['kill', 'stop', 'pause', 'cut'])
+function shortfalls(counts: Outcome['counts']): string[] {
+  return Object.entries(MIN_COUNTS).flatMap(([name, min]) => {
+    const count = counts[name] ?? 0
+    return count < min ? [`${count} ${name} instead of at least ${min}`] : []
+  })
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -38,11 +39,13 @@ var traffics = map[string]traffic.Traffic{
 	"kubernetes":       traffic.Kubernetes,
 	"kubernetes-churn": traffic.KubernetesCreateDelete,
 	"leases":           traffic.EtcdPutDeleteLease,
+	"puts":             traffic.EtcdPut,
+	"deletes":          traffic.EtcdDelete,
 }
 
 // outcome mirrors Outcome in ../round.ts.
 type outcome struct {
-	// Each check's problem, or "" if it passed. Checks that could not run are absent.
+	// Each check's problem, or "" if it passed.
 	Checks map[string]string `json:"checks"`
 	Counts map[string]int    `json:"counts"`
 }
@@ -77,30 +80,37 @@ func main() {
 	save(filepath.Join(*dir, "revisions.json"), states)
 
 	if result.Checks["catch-up"] == "" {
-		persisted, unacknowledged, err := persistedRequests(reports, states)
-		result.record("revisions", err)
-		result.Counts["revisions"] = len(states)
-		result.Counts["unacknowledged revisions"] = unacknowledged
-		if err == nil {
-			save(filepath.Join(*dir, "persisted.json"), persisted)
-			options := validate.Config{ExpectRevisionUnique: detail.ExpectUniqueRevision}
-			judged := validate.ValidateAndReturnVisualize(logger, options, reports, persisted, linearizationTimeout)
-			check(judged.Assumptions.Error())
-			for name, each := range map[string]validate.Result{
-				"linearizability":     judged.Linearization.Result,
-				"watches":             judged.Watch,
-				"reads at a revision": judged.Serializable,
-			} {
-				if each.Status != validate.Unknown {
-					result.record(name, each.Error())
-				}
-			}
-			if judged.Linearization.Status == validate.Failure {
-				check(porcupine.VisualizePath(judged.Linearization.Model, judged.Linearization.Info, filepath.Join(*dir, "history.html")))
-			}
-		}
+		result.judge(logger, *dir, reports, states, validate.Config{ExpectRevisionUnique: detail.ExpectUniqueRevision})
 	}
 	fmt.Printf("\n%s\n", must(json.Marshal(result)))
+}
+
+// judge runs etcd's validators. One that times out fails.
+func (o outcome) judge(logger *zap.Logger, dir string, reports []report.ClientReport, states []contents, config validate.Config) {
+	persisted, unacknowledged, err := persistedRequests(reports, states)
+	o.record("revisions", err)
+	o.Counts["revisions"] = len(states)
+	o.Counts["unacknowledged revisions"] = len(unacknowledged)
+	if err != nil {
+		return
+	}
+	save(filepath.Join(dir, "persisted.json"), persisted)
+	judged := validate.ValidateAndReturnVisualize(logger, config, settle(reports, unacknowledged), persisted, linearizationTimeout)
+	check(judged.Assumptions.Error())
+	for name, each := range map[string]validate.Result{
+		"linearizability":     judged.Linearization.Result,
+		"watches":             judged.Watch,
+		"reads at a revision": judged.Serializable,
+	} {
+		if each.Status == validate.Unknown {
+			o.record(name, errors.New("not checked"))
+		} else {
+			o.record(name, each.Error())
+		}
+	}
+	if judged.Linearization.Status == validate.Failure {
+		check(porcupine.VisualizePath(judged.Linearization.Model, judged.Linearization.Info, filepath.Join(dir, "history.html")))
+	}
 }
 
 // drive runs the traffic. It fails unless the cluster then accepts a last write, which reaches a watch on every node.

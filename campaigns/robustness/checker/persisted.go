@@ -13,12 +13,21 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 )
 
+type operationID struct {
+	client int
+	call   int64
+}
+
+// effect is the revision that a request created, and a time by which it had done so.
+type effect struct{ revision, deadline int64 }
+
 // persistedRequests reconstructs what etcd's tests read from its write-ahead log, without looking at any watch.
 //
 // A revision belongs to the request that was acknowledged with it, or else to one whose outcome its client never
 // learned. In both cases, etcd's model must turn that request into exactly what the auditor read at the revision.
-// Requests that changed no key are left out, except lease grants. The second result counts unacknowledged revisions.
-func persistedRequests(reports []report.ClientReport, states []contents) ([]model.EtcdRequest, int, error) {
+// Requests that changed no key are left out, except lease grants. The second result has the revisions of the
+// unacknowledged requests.
+func persistedRequests(reports []report.ClientReport, states []contents) ([]model.EtcdRequest, map[operationID]effect, error) {
 	var all, unknown []porcupine.Operation
 	for _, each := range reports {
 		all = append(all, each.KeyValue...)
@@ -40,10 +49,16 @@ func persistedRequests(reports []report.ClientReport, states []contents) ([]mode
 			acknowledged[response.Revision] = append(acknowledged[response.Revision], operation)
 		}
 	}
-	// If several requests explain a revision, the most recent is the most likely.
-	slices.SortFunc(unknown, func(a, b porcupine.Operation) int { return cmp.Compare(b.Call, a.Call) })
+	// If several requests explain a revision, prefer the most recent, and one that leaves its lease usable.
+	rank := func(operation porcupine.Operation) int64 {
+		if operation.Input.(model.EtcdRequest).Type == model.LeaseRevoke {
+			return 0
+		}
+		return operation.Call
+	}
+	slices.SortFunc(unknown, func(a, b porcupine.Operation) int { return cmp.Compare(rank(b), rank(a)) })
 
-	unacknowledged := 0
+	unacknowledged := map[operationID]effect{}
 	for i, read := range states {
 		revision := int64(firstWrite + i)
 		deadline := firstSeen(all, revision)
@@ -59,15 +74,38 @@ func persistedRequests(reports []report.ClientReport, states []contents) ([]mode
 			request = acknowledged[revision][at].Input.(model.EtcdRequest)
 		} else if at := slices.IndexFunc(unknown, explains); at >= 0 {
 			request = unknown[at].Input.(model.EtcdRequest)
+			unacknowledged[operationID{unknown[at].ClientId, unknown[at].Call}] = effect{revision, deadline}
 			unknown = slices.Delete(unknown, at, at+1)
-			unacknowledged++
 		} else {
-			return nil, 0, fmt.Errorf("no request explains revision %d, which changed %v to %v", revision, contentsOf(state), read)
+			return nil, nil, fmt.Errorf("no request explains revision %d, which changed %v to %v", revision, contentsOf(state), read)
 		}
 		state, _ = state.Step(request)
 		persisted = append(persisted, request)
 	}
 	return persisted, unacknowledged, nil
+}
+
+// settle gives every failed write a definite outcome: it created its revision, or it never happened. etcd does so only
+// for writes with a unique value, and the others make the search exponential after a few faults. This only takes
+// choices away from the search, so it cannot make an illegal history legal.
+func settle(reports []report.ClientReport, unacknowledged map[operationID]effect) []report.ClientReport {
+	settled := slices.Clone(reports)
+	for i, each := range reports {
+		settled[i].KeyValue = nil
+		for _, operation := range each.KeyValue {
+			request := operation.Input.(model.EtcdRequest)
+			if !request.IsRead() && operation.Output.(model.MaybeEtcdResponse).Error != "" {
+				effect, happened := unacknowledged[operationID{operation.ClientId, operation.Call}]
+				if !happened {
+					continue
+				}
+				operation.Output = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: effect.revision}
+				operation.Return = effect.deadline
+			}
+			settled[i].KeyValue = append(settled[i].KeyValue, operation)
+		}
+	}
+	return settled
 }
 
 func changesKeys(request *model.TxnRequest, response *model.TxnResponse) bool {
