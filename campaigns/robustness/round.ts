@@ -18,6 +18,7 @@ const SETTINGS = {
   BALSA_CHECKPOINT_INTERVAL_MS: '500',
   BALSA_LOG_KEEP_BYTES: '16KiB',
   BALSA_LOG_TAIL_BYTES: '16KiB',
+  BALSA_WARM_UP: 'off',
 }
 
 /** A round under faults that did less than this proves too little. Its faults wait for writes, so load does not matter. */

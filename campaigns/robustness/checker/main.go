@@ -88,6 +88,10 @@ func main() {
 // judge runs etcd's validators. One that times out fails.
 func (o outcome) judge(logger *zap.Logger, dir string, reports []report.ClientReport, states []contents, config validate.Config) {
 	persisted, unacknowledged, err := persistedRequests(reports, states)
+	settled := settle(reports, unacknowledged)
+	if err == nil {
+		err = narrow(settled)
+	}
 	o.record("revisions", err)
 	o.Counts["revisions"] = len(states)
 	o.Counts["unacknowledged revisions"] = len(unacknowledged)
@@ -95,7 +99,7 @@ func (o outcome) judge(logger *zap.Logger, dir string, reports []report.ClientRe
 		return
 	}
 	save(filepath.Join(dir, "persisted.json"), persisted)
-	judged := validate.ValidateAndReturnVisualize(logger, config, settle(reports, unacknowledged), persisted, linearizationTimeout)
+	judged := validate.ValidateAndReturnVisualize(logger, config, settled, persisted, linearizationTimeout)
 	check(judged.Assumptions.Error())
 	for name, each := range map[string]validate.Result{
 		"linearizability":     judged.Linearization.Result,

@@ -108,6 +108,38 @@ func settle(reports []report.ClientReport, unacknowledged map[operationID]effect
 	return settled
 }
 
+// narrow moves the start of each operation past the starts of those with lower revisions, which must precede it. That
+// keeps the search short on a busy machine, where many requests overlap. Like settle, it only takes choices away.
+func narrow(reports []report.ClientReport) error {
+	revisionOf := func(operation *porcupine.Operation) int64 {
+		response := operation.Output.(model.MaybeEtcdResponse)
+		return max(response.Revision, response.PersistedRevision)
+	}
+	byRevision := map[int64][]*porcupine.Operation{}
+	for _, each := range reports {
+		for i := range each.KeyValue {
+			if revision := revisionOf(&each.KeyValue[i]); revision > 0 {
+				byRevision[revision] = append(byRevision[revision], &each.KeyValue[i])
+			}
+		}
+	}
+	var latest porcupine.Operation
+	for _, revision := range slices.Sorted(maps.Keys(byRevision)) {
+		before := latest
+		for _, operation := range byRevision[revision] {
+			if operation.Return <= before.Call {
+				return fmt.Errorf("the request that started at %d ns got revision %d, but an earlier response had %d",
+					before.Call, revisionOf(&before), revision)
+			}
+			if operation.Call > latest.Call {
+				latest = *operation
+			}
+			operation.Call = max(operation.Call, min(before.Call+1, operation.Return-1))
+		}
+	}
+	return nil
+}
+
 func changesKeys(request *model.TxnRequest, response *model.TxnResponse) bool {
 	operations := request.OperationsOnSuccess
 	if response.Failure {
