@@ -1,14 +1,21 @@
 import { CompactedError, DamagedDataError } from '../../errors.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../../kv/layout.ts'
+import { KV_LIMITS, KV_TUNING } from '../../kv/limits.ts'
 import { missingLeases } from '../../kv/replay.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import { EntryKind } from '../../raft/types.ts'
 import { sealEntries } from '../../wire/entry.ts'
 import { type MirroringChange, mirroringChange } from '../../wire/mirroring.ts'
 import { hasChanges, hasEvent, type RevisionRecord } from '../../wire/revision-record.ts'
-import { checkpoint, MAX_UNWRITTEN_BYTES } from '../recovery/copy.ts'
+import { checkpoint } from '../recovery/copy.ts'
 import type { StateStore } from '../state/state-store.ts'
+
+/** A replay reads no value twice, so it needs little cache. */
+const TUNING = Object.freeze({ ...KV_TUNING, cacheBytes: 2 * 1024 * 1024 })
+
+/** The size of a node's checkpoints. Larger ones take several times their size in memory. */
+const CHECKPOINT_BYTES = 8 * 1024 * 1024
 
 /** The changes made after a backup. */
 export interface LaterChanges {
@@ -29,7 +36,7 @@ export async function replayChanges(
   store: StateStore,
   { revision, batches }: LaterChanges,
 ): Promise<KvStateMachine> {
-  const machine = await KvStateMachine.restore(store)
+  const machine = await KvStateMachine.restore(store, KV_LIMITS, TUNING)
   const { applied } = machine
   const isNew = eventFilter(machine)
   // Turn archiving off, or the replay would record its events a second time.
@@ -57,7 +64,7 @@ export async function replayChanges(
       }
     }
     replay(machine, records)
-    if (machine.unwrittenMemoryBytes > MAX_UNWRITTEN_BYTES) await checkpoint(store, machine)
+    if (machine.unwrittenMemoryBytes > CHECKPOINT_BYTES) await checkpoint(store, machine)
   }
   // A standby that follows a prefix does not have every revision.
   if (machine.revision !== revision && machine.mirroring.following === undefined)

@@ -103,7 +103,14 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), clock)
   let { mirroring } = summary.meta
   if (changes !== undefined) {
-    const state = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: false })
+    // The replay verifies every row as it loads them.
+    const state = new LevelStateStore({
+      disk: first,
+      name: FIRST_STATE,
+      clock,
+      createIfMissing: false,
+      verifiesRows: false,
+    })
     await state.open()
     const replayed = await runAndClose(state, () => replayChanges(state, changes))
     // The changes may include a promotion.

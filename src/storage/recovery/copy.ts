@@ -15,7 +15,7 @@ import type { IntactLog } from './rebuild.ts'
 const PAGE_BYTES = 1024 * 1024
 
 /** A checkpoint is written once the changes in memory exceed this many bytes. */
-export const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
+const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
 
 /** A copy of a data directory's contents, in the same form as a backup from a running node. */
 export interface DirectoryCopy {

@@ -58,7 +58,8 @@ export async function inheritState(
   clock: Clock,
   from: InheritOptions,
 ): Promise<InheritedState> {
-  const store = new LevelStateStore({ disk, name, clock, createIfMissing: false })
+  // The rows have just been verified and written, and a node verifies them again at its first start.
+  const store = new LevelStateStore({ disk, name, clock, createIfMissing: false, verifiesRows: false })
   await store.open()
   let inherited: InheritedState
   try {
