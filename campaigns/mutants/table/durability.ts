@@ -155,8 +155,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    await this.#awaitCheckpoint()\n`,
-        replace: ``,
+        find: `    const end = prefixEnd(prefix)\n    while (this.#checkpoint !== undefined) await this.#checkpoint\n`,
+        replace: `    const end = prefixEnd(prefix)\n`,
       },
     ],
     caughtBy: tests('conformance/state-store'),

@@ -161,9 +161,9 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    for (const change of final) if (batch.add(change)) await this.pause()\n`,
+        find: `    for (const change of this.#summaries!.track(final)) if (batch.add(change)) await this.pause()\n`,
         replace:
-          `    for (const change of final) {\n` +
+          `    for (const change of this.#summaries!.track(final)) {\n` +
           `      await batch.write()\n` +
           `      batch = new SlicedBatch(this.#requireDatabase().batch())\n` +
           `      batch.add(change)\n` +
@@ -171,6 +171,18 @@ export const SESSIONS: readonly Mutant[] = [
       },
     ],
     caughtBy: simulation(3),
+  },
+  {
+    name: 'summary-keeps-deleted-row',
+    mistake: 'A checkpoint deletes a row without recording that in its summary',
+    edits: [
+      {
+        file: 'src/storage/state/row-summaries.ts',
+        find: `      if (this.#stored.has(bucket)) changed.add(bucket)\n`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('replica/quick-start'),
   },
   {
     name: 'change-lost-during-checkpoint',

@@ -83,7 +83,7 @@ export class LevelStateStore implements StateStore {
 
   async *scan(prefix: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array][]> {
     const end = prefixEnd(prefix)
-    await this.#awaitCheckpoint()
+    while (this.#checkpoint !== undefined) await this.#checkpoint
     yield* pagesOf(this.#requireDatabase(), end === undefined ? { gte: prefix } : { gte: prefix, lt: end })
   }
 
@@ -138,16 +138,21 @@ export class LevelStateStore implements StateStore {
   async summarize(rows: RowRanges): Promise<boolean> {
     const [summaries, settings] = [this.#summaries!, this.#options.summaries]
     if (settings === undefined || rows.between(0, MAX_ROW_NUMBER) <= settings.recentBytes) return false
-    // Not `#awaitCheckpoint`, because another checkpoint could begin before that returns.
     while (this.#checkpoint !== undefined) await this.#checkpoint
     const meta = this.get(META_KEY)
     const buckets = summaries.begin(rows, meta === undefined ? 0 : decodeMeta(meta).lastRow, settings)
     const built = new Map<number, Buffer | undefined>()
     for (const bucket of buckets) built.set(bucket, await summaries.build(bucket, settings))
-    while (this.#checkpoint !== undefined) await this.#checkpoint
-    const changes = summaries.finish(built)
-    if (changes.length > 0) await (this.#summariesWritten = this.write(changes))
+    await this.#writeSummaries(built)
     return buckets.length > 0
+  }
+
+  async #writeSummaries(built: ReadonlyMap<number, Buffer | undefined>): Promise<void> {
+    while (this.#checkpoint !== undefined) await this.#checkpoint
+    const changes = this.#summaries!.finish(built)
+    if (changes.length === 0) return
+    this.#summariesWritten = this.write(changes)
+    await this.#summariesWritten
   }
 
   get hasSummaries(): boolean {
@@ -168,10 +173,6 @@ export class LevelStateStore implements StateStore {
 
   pause(): Promise<void> {
     return new Promise((resolve) => this.#options.clock.soon(resolve))
-  }
-
-  async #awaitCheckpoint(): Promise<void> {
-    while (this.#checkpoint !== undefined) await this.#checkpoint
   }
 
   async snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined> {
