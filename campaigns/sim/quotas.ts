@@ -1,4 +1,4 @@
-import type { ApplyResult, Operation, StateMachine } from '../../src/kv/types.ts'
+import type { ApplyResult, Command, Operation, StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../src/raft/types.ts'
 import { toRightsChange } from '../../src/wire/access-control.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
@@ -34,6 +34,8 @@ export class SimulatedQuotas {
   readonly #sentAfter = new Map<string, LogIndex>()
   /** The expected quotas and usage after each entry. */
   readonly #expected: string[] = ['']
+  /** The refused commands, by session and sequence number. */
+  readonly #refused = new Set<string>()
   #effects: Effect[] = []
 
   constructor(world: World) {
@@ -105,7 +107,7 @@ export class SimulatedQuotas {
         this.#world.broken('quotas', `entry ${index} took "${prefix}" over its quota of entry ${since}`)
     }
     if (command !== undefined && 'code' in result && result.reason === 'QUOTA_EXCEEDED')
-      this.#checkRefusal(index, command.operation)
+      this.#checkRefusal(index, command)
     for (const [key, value] of effects) {
       if (value === undefined) this.#values.delete(key)
       else this.#values.set(key, value)
@@ -123,7 +125,10 @@ export class SimulatedQuotas {
     )
   }
 
-  #checkRefusal(index: LogIndex, operation: Operation): void {
+  #checkRefusal(index: LogIndex, { session, sequence, operation }: Command): void {
+    // A retry gets the result of its first attempt, even if the write would fit by now.
+    if (this.#refused.has(`${session}/${sequence}`)) return
+    if (session !== 0) this.#refused.add(`${session}/${sequence}`)
     this.#world.countRequest('writes over a quota')
     const effects = effectsIn(operation)
     if (effects === undefined) return
