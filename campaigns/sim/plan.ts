@@ -234,7 +234,7 @@ function upgradesOf(seed: number, nodes: number, troubleMs: number): ReadonlyMap
   return new Map(ids.map((id) => [id, rng.between(0, troubleMs)]))
 }
 
-/** Usually picks rows so small and guards so few that cleaning runs constantly during a 30-second run. */
+/** Usually picks rows so small and tombstones so few that cleaning runs constantly during a 30-second run. */
 function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
   const rng = Rng.of(seed, 'rows')
   return Object.freeze({

@@ -39,7 +39,7 @@ export class StoredStates {
   readonly #broken: (rule: string, what: string) => void
   readonly #decoded = new WeakMap<Uint8Array, readonly StoredChange[]>()
   /** For each state, the deletions that were the only remaining record of their keys. */
-  readonly #guards = new Map<string, ReadonlySet<string>>()
+  readonly #tombstones = new Map<string, ReadonlySet<string>>()
   /** For each state, the revision of its last checkpoint. */
   readonly #revisions = new Map<string, number>()
 
@@ -64,7 +64,7 @@ export class StoredStates {
     const problem = this.#ledger.storedProblem(stored, revision, compactedRevision)
     if (problem !== undefined) this.#broken('stored rows', `${name} at revision ${revision}: ${problem}`)
     if (isSnapshot && hasGaps(rows)) this.count('snapshots of cleaned stores', 1)
-    this.#countGuards(name, stored, compactedRevision)
+    this.#countTombstones(name, stored, compactedRevision)
   }
 
   #changesOf(rows: Rows): StoredChange[] {
@@ -86,17 +86,17 @@ export class StoredStates {
     }
   }
 
-  #countGuards(state: string, stored: readonly StoredChange[], compactedRevision: number): void {
+  #countTombstones(state: string, stored: readonly StoredChange[], compactedRevision: number): void {
     const newest = new Map<string, StoredChange>()
     for (const change of stored) {
       if (change.revision > (newest.get(change.key)?.revision ?? 0)) newest.set(change.key, change)
     }
-    const before = this.#guards.get(state) ?? []
-    this.count('guards dismissed', [...before].filter((key) => !newest.has(key)).length)
-    const guards = [...newest.values()].filter(
+    const before = this.#tombstones.get(state) ?? []
+    this.count('tombstones dropped', [...before].filter((key) => !newest.has(key)).length)
+    const tombstones = [...newest.values()].filter(
       ({ value, revision }) => value === undefined && revision <= compactedRevision,
     )
-    this.#guards.set(state, new Set(guards.map(({ key }) => key)))
+    this.#tombstones.set(state, new Set(tombstones.map(({ key }) => key)))
   }
 
   count(what: string, times: number): void {

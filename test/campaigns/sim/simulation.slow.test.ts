@@ -14,6 +14,9 @@ const FIRST_SEED = 101
 /** Client operations per simulated second: enough for these assertions, and it halves the run time. */
 const RATE = 8
 
+/** Without expiring keys, few runs collect enough tombstones for a pass that drops them. */
+const leaseHoldersOf = (seed: number): number => seed % 2
+
 /** A node's role transitions, alone or in a cluster. */
 const TRANSITIONS = [
   'follower → preCandidate',
@@ -30,9 +33,13 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
   const totals = new Totals()
 
   before(async () => {
-    let count = 0
-    const next = () =>
-      count < SEEDS ? { ...DEFAULT_PLAN, rate: RATE, seed: FIRST_SEED + count++ } : undefined
+    const plans = Array.from({ length: SEEDS }, (_, i) => FIRST_SEED + i).map((seed) => ({
+      ...DEFAULT_PLAN,
+      seed,
+      rate: RATE,
+      leaseHolders: leaseHoldersOf(seed),
+    }))
+    const next = () => plans.shift()
     await runAll(defaultJobs(), next, (result) => {
       results.push(result)
       totals.add(result)
@@ -43,7 +50,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
-        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --replay ${seed} --rate ${RATE}`,
+        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --replay ${seed} --rate ${RATE} --lease-holders ${leaseHoldersOf(seed)}`,
     )
     assert.deepEqual(report, [])
     assert.equal(totals.histories, SEEDS)
@@ -75,7 +82,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
       'rows deleted': 0.9,
       'changes moved': 0.6,
       'snapshots of cleaned stores': 0.4,
-      'guards dismissed': 0.1,
+      'tombstones dropped': 0.1,
     }
     for (const [what, part] of Object.entries(least)) {
       const seeds = totals.cleaning.get(what) ?? 0
