@@ -233,3 +233,59 @@ describe('ranges against a sorted list', () => {
     assert.equal(found.rest.more, true)
   })
 })
+
+describe('counting many keys at an older revision', () => {
+  const nameOf = (number: number): string => String(number).padStart(6, '0')
+  const between = (from: number, to: number): RangeQuery => ({
+    ...WHOLE_RANGE,
+    from: bytes(nameOf(from)),
+    to: bytes(nameOf(to)),
+    countOnly: true,
+  })
+
+  it('matches a model while runs of keys are created, deleted and cleaned up, and after a restart', async () => {
+    const size = 6000
+    const replica = await Replica.create()
+    const keys = new Set<number>()
+    const versions: { revision: number; keys: number[] }[] = []
+    const check = (machine: KvStateMachine, from: number): void => {
+      for (const { revision, keys: existing } of versions) {
+        const found = read(machine, between(from, size - 100), revision, 50_000)
+        assert.ok(!('code' in found))
+        assert.equal(found.rest.count, existing.filter((key) => key >= from && key < size - 100).length)
+      }
+      const all = read(machine, { ...between(0, 0), from: bytes(''), to: undefined }, 0, 0)
+      assert.equal(!('code' in all) && all.rest.count, keys.size)
+    }
+    const runs = fc.tuple(fc.noBias(fc.nat(size)), fc.constantFrom(1, 20, 350, 900), fc.nat(2))
+    for (const [first, length, kind] of fc.sample(runs, { seed: 57, numRuns: 120 })) {
+      for (let key = first; key < first + length; key++) {
+        if (kind > 0) {
+          keys.add(key)
+          replica.put(nameOf(key), 'v')
+        } else if (keys.delete(key)) replica.delete(nameOf(key))
+      }
+      // A checkpoint needs at least one new entry.
+      replica.delete('missing')
+      const { machine, log } = replica
+      if (versions.push({ revision: machine.revision, keys: [...keys] }) > 6)
+        machine.apply(log.command({ type: 'compact', revision: versions.shift()!.revision }))
+      replica.checkpoint()
+      while (machine.tidy());
+      check(machine, first >> 2)
+    }
+    check(await restore(replica.store), 0)
+  })
+
+  it('visits only the keys near those created or deleted since', async () => {
+    const size = 20_000
+    const replica = await Replica.create()
+    for (let key = 0; key < size; key++) replica.put(nameOf(key), 'old')
+    const { revision } = replica.machine
+    for (let key = 0; key < size; key += 200) replica.put(nameOf(key), 'new')
+    replica.delete(nameOf(size / 2))
+    // This budget is enough for about 2,000 keys.
+    const found = replica.machine.readRange(between(0, size), revision, 1e6).advance(128 * 1024)
+    assert.equal(found !== undefined && !('code' in found) && found.rest.count, size)
+  })
+})

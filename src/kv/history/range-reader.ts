@@ -166,7 +166,8 @@ export class RangeReader implements RangeRead {
       return
     }
     let isFirst = true
-    for (const cells of this.#space.within(range, false, true)) {
+    for (const [known, cells] of this.#space.countAt(range, this.#revision)) {
+      this.#count += known
       for (const cell of cells) {
         const location = this.#locationOf(cell)
         if (location === undefined || (!isFirst && this.#budget < 0)) {
