@@ -110,6 +110,8 @@ export class ChangeCursor implements ChangeRead {
       if (this.#row === newRows.open) break
     }
     this.#endRevision()
+    if (this.#hasSkippedRow && this.#next <= newest)
+      throw damaged(numberedKey(Prefix.Row, this.#row), `changes are missing at revision ${this.#next}`)
     return false
   }
 
