@@ -2,8 +2,9 @@ import type { Logger } from 'pino'
 import type { Clock } from '../clock.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import { ConfigurationError, DamagedDataError } from '../errors.ts'
+import { decodeMeta, META_KEY } from '../kv/layout.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../kv/limits.ts'
-import type { StoredRows } from '../kv/rows/loader.ts'
+import { type StoredRows, wholeRows } from '../kv/rows/loader.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { configurationOf, type Configuration, type IndexedConfiguration } from '../raft/configuration.ts'
@@ -87,7 +88,9 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
       const machine = await KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning, rows)
       return config.audit ? withAuditLog(machine, logger) : machine
     }
-    const { machine, loadedFrom } = await loadState(directory, restore)
+    const { machine, loadedFrom } = await loadState(directory, (store, rows) =>
+      restore(store, withProgress(store, rows, progress)),
+    )
     if (!directory.isVerified)
       logger.info({ loadedFrom }, 'the files of values will be verified in the background')
     if (loadedFrom === 'stale summaries')
@@ -126,7 +129,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
 /** Builds the index from the summaries if they can be used, and otherwise reads and verifies every value. */
 async function loadState(
   directory: DataDirectory,
-  restore: (store: StateStore, rows?: StoredRows) => Promise<StateMachine>,
+  restore: (store: StateStore, rows: StoredRows) => Promise<StateMachine>,
 ): Promise<Pick<LoadedReplica, 'loadedFrom' | 'machine'>> {
   const { stateStore: store, isVerified } = directory
   const rows = isVerified ? undefined : store.summarizedRows?.()
@@ -136,10 +139,20 @@ async function loadState(
     // An older release deletes rows without updating their summaries. Real damage is found again below.
     if (!(error instanceof DamagedDataError)) throw error
   }
-  const machine = await restore(store)
+  const machine = await restore(store, wholeRows(store))
   if (rows !== undefined) await store.removeSummaries?.()
   if (isVerified) await directory.crashes?.reset()
   return { machine, loadedFrom: rows === undefined ? 'rows' : 'stale summaries' }
+}
+
+async function* withProgress(store: StateStore, rows: StoredRows, progress: ReportProgress): StoredRows {
+  const meta = store.get(META_KEY)
+  const total = meta === undefined ? 0 : decodeMeta(meta).rows
+  let done = 0
+  for await (const page of rows) {
+    yield page
+    progress('loading the keys', (done += page.length), total)
+  }
 }
 
 function refuseToFound({ path }: Disk): never {

@@ -7,7 +7,7 @@ import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { systemClock } from '../../src/clock.ts'
 import { DamagedDataError } from '../../src/errors.ts'
 import { keyNumber, Prefix, prefixBytes } from '../../src/kv/layout.ts'
-import type { StateChange } from '../../src/kv/types.ts'
+import type { Checkpoint, StateChange } from '../../src/kv/types.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import { type LoadedReplica, loadReplica } from '../../src/replica/loading.ts'
 import { MAX_CRASHES } from '../../src/storage/crash-count.ts'
@@ -38,6 +38,13 @@ async function filled(summaries = LARGE): Promise<{ disk: MemoryDisk; loaded: Lo
     if (batch % 4 === 0) await checkpoint(loaded)
   }
   return { disk, loaded }
+}
+
+/** Freezes several buckets of new rows. */
+async function largeCheckpoint(loaded: LoadedReplica): Promise<Checkpoint> {
+  const rng = new Rng(3)
+  for (let batch = 1; batch <= 40; batch++) await append(loaded, loaded.machine.applied, 1, rng)
+  return loaded.machine.freeze()!
 }
 
 async function recordsOf({ directory }: LoadedReplica, prefix: number): Promise<StateChange[]> {
@@ -111,6 +118,39 @@ describe('starting a large store', () => {
     assert.equal(again.loadedFrom, 'stale summaries')
     assert.deepEqual(contentOf(again), expected)
     assert.deepEqual(await recordsOf(again, Prefix.Summary), [])
+  })
+
+  it('summarizes the rows of a large checkpoint as it writes them', async () => {
+    const { disk, loaded } = await filled()
+    const { machine, directory } = loaded
+    await directory.stateStore.writeCheckpoint(await largeCheckpoint(loaded), 4096)
+    while (!machine.checkpointWritten());
+    const lastRow = keyNumber((await recordsOf(loaded, Prefix.Row)).at(-1)![0])
+    const lastSummary = keyNumber((await recordsOf(loaded, Prefix.Summary)).at(-1)![0])
+    assert.equal(lastSummary, ((lastRow + 1) >> 5) - 1)
+    const expected = contentOf(loaded)
+    await directory.close()
+    const again = await load(disk, LARGE)
+    assert.equal(again.loadedFrom, 'summaries')
+    assert.deepEqual(contentOf(again), expected)
+  })
+
+  it('does not summarize rows that a crash would remove', async () => {
+    const { disk, loaded } = await filled()
+    const { early } = await largeCheckpoint(loaded)
+    await loaded.directory.stateStore.writeCheckpoint({ early, final: [] }, 4096)
+    await loaded.directory.close()
+    assert.equal((await load(disk, LARGE)).loadedFrom, 'summaries')
+  })
+
+  it('reports damage instead of ending the history early if its last row is lost', async () => {
+    const { loaded } = await filled()
+    const { machine, directory } = loaded
+    await directory.stateStore.writeCheckpoint(await largeCheckpoint(loaded), 4096)
+    while (!machine.checkpointWritten());
+    await directory.stateStore.write([[(await recordsOf(loaded, Prefix.Row)).at(-1)![0], undefined]])
+    const changes = machine.changesFrom(machine.compactedRevision + 1)!
+    assert.throws(() => changes.advance(Infinity, () => {}), DamagedDataError)
   })
 
   it('keeps the summaries out of snapshots', async () => {

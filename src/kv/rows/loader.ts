@@ -52,7 +52,8 @@ export async function loadContents(
   return loader.contents
 }
 
-async function* wholeRows(reader: StateReader): StoredRows {
+/** Reads and verifies all rows, with their values. */
+export async function* wholeRows(reader: StateReader): StoredRows {
   for await (const page of reader.scan(prefixBytes(Prefix.Row))) yield page.map(checkedRow)
 }
 

@@ -8,7 +8,7 @@ import { assert } from '../../raft/assert.ts'
 import type { Database, DatabaseBatch, DatabaseOptions, DatabaseRange, Disk } from '../disk.ts'
 import { openSnapshot, OpenSnapshots } from '../snapshot/reader.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
-import { RowSummaries, type SummarySettings } from './row-summaries.ts'
+import { NewSummaries, RowSummaries, type SummarySettings } from './row-summaries.ts'
 import type { StateStore } from './state-store.ts'
 import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
 
@@ -103,7 +103,10 @@ export class LevelStateStore implements StateStore {
   async #writeBatches({ early, final }: CheckpointChanges, batchBytes: number): Promise<void> {
     let batch = new SlicedBatch(this.#requireDatabase().batch())
     let bytes = 0
+    const settings = this.hasSummaries ? this.#options.summaries : undefined
+    const summaries = settings && new NewSummaries(settings)
     for (const change of early) {
+      summaries?.add(change)
       if (batch.add(change)) await this.pause()
       if (batch.bytes < batchBytes) continue
       bytes += batch.bytes
@@ -118,7 +121,7 @@ export class LevelStateStore implements StateStore {
       await this.#flushMemtable()
     }
     if (this.#summariesWritten !== undefined) await this.#summariesWritten
-    for (const change of this.#summaries!.track(final)) if (batch.add(change)) await this.pause()
+    for (const change of this.#summaries!.track(final, summaries)) if (batch.add(change)) await this.pause()
     await batch.write()
     if (useSeparateTable) await this.#flushMemtable()
   }

@@ -6,7 +6,7 @@ import type { StateChange } from '../../kv/types.ts'
 import { type Reader, Writer } from '../../wire/protobuf.ts'
 
 export interface SummarySettings {
-  /** The newest rows have no summaries, up to this many bytes. So a smaller store has none at all. */
+  /** A store of up to this many bytes has no summaries. In a larger one, this many of the newest may lack them. */
   readonly recentBytes: number
   /** A summary is not stored if it is larger than this fraction of its rows, which are then quick to read anyway. */
   readonly maxFraction: number
@@ -34,6 +34,9 @@ interface Masks {
  *
  * Rows never change, so a summary stays true, except that rows get deleted. The checkpoint that deletes a row records
  * that in the same batch. Summaries are local to a node, and optional: rows without one are read directly.
+ *
+ * A checkpoint summarizes the buckets that it writes whole, so that summaries keep up with any rate of writes. The
+ * other buckets are read back in the background.
  *
  * A bucket of 32 consecutive row numbers has two records, or none:
  *
@@ -103,11 +106,18 @@ export class RowSummaries {
       yield page.map(checkedRow)
   }
 
-  /** Passes on a checkpoint's final batch, and adds what its deletions of rows change in the summaries. */
-  *track(changes: Iterable<StateChange>): Generator<StateChange> {
+  /**
+   * Passes on a checkpoint's final batch, and adds the summaries of its new rows and what its deletions change in the
+   * others.
+   */
+  *track(changes: Iterable<StateChange>, added: NewSummaries | undefined): Generator<StateChange> {
     const changed = new Set<number>()
     for (const change of changes) {
       yield change
+      // Without this record, the checkpoint is only a part of the next one, and a crash would remove its rows.
+      if (change[0][0] === Prefix.Meta)
+        for (const [bucket, summary] of added?.byBucket ?? [])
+          yield* this.#add(bucket, summary, { rows: ~0, deleted: 0 })
       if (change[0][0] !== Prefix.Row || change[1] !== undefined) continue
       const number = keyNumber(change[0])
       const bucket = Math.floor(number / BUCKET_ROWS)
@@ -165,12 +175,7 @@ export class RowSummaries {
     for await (const page of this.#wholeRows(bucket * BUCKET_ROWS, (bucket + 1) * BUCKET_ROWS)) {
       for (const [number, row] of page) {
         masks.rows |= 1 << (number % BUCKET_ROWS)
-        const start = writer.begin(1)
-        while (row.next()) {
-          row.summarize(writer)
-          rowBytes += row.size
-        }
-        writer.end(start)
+        rowBytes += summarizeRow(row, writer)
       }
     }
     if (writer.length > maxFraction * rowBytes) return undefined
@@ -184,11 +189,15 @@ export class RowSummaries {
       const summary = built.get(bucket)
       masks.deleted &= masks.rows
       if (summary === undefined || masks.deleted === masks.rows) continue
-      this.#stored.set(bucket, masks)
-      changes.push([numberedKey(Prefix.Summary, bucket), summary], masksRecord(bucket, masks))
+      changes.push(...this.#add(bucket, summary, masks))
     }
     this.#building.clear()
     return changes
+  }
+
+  #add(bucket: number, summary: Buffer, masks: Masks): StateChange[] {
+    this.#stored.set(bucket, masks)
+    return [[numberedKey(Prefix.Summary, bucket), summary], masksRecord(bucket, masks)]
   }
 
   /** Forgets all summaries, and returns the changes that remove them. */
@@ -197,6 +206,43 @@ export class RowSummaries {
     this.#stored.clear()
     return changes
   }
+}
+
+/** The summaries of the buckets that one checkpoint writes whole. */
+export class NewSummaries {
+  readonly byBucket = new Map<number, Buffer>()
+  readonly #maxFraction: number
+  #current: { readonly writer: Writer; nextRow: number; rowBytes: number } | undefined
+
+  constructor({ maxFraction }: SummarySettings) {
+    this.#maxFraction = maxFraction
+  }
+
+  /** Call this with each of the checkpoint's rows, in order. */
+  add([key, row]: StateChange): void {
+    const number = keyNumber(key)
+    if (number % BUCKET_ROWS === 0) this.#current = { writer: new Writer(), nextRow: number, rowBytes: 0 }
+    const current = this.#current
+    if (current?.nextRow !== number) return
+    current.rowBytes += summarizeRow(new RowReader(row!), current.writer)
+    // Skip the rest of a bucket of small values.
+    if (current.writer.length > this.#maxFraction * current.rowBytes) return
+    if (++current.nextRow % BUCKET_ROWS !== 0) return
+    const bucket = Math.floor(number / BUCKET_ROWS)
+    this.byBucket.set(bucket, sealedRecord(numberedKey(Prefix.Summary, bucket), current.writer.finish()))
+  }
+}
+
+/** Appends a row to a summary. Returns the size of its changes with their values. */
+function summarizeRow(row: RowReader, writer: Writer): number {
+  const start = writer.begin(1)
+  let bytes = 0
+  while (row.next()) {
+    row.summarize(writer)
+    bytes += row.size
+  }
+  writer.end(start)
+  return bytes
 }
 
 function scanPrefix(scan: Scan, prefix: number): ReturnType<Scan> {
