@@ -18,7 +18,7 @@ import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } fr
 const MIB = 2 ** 20
 
 /** What a node counts against its budget for each key, besides the key itself; see docs/configuration.md. */
-const INDEX_BYTES_PER_KEY = 75
+const INDEX_BYTES_PER_KEY = 80
 
 /** The temporary disk space that steps need, as a multiple of the data. */
 const SCRATCH_FACTORS: Readonly<Record<string, number>> = {

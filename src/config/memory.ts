@@ -29,6 +29,14 @@ export function maxBufferBytesFor(memoryBytes: number): number {
   return Math.floor(memoryBytes / 128)
 }
 
+/**
+ * The number of LevelDB tables to keep open; reopening one makes a read several times slower. LevelDB maps the first
+ * 1,000. Each further one holds about 40 KB of index in memory, which only a node with more than 1 GiB can spare.
+ */
+export function maxOpenTablesFor(memoryBytes: number): number {
+  return Math.min(50_000, 1000 + Math.max(0, Math.floor((memoryBytes - GIB) / (512 * KIB))))
+}
+
 /** The memory that a node with no keys needs under load, with the smallest buffers. */
 const BASE_BYTES = 160 * MIB
 

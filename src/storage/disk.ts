@@ -51,7 +51,7 @@ export interface DiskSpace {
 }
 
 export interface DatabaseOptions {
-  /** Open tables are memory-mapped. Default: 1,000. */
+  /** The number of open tables, of which up to 1,000 are memory-mapped. Default: 1,000. */
   readonly maxOpenFiles?: number | undefined
   readonly createIfMissing: boolean
   readonly writeBufferSize: number

@@ -14,7 +14,7 @@ import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
 
 /**
  * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. The block cache is not used for
- * memory-mapped tables, and nearly all tables are.
+ * memory-mapped tables, and the first 1,000 tables are.
  */
 const OPTIONS = { writeBufferSize: 4 * 1024 * 1024, cacheSize: 4 * 1024 * 1024 }
 
