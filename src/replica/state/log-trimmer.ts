@@ -2,17 +2,23 @@ import type { RaftNode } from '../../raft/node.ts'
 import type { LogIndex, LogPosition, NodeId } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
+import type { CurrentState } from './current-state.ts'
 import type { SnapshotSender } from './snapshot-sender.ts'
 
 /** The log is no longer retained for a follower that makes no progress for this many consecutive checkpoints. */
 const MAX_IDLE_CHECKPOINTS = 3
 
-/** The maximum extra log retained for followers that are catching up from a snapshot, in bytes. */
-const MAX_HELD_BYTES = 512 * 1024 * 1024
+/**
+ * The extra log retained for followers that are catching up from a snapshot: this many bytes, or this share of the live
+ * data if that is more. With a fixed limit, moderate writes would overtake every snapshot of a large store.
+ */
+const HELD_BYTES = 512 * 1024 * 1024
+const HELD_SHARE = 0.5
 
 export interface LogTrimmerDeps {
   readonly raft: RaftNode
   readonly log: LogStore
+  readonly state: CurrentState
   readonly checkpointer: Checkpointer
   readonly snapshots: Pick<SnapshotSender, 'heldIndex'>
 }
@@ -51,12 +57,13 @@ export class LogTrimmer {
 
   /** Returns the position to trim to after a new checkpoint, or undefined if there is nothing to trim now. */
   due(): LogPosition | undefined {
-    const { checkpointer, log, raft, snapshots } = this.#deps
+    const { checkpointer, log, raft, snapshots, state } = this.#deps
     const { index } = checkpointer
     if (index === this.#checkpointIndex) return undefined
     this.#checkpointIndex = index
     // Without this limit, a follower that never catches up would fill this node's disk.
-    const mayHold = log.bytes < this.#keepBytes + MAX_HELD_BYTES
+    const maxHeldBytes = Math.max(HELD_BYTES, HELD_SHARE * state.machine.space.liveBytes)
+    const mayHold = log.bytes < this.#keepBytes + maxHeldBytes
     if (!mayHold) this.#catchingUp.clear()
     const held = mayHold ? Math.min(snapshots.heldIndex, this.#minMatchIndex(index)) : Infinity
     const upTo = log.trimPoint(Math.min(index, held), this.#keepBytes)

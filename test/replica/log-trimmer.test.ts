@@ -9,16 +9,18 @@ const MiB = 1024 * 1024
 class Fixture {
   readonly checkpointer = { index: 0 }
   readonly follower = { id: 'n2', matchIndex: 0 }
+  readonly space = { liveBytes: 0 }
   leads = true
   bytes = 100
   lastIndex = 0
   heldIndex = Infinity
-  readonly cutter: LogTrimmer
+  readonly trimmer: LogTrimmer
 
   constructor() {
     const setting = this as Fixture
     const parts = {
       checkpointer: this.checkpointer,
+      state: { machine: { space: this.space } },
       log: {
         get bytes() {
           return setting.bytes
@@ -35,13 +37,13 @@ class Fixture {
         },
       },
     }
-    this.cutter = new LogTrimmer(parts as unknown as LogTrimmerDeps, KEEP_BYTES)
+    this.trimmer = new LogTrimmer(parts as unknown as LogTrimmerDeps, KEEP_BYTES)
   }
 
   /** Returns the trim index once everything so far is checkpointed. */
   trimAt(lastIndex: number): number | undefined {
     this.lastIndex = this.checkpointer.index = lastIndex
-    return this.cutter.due()?.index
+    return this.trimmer.due()?.index
   }
 }
 
@@ -50,7 +52,7 @@ describe('log trimming', () => {
     const setting = new Fixture()
     assert.equal(setting.trimAt(5), undefined)
     assert.equal(setting.trimAt(100), 90)
-    assert.equal(setting.cutter.due(), undefined)
+    assert.equal(setting.trimmer.due(), undefined)
   })
 
   it('keeps the entries needed by a follower that is receiving a snapshot, until it catches up', () => {
@@ -59,7 +61,7 @@ describe('log trimming', () => {
     assert.equal(setting.trimAt(100), 40)
     setting.heldIndex = Infinity
     setting.follower.matchIndex = 40
-    setting.cutter.snapshotSent('n2')
+    setting.trimmer.snapshotSent('n2')
     assert.equal(setting.trimAt(200), 40, 'it has the snapshot, and lacks everything since')
     setting.follower.matchIndex = 150
     assert.equal(setting.trimAt(300), 150)
@@ -68,10 +70,20 @@ describe('log trimming', () => {
     assert.equal(setting.trimAt(500), 490, 'and is a follower like any other')
   })
 
+  it('retains more for the snapshot of a larger store', () => {
+    const setting = new Fixture()
+    setting.heldIndex = 40
+    setting.space.liveBytes = 20_000 * MiB
+    setting.bytes = 9000 * MiB
+    assert.equal(setting.trimAt(100), 40)
+    setting.bytes = 11_000 * MiB
+    assert.equal(setting.trimAt(200), 190)
+  })
+
   it('gives up on a follower that makes no progress, rather than fill the disk for it', () => {
     const setting = new Fixture()
     setting.follower.matchIndex = 40
-    setting.cutter.snapshotSent('n2')
+    setting.trimmer.snapshotSent('n2')
     assert.deepEqual(
       [100, 200, 300].map((index) => setting.trimAt(index)),
       [40, 40, 40],
@@ -95,7 +107,7 @@ describe('log trimming', () => {
     for (const change of [{ leads: false }, { bytes: 513 * MiB }]) {
       const setting = new Fixture()
       setting.follower.matchIndex = 40
-      setting.cutter.snapshotSent('n2')
+      setting.trimmer.snapshotSent('n2')
       assert.equal(setting.trimAt(100), 40)
       Object.assign(setting, change)
       assert.equal(setting.trimAt(200), 190)
