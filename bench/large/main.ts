@@ -34,7 +34,6 @@ const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_S
 interface Options {
   readonly nodes: number
   readonly keys: number
-  readonly smallKeys: number
   readonly valueBytes: number
   readonly memory?: number
   readonly dir?: string
@@ -60,12 +59,6 @@ const program = new Command('npm run bench -- large')
   .option('--nodes <n>', 'number of nodes: 1 or 3', (text) => Number(oneOf(['1', '3'])(text)), 1)
   .option('--keys <n>', 'number of keys', wholeNumber, 500_000)
   .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 2000)
-  .option(
-    '--small-keys <n>',
-    'number of keys in the small store that the rates are compared with; 0 for none',
-    wholeNumber,
-    10_000,
-  )
   .option('--memory <MiB>', "each node's memory limit (default: the keys use 80% of its budget)", wholeNumber)
   .option('--dir <dir>', 'keep the stores in this directory, and reuse those that it has')
   .option(
@@ -95,8 +88,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.e
 await program.parseAsync()
 
 async function main(options: Options): Promise<void> {
-  if (Math.min(options.keys, options.smallKeys || Infinity) < 10)
-    program.error('a store needs at least 10 keys')
+  if (options.keys < 10) program.error('a store needs at least 10 keys')
   if (options.seconds === 0 || options.idleSeconds === 0) program.error('durations must be at least 1 second')
   const root = resolve(options.dir ?? (await mkdtemp(join(tmpdir(), 'balsa-large-'))))
   await mkdir(root, { recursive: true })
@@ -104,35 +96,27 @@ async function main(options: Options): Promise<void> {
   try {
     problem =
       (await checkPrerequisites(root, options.etcd ? ['etcd'] : [])) ?? (await checkSpace(root, options))
-    if (problem === undefined) await compare(root, options)
+    if (problem === undefined) await measure(root, options)
   } finally {
     if (options.dir === undefined) await rm(root, { recursive: true, force: true })
   }
   if (problem !== undefined) program.error(problem)
 }
 
-async function compare(root: string, options: Options): Promise<void> {
+async function measure(root: string, options: Options): Promise<void> {
   const memoryMib = options.memory ?? memoryLimitMib(options.keys)
   const memoryLimitMb = options.etcd ? undefined : Math.round((memoryMib * MIB) / 1e6)
-  const indexMb = Math.round((options.keys * (INDEX_BYTES_PER_KEY + KEY_BYTES)) / 1e6)
-  const formula =
-    memoryLimitMb === undefined ? '' : ` (formula: index ${indexMb} MB, limit ${memoryLimitMb} MB)`
-  const { nodes, valueBytes } = options
-  const measure = async (keys: number, only: readonly string[]): Promise<Map<string, Figures>> => {
-    const results = new Map<string, Figures>()
-    await measureStore(root, { ...options, keys, only }, memoryMib, (step, figures) => {
-      results.set(step, figures)
-      const store = { system: options.etcd ? 'etcd' : 'balsa', nodes, keys, valueBytes, memoryLimitMb }
-      if (options.json) console.log(JSON.stringify({ ...store, step, ...figures }))
-      const parts = definedEntries(figures).map(([name, value]) => `${name} ${formatNumber(value)}`)
-      log(`  ${step}: ${parts.join(', ')}${keys === options.keys ? formula : ''}`)
-    })
-    return results
-  }
-  const hasSmall = options.smallKeys > 0 && !options.etcd && options.only.includes('rates')
-  const small = hasSmall ? await measure(options.smallKeys, ['rates']) : undefined
-  const large = await measure(options.keys, options.only)
-  if (!options.json) console.log(tableOf(small, large, memoryLimitMb))
+  const { nodes, keys, valueBytes } = options
+  const store = { system: options.etcd ? 'etcd' : 'balsa', nodes, keys, valueBytes, memoryLimitMb }
+  const results = new Map<string, Figures>()
+  if (memoryLimitMb !== undefined) log(`memory limit: ${memoryLimitMb} MB`)
+  await measureStore(root, options, memoryMib, (step, figures) => {
+    results.set(step, figures)
+    if (options.json) console.log(JSON.stringify({ ...store, step, ...figures }))
+    const parts = definedEntries(figures).map(([name, value]) => `${name} ${formatNumber(value)}`)
+    log(`  ${step}: ${parts.join(', ')}`)
+  })
+  if (!options.json) console.log(tableOf(results, memoryLimitMb))
 }
 
 async function measureStore(
@@ -217,26 +201,17 @@ async function checkSpace(root: string, options: Options): Promise<string | unde
   return `this run needs about ${gb(needed)} in ${root}, which has ${gb(bavail * bsize)} free: use --dir, --only or fewer --keys`
 }
 
-function tableOf(
-  small: ReadonlyMap<string, Figures> | undefined,
-  large: ReadonlyMap<string, Figures>,
-  memoryLimitMb: number | undefined,
-): string {
+function tableOf(results: ReadonlyMap<string, Figures>, memoryLimitMb: number | undefined): string {
   const table = new Table({
-    head: ['step', 'figure', 'small', 'large', 'large is'],
-    colAligns: ['left', 'left', 'right', 'right', 'left'],
+    head: ['step', 'figure', 'result', 'of the memory limit'],
+    colAligns: ['left', 'left', 'right', 'right'],
     style: { head: [], border: [], compact: true },
   })
-  const percent = (value: number, of: number): string => `${Math.round((100 * value) / of)}%`
-  for (const [step, figures] of large) {
+  for (const [step, figures] of results) {
     for (const [i, [name, value]] of definedEntries(figures).entries()) {
-      const baseline = small?.get(step)?.[name]
-      let comparison = ''
-      if (name === 'perSecond' && baseline) comparison = `${percent(value, baseline)} of small`
-      if (/anonymous/i.test(name) && memoryLimitMb)
-        comparison = `${percent(value, memoryLimitMb)} of the limit`
-      const cells = [baseline, value].map((cell) => (cell === undefined ? '' : formatNumber(cell)))
-      table.push([i === 0 ? step : '', name, ...cells, comparison])
+      const share =
+        /anonymous/i.test(name) && memoryLimitMb ? `${Math.round((100 * value) / memoryLimitMb)}%` : ''
+      table.push([i === 0 ? step : '', name, formatNumber(value), share])
     }
   }
   return table.toString()

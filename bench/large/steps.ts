@@ -5,17 +5,20 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { runBalsa } from '../command.ts'
-import { closedLoop } from '../load.ts'
+import { closedLoop, type LoadOptions } from '../load.ts'
 import { freeBasePort } from '../ports.ts'
 import { PeakMemory, usageOf, waitUntilIdle } from '../processes.ts'
+import { spreadOf } from '../statistics.ts'
 import { BalsaCluster, waitForArchive } from './balsa.ts'
 import { type Cluster, followerOf, Node, PEER_PORT_OFFSET, termOf } from './cluster.ts'
-import { type DataSet, directoryBytes, HALF, keyOf, PREFIX } from './data.ts'
+import { type DataSet, directoryBytes, fill, HALF, keyOf, PREFIX } from './data.ts'
 
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
 const PAGE_KEYS = 500
 const SAMPLE_KEYS = 1000
+const SMALL_KEYS = 10_000
+const ROUND_MS = 1000
 
 /** Cleanup is over if the nodes write next to nothing for this long. It pauses between checkpoints. */
 const QUIET_SECONDS = 30
@@ -127,7 +130,46 @@ async function replace(run: Run): Promise<void> {
   })
 }
 
+/** Alternates between this store and a small one, so that the machine's noise affects both alike. */
 async function rates(run: Run<BalsaCluster>): Promise<void> {
+  const { nodes, memoryMib } = run.cluster
+  const basePort = await freeBasePort(run.basePort, nodes.length, PEER_PORT_OFFSET)
+  const smallNodes = nodes.map((_, i) => new Node(run.scratch, basePort, i))
+  await using cluster = new BalsaCluster(smallNodes, memoryMib, 'small')
+  for (const node of smallNodes) cluster.start(node)
+  await Promise.all(smallNodes.map((node) => node.serving()))
+  const small = { ...run, cluster, keys: SMALL_KEYS }
+  await fill(cluster, small, 0, () => {})
+
+  const rateOf = async (workload: Workload): Promise<number> => {
+    const { opsPerSecond, errors } = await closedLoop({ ...workload, warmUpMs: 200, measureMs: ROUND_MS })
+    if (errors > 0) throw new Error(`${workload.op}: ${errors} calls failed`)
+    return opsPerSecond
+  }
+  const baselines = workloadsOf(small)
+  for (const [i, workload] of workloadsOf(run).entries()) {
+    await observe(run, workload.op, async () => {
+      const pairs: { small: number; large: number }[] = []
+      while (pairs.length <= (run.seconds * 1000) / ROUND_MS)
+        pairs.push({ small: await rateOf(baselines[i]!), large: await rateOf(workload) })
+      // The first pair is the warm-up.
+      pairs.shift()
+      const percent = spreadOf(pairs.map((pair) => (100 * pair.large) / pair.small))
+      return {
+        seconds: undefined,
+        perSecond: spreadOf(pairs.map((pair) => pair.large)).median,
+        smallPerSecond: spreadOf(pairs.map((pair) => pair.small)).median,
+        percentOfSmall: percent.median,
+        minPercent: percent.min,
+        maxPercent: percent.max,
+      }
+    })
+  }
+}
+
+type Workload = Pick<LoadOptions, 'op' | 'inFlight' | 'run'>
+
+function workloadsOf(run: Run<BalsaCluster>): Workload[] {
   const { client } = run.cluster
   const value = randomBytes(run.valueBytes)
   const hotKeys = hotKeysOf(run)
@@ -141,18 +183,11 @@ async function rates(run: Run<BalsaCluster>): Promise<void> {
     }
     if (count < PAGE_KEYS) from = Buffer.from(PREFIX)
   }
-  for (const [op, inFlight, call] of [
-    ['hot puts', IN_FLIGHT, () => client.put(hotKey(), value)],
-    ['hot gets', IN_FLIGHT, () => client.get(hotKey())],
-    [`list, pages of ${PAGE_KEYS}`, 1, nextPage],
-  ] as const) {
-    await observe(run, op, async () => {
-      const measureMs = run.seconds * 1000
-      const result = await closedLoop({ op, inFlight, warmUpMs: measureMs / 4, measureMs, run: call })
-      return { seconds: undefined, perSecond: result.opsPerSecond, p99Ms: result.p99, errors: result.errors }
-    })
-    await settle(run)
-  }
+  return [
+    { op: 'hot puts', inFlight: IN_FLIGHT, run: () => client.put(hotKey(), value) },
+    { op: 'hot gets', inFlight: IN_FLIGHT, run: () => client.get(hotKey()) },
+    { op: `list, pages of ${PAGE_KEYS}`, inFlight: 1, run: nextPage },
+  ]
 }
 
 async function backup(run: Run<BalsaCluster>): Promise<void> {
