@@ -331,11 +331,12 @@ export class RowSizes {
     const numbers = new Float64Array(this.#buckets.size)
     const sums = new Float64Array(this.#buckets.size + 1)
     let count = 0
-    for (const [bucket, bytes] of this.#buckets) {
+    // An iterator would allocate a pair for each bucket.
+    this.#buckets.forEach((bytes, bucket) => {
       numbers[count] = bucket
       sums[count + 1] = sums[count]! + bytes
       count++
-    }
+    })
     return new RowRanges(numbers, sums)
   }
 }

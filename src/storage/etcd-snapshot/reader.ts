@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import type { FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
 import { DamagedDataError } from '../../errors.ts'
+import { BitSet } from '../../kv/index/bit-set.ts'
 import { KeyIndex } from '../../kv/index/key-index.ts'
 import { MAX_FIRST_REVISION } from '../../kv/succession.ts'
 import type { ChangeMetadata } from '../../kv/rows/change.ts'
@@ -178,27 +179,6 @@ async function verifyHistory(
     await setImmediate()
   }
   return { revision, sparseUpTo, bytes, keys: live.size, isLive: live.has.bind(live) }
-}
-
-class BitSet {
-  #bytes = new Uint8Array(1)
-  size = 0
-
-  has(bit: number): boolean {
-    return ((this.#bytes[bit >>> 3] ?? 0) & (1 << (bit & 7))) !== 0
-  }
-
-  set(bit: number, isSet: boolean): void {
-    if (this.has(bit) === isSet) return
-    const at = bit >>> 3
-    if (at >= this.#bytes.length) {
-      const bytes = new Uint8Array(2 * at)
-      bytes.set(this.#bytes)
-      this.#bytes = bytes
-    }
-    this.#bytes[at]! ^= 1 << (bit & 7)
-    this.size += isSet ? 1 : -1
-  }
 }
 
 /**
