@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
-import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { before, describe, it } from 'node:test'
@@ -181,3 +181,24 @@ async function appendUntilKilled(path: string, acknowledgements: number): Promis
   assert.equal(child.signalCode, 'SIGKILL')
   return lines
 }
+
+describe('the size of a database', () => {
+  it('follows new, growing and deleted files, and reads the size of a finished table only once', async () => {
+    const disk = await NodeDisk.open(temporaryDirectory())
+    const write = async (files: Record<string, number>): Promise<number> => {
+      await mkdir(join(disk.path, 'db'), { recursive: true })
+      for (const [file, bytes] of Object.entries(files))
+        await writeFile(join(disk.path, 'db', file), Buffer.alloc(bytes))
+      return disk.databaseBytes('db')
+    }
+    assert.equal(
+      await write({ '000001.ldb': 1, '000002.ldb': 10, '000003.log': 100, '000099.ldb': 1000 }),
+      1111,
+    )
+    assert.equal(await write({ '000001.ldb': 2, '000003.log': 200, '000099.ldb': 2000 }), 2211)
+    await rm(join(disk.path, 'db', '000002.ldb'))
+    assert.equal(await write({}), 2201)
+    await disk.removeDatabase('db')
+    assert.equal(await write({ '000001.ldb': 5 }), 5)
+  })
+})
