@@ -44,7 +44,12 @@ export class BalsaCluster implements Cluster {
     this.start(node)
     // This fails until the leader has seen the empty node.
     await eventually(() => this.run(['members', 'replace', node.id, '--learner']))
-    await node.serving()
+    // A node that is still loading its snapshot forwards reads, so they say nothing about its own state.
+    for (let target = Infinity; ; await sleep(500)) {
+      const { nodes } = await this.client.status()
+      if ((nodes.find(({ id }) => id === node.id)?.revision ?? 0) >= target) break
+      target = nodes.find(({ role }) => role === 'leader')?.revision ?? Infinity
+    }
     await eventually(() => this.run(['members', 'promote', node.id]), TIMEOUT_MS)
   }
 
