@@ -7,12 +7,13 @@ import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { systemClock } from '../../src/clock.ts'
 import { DamagedDataError } from '../../src/errors.ts'
 import { keyNumber, Prefix, prefixBytes } from '../../src/kv/layout.ts'
+import { RowRanges } from '../../src/kv/rows/row-directory.ts'
 import type { Checkpoint, StateChange } from '../../src/kv/types.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import { type LoadedReplica, loadReplica } from '../../src/replica/loading.ts'
 import { MAX_CRASHES } from '../../src/storage/crash-count.ts'
 import { decodeChunk } from '../../src/storage/snapshot/chunk.ts'
-import type { SummarySettings } from '../../src/storage/state/row-summaries.ts'
+import { RowSummaries, type SummarySettings } from '../../src/storage/state/row-summaries.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { SimulatedCluster } from './support/simulated-cluster.ts'
 
@@ -133,6 +134,19 @@ describe('starting a large store', () => {
     const again = await load(disk, LARGE)
     assert.equal(again.loadedFrom, 'summaries')
     assert.deepEqual(contentOf(again), expected)
+  })
+
+  it('reads consecutive rows back with one iterator, whose memory is freed late', async () => {
+    const { loaded } = await filled()
+    const scanned: number[] = []
+    const summaries = await RowSummaries.open((from) => {
+      if (from[0] === Prefix.Row) scanned.push(keyNumber(from))
+      return loaded.directory.stateStore.scan(Buffer.of(0))
+    })
+    const ranges = new RowRanges(Float64Array.of(1, 2, 3, 7, 8), Float64Array.of(0, 1, 2, 3, 4, 5))
+    summaries.begin(ranges, Infinity, LARGE)
+    await summaries.build(LARGE)
+    assert.deepEqual(scanned, [32, 7 * 32])
   })
 
   it('does not summarize rows that a crash would remove', async () => {

@@ -143,14 +143,12 @@ export class LevelStateStore implements StateStore {
     if (settings === undefined || rows.between(0, MAX_ROW_NUMBER) <= settings.recentBytes) return false
     while (this.#checkpoint !== undefined) await this.#checkpoint
     const meta = this.get(META_KEY)
-    const buckets = summaries.begin(rows, meta === undefined ? 0 : decodeMeta(meta).lastRow, settings)
-    const built = new Map<number, Buffer | undefined>()
-    for (const bucket of buckets) built.set(bucket, await summaries.build(bucket, settings))
-    await this.#writeSummaries(built)
-    return buckets.length > 0
+    if (!summaries.begin(rows, meta === undefined ? 0 : decodeMeta(meta).lastRow, settings)) return false
+    await this.#writeSummaries(await summaries.build(settings))
+    return true
   }
 
-  async #writeSummaries(built: ReadonlyMap<number, Buffer | undefined>): Promise<void> {
+  async #writeSummaries(built: ReadonlyMap<number, Buffer>): Promise<void> {
     while (this.#checkpoint !== undefined) await this.#checkpoint
     const changes = this.#summaries!.finish(built)
     if (changes.length === 0) return

@@ -141,13 +141,14 @@ export class RowSummaries {
    * Chooses the buckets for the next step, and tracks their deletions from now on. Call it between checkpoints.
    *
    * @param lastRow the last row of the last checkpoint. A crash would remove later rows, and reuse their numbers
+   * @returns whether there are any
    */
-  begin(ranges: RowRanges, lastRow: number, { recentBytes }: SummarySettings): number[] {
-    const buckets: number[] = []
+  begin(ranges: RowRanges, lastRow: number, { recentBytes }: SummarySettings): boolean {
+    // A step that failed has left its buckets behind.
+    this.#building.clear()
     let bytes = 0
     const choose = (bucket: number): void => {
       if (this.#stored.has(bucket) || this.#building.has(bucket)) return
-      buckets.push(bucket)
       this.#building.set(bucket, { rows: 0, deleted: 0 })
       bytes += ranges.between(bucket * BUCKET_ROWS, (bucket + 1) * BUCKET_ROWS)
     }
@@ -164,26 +165,42 @@ export class RowSummaries {
       this.#next = bucket + 1
       choose(bucket)
     }
-    return buckets
+    return this.#building.size > 0
   }
 
-  /** Reads the rows of a chosen bucket. Returns undefined if a summary is not worthwhile. Throws DamagedDataError. */
-  async build(bucket: number, { maxFraction }: SummarySettings): Promise<Buffer | undefined> {
-    const masks = this.#building.get(bucket)!
-    const writer = new Writer()
-    let rowBytes = 0
-    for await (const page of this.#wholeRows(bucket * BUCKET_ROWS, (bucket + 1) * BUCKET_ROWS)) {
+  /** Reads the rows of the chosen buckets, and returns the summaries that are worthwhile. Throws DamagedDataError. */
+  async build({ maxFraction }: SummarySettings): Promise<Map<number, Buffer>> {
+    const drafts = new Map<number, { readonly writer: Writer; rowBytes: number }>()
+    for await (const page of this.#chosenRows()) {
       for (const [number, row] of page) {
-        masks.rows |= 1 << (number % BUCKET_ROWS)
-        rowBytes += summarizeRow(row, writer)
+        const bucket = Math.floor(number / BUCKET_ROWS)
+        const draft = drafts.get(bucket) ?? { writer: new Writer(), rowBytes: 0 }
+        drafts.set(bucket, draft)
+        draft.rowBytes += summarizeRow(row, draft.writer)
+        this.#building.get(bucket)!.rows |= 1 << (number % BUCKET_ROWS)
       }
     }
-    if (writer.length > maxFraction * rowBytes) return undefined
-    return sealedRecord(numberedKey(Prefix.Summary, bucket), writer.finish())
+    const built = new Map<number, Buffer>()
+    for (const [bucket, { writer, rowBytes }] of drafts)
+      if (writer.length <= maxFraction * rowBytes) built.set(bucket, summaryRecord(bucket, writer))
+    return built
+  }
+
+  /**
+   * Consecutive buckets share a scan. A closed LevelDB iterator keeps its last page until a full garbage collection,
+   * and V8 does not know of that memory.
+   */
+  async *#chosenRows(): AsyncGenerator<readonly StoredRow[]> {
+    for (const first of this.#building.keys()) {
+      if (this.#building.has(first - 1)) continue
+      let end = first + 1
+      while (this.#building.has(end)) end++
+      yield* this.#wholeRows(first * BUCKET_ROWS, end * BUCKET_ROWS)
+    }
   }
 
   /** Ends a step. Call it between checkpoints, and write the result atomically before the next one. */
-  finish(built: ReadonlyMap<number, Buffer | undefined>): StateChange[] {
+  finish(built: ReadonlyMap<number, Buffer>): StateChange[] {
     const changes: StateChange[] = []
     for (const [bucket, masks] of this.#building) {
       const summary = built.get(bucket)
@@ -229,7 +246,7 @@ export class NewSummaries {
     if (current.writer.length > this.#maxFraction * current.rowBytes) return
     if (++current.nextRow % BUCKET_ROWS !== 0) return
     const bucket = Math.floor(number / BUCKET_ROWS)
-    this.byBucket.set(bucket, sealedRecord(numberedKey(Prefix.Summary, bucket), current.writer.finish()))
+    this.byBucket.set(bucket, summaryRecord(bucket, current.writer))
   }
 }
 
@@ -258,6 +275,10 @@ function isMostlyDeleted({ rows, deleted }: Masks): boolean {
 function readMasks(reader: Reader): Masks {
   const read = (): number => (reader.tag(), reader.uint() | 0)
   return { rows: read(), deleted: read() }
+}
+
+function summaryRecord(bucket: number, writer: Writer): Buffer {
+  return sealedRecord(numberedKey(Prefix.Summary, bucket), writer.finish())
 }
 
 function masksRecord(bucket: number, { rows, deleted }: Masks): StateChange {
