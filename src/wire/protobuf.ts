@@ -367,6 +367,14 @@ export class Reader {
 
   #longUint(): number {
     const buffer = this.buffer
+    // Up to four bytes fit in integer arithmetic, which is much faster.
+    for (let at = this.position, small = 0, shift = 0; shift < 28 && at < this.end; shift += 7) {
+      const byte = buffer[at++]!
+      small |= (byte & 0x7f) << shift
+      if (byte >= 0x80) continue
+      this.position = at
+      return small
+    }
     let value = 0
     let scale = 1
     for (let count = 0; count < 10; count++) {

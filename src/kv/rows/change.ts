@@ -2,6 +2,7 @@ import { crc32 } from 'node:zlib'
 import { bytesFieldSize, NO_BYTES, Reader, varintSize, WireError, type Writer } from '../../wire/protobuf.ts'
 import type { RecordedLease } from '../../wire/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
+import type { KeySlice } from '../index/key-index.ts'
 import { SEAL_SIZE } from '../layout.ts'
 
 /** The metadata of a change. */
@@ -28,6 +29,11 @@ export interface Change extends ChangeMetadata {
   /** Undefined if the key was deleted. */
   readonly value: Buffer | undefined
 }
+
+/** A change without its value. */
+export type IndexedChange = ChangeMetadata &
+  KeySlice &
+  Pick<RowReader, 'checksum' | 'isDeletion' | 'size' | 'valueLength'>
 
 /** The entry that a change produced, without copying its bytes. For a deletion, it has version 0 and no value. */
 export function entryOf({
@@ -150,7 +156,7 @@ function putField(bytes: Buffer, start: number, tag: number, value: number): num
 
 /**
  * Reads the changes in a row sequentially. The reader itself exposes the current change instead of allocating an
- * object for each, because startup reads millions of them.
+ * object for each, because a scan skips most of them.
  */
 export class RowReader implements Change {
   readonly #reader: Reader
@@ -222,6 +228,25 @@ export class RowReader implements Change {
     }
     if (reader.position !== end) throw new WireError('a change exceeds its declared length')
     return true
+  }
+
+  /** Copies what the index needs of the current change. */
+  describe(): IndexedChange {
+    const { revision, createRevision, version, lease, checksum, size, isDeletion, valueLength } = this
+    const bytes = this.#reader.buffer
+    return {
+      bytes,
+      keyStart: this.#keyStart,
+      keyEnd: this.#keyEnd,
+      revision,
+      createRevision,
+      version,
+      lease,
+      checksum,
+      size,
+      isDeletion,
+      valueLength,
+    }
   }
 
   /** Writes the current change without the bytes of its value. Its declared lengths still include them. */

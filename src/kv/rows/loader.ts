@@ -16,7 +16,7 @@ import {
 import type { Leases } from '../leases.ts'
 import { SetHash } from '../set-hash.ts'
 import type { StateReader } from '../types.ts'
-import { RowReader } from './change.ts'
+import { type IndexedChange, RowReader } from './change.ts'
 import { RowDirectory } from './row-directory.ts'
 
 /** A verified row, with its number. */
@@ -46,7 +46,7 @@ export async function loadContents(
   rows: StoredRows = wholeRows(reader),
 ): Promise<StoreContents> {
   const loader = new Loader(meta, leases)
-  for await (const page of rows) for (const row of page) loader.add(row[0], row[1])
+  for await (const page of rows) loader.add(page)
   const steps = loader.finish()
   while (steps.next().done !== true) await reader.pause()
   return loader.contents
@@ -65,6 +65,19 @@ export function checkedRow([storeKey, row]: readonly [Uint8Array, Uint8Array]): 
 
 function damagedRow(number: number, problem: string, cause?: unknown): DamagedDataError {
   return damaged(numberedKey(Prefix.Row, number), problem, cause)
+}
+
+/** Reads each row to its last change. Throws DamagedDataError. */
+function changesIn(page: readonly StoredRow[]): IndexedChange[] {
+  const changes: IndexedChange[] = []
+  for (const [number, change] of page) {
+    try {
+      while (change.next()) changes.push(change.describe())
+    } catch (error) {
+      throw damagedRow(number, 'it cannot be decoded', error)
+    }
+  }
+  return changes
 }
 
 class Loader {
@@ -99,41 +112,37 @@ class Loader {
     }
   }
 
-  add(number: number, change: RowReader): void {
-    const { directory, compactedRevision, lastRow } = this.contents
-    if (number > lastRow) throw damagedRow(number, 'it is newer than the checkpoint')
-    const slot = directory.add(number)
-    try {
-      while (change.next()) {
+  add(page: readonly StoredRow[]): void {
+    const { index, directory, compactedRevision, lastRow } = this.contents
+    const changes = changesIn(page)
+    const cells = index.findOrAddAll(changes, this.#cellAdded)
+    let next = 0
+    for (const [number, row] of page) {
+      if (number > lastRow) throw damagedRow(number, 'it is newer than the checkpoint')
+      const slot = directory.add(number)
+      for (const last = next + row.position; next <= last; next++) {
+        const change = changes[next]!
         const location = directory.addChange(slot, change.revision, change.size, change.isDeletion)
-        if (change.revision <= compactedRevision) this.#addBase(change, location)
-        else this.#addRecent(change, location, number)
+        if (change.revision <= compactedRevision) this.#addBase(cells[next]!, change, location)
+        else this.#addRecent(cells[next]!, change, location, number)
       }
-    } catch (error) {
-      if (error instanceof DamagedDataError) throw error
-      throw damagedRow(number, 'it cannot be decoded', error)
     }
   }
 
-  #cellOf(key: Uint8Array): number {
-    const { index } = this.contents
-    const found = index.find(key)
-    if (found !== 0) return found
-    const count = index.size
+  readonly #cellAdded = (cell: number): void => {
+    const count = this.contents.index.size - 1
     if (count === this.#cells.length) {
       const grown = new Uint32Array(2 * count)
       grown.set(this.#cells)
       this.#cells = grown
     }
-    return (this.#cells[count] = index.add(key))
+    this.#cells[count] = cell
   }
 
   /** Adds a change from at or before the compaction. Only each key's newest one is needed. */
-  #addBase(change: RowReader, location: number): void {
+  #addBase(cell: number, change: IndexedChange, location: number): void {
     const { index, directory, undoLog, compactedRevision } = this.contents
     const { cells } = index
-    const { key } = change
-    const cell = this.#cellOf(key)
     if (cells.revision(cell) <= compactedRevision) {
       if (change.revision < cells.revision(cell)) return
       if (cells.location(cell) !== 0) this.#release(cells.location(cell))
@@ -151,15 +160,14 @@ class Loader {
   }
 
   /** Adds a change from after the compaction. These arrive in order. */
-  #addRecent(change: RowReader, location: number, number: number): void {
+  #addRecent(cell: number, change: IndexedChange, location: number, number: number): void {
     const { index, undoLog, directory, compactedRevision } = this.contents
     const { cells } = index
-    const { key, revision } = change
+    const { revision } = change
     const maySkip = revision > this.#revision && revision <= this.#meta.mirroring.sparseUpTo
     if (revision !== this.#revision && revision !== this.#settled + 1 && !maySkip)
       throw damagedRow(number, `changes are missing before revision ${revision}`)
     this.#revision = revision
-    const cell = this.#cellOf(key)
     const before = cells.revision(cell)
     const ref = undoLog.push(cell, cells.location(cell), revision, cells.undoRef(cell))
     if (ref >= this.#bases.length) {
@@ -180,7 +188,7 @@ class Loader {
   }
 
   /** Makes a change its key's newest. */
-  #setNewest(cell: number, change: RowReader, location: number): void {
+  #setNewest(cell: number, change: IndexedChange, location: number): void {
     const { index, directory } = this.contents
     directory.need(location)
     if (change.lease !== 0n) this.#leased.set(cell, change.lease)
