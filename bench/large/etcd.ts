@@ -15,7 +15,8 @@ interface MemberList {
 /** etcd with its default settings, except for the quota. */
 export class EtcdCluster implements Cluster {
   readonly nodes: readonly Node[]
-  readonly maxBatchKeys = 128
+  /** etcd keeps thousands of log entries in memory. With its maximum of 128 keys each, a node needs gigabytes. */
+  readonly maxBatchKeys = 48
 
   constructor(nodes: readonly Node[]) {
     this.nodes = nodes
