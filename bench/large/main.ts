@@ -17,7 +17,7 @@ import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } fr
 
 const MIB = 2 ** 20
 
-/** What a node counts against its budget for each key, besides the key itself; see docs/configuration.md. */
+/** What a node counts against its budget for each key, besides the key itself, with padding; see docs/configuration.md. */
 const INDEX_BYTES_PER_KEY = 80
 
 /** The temporary disk space that steps need, as a multiple of the data. */
@@ -77,6 +77,7 @@ const program = new Command('npm run bench -- large')
     `
 Memory is the peak of the largest node (node…), or of the balsa command that the step runs.
 Anonymous memory must stay below the limit. Mapped files are page cache, which the kernel can reclaim.
+machinePauseMs is the longest pause of an idle thread, to compare with the nodes' longestPauseMs.
 The delete step runs last, and uses up the store: the next run fills a new one.
 
 Example: npm run bench -- large --keys 10000000 --dir /var/tmp/large --only restart,rates`,

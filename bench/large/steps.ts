@@ -12,6 +12,7 @@ import { spreadOf } from '../statistics.ts'
 import { BalsaCluster, waitForArchive } from './balsa.ts'
 import { type Cluster, followerOf, Node, PEER_PORT_OFFSET, termOf } from './cluster.ts'
 import { type DataSet, directoryBytes, fill, HALF, keyOf, PREFIX } from './data.ts'
+import { MachinePauses } from './machine-pauses.ts'
 
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
@@ -59,6 +60,7 @@ export async function observe(
   name: string,
   operation: () => Promise<Figures | void>,
 ): Promise<void> {
+  await using machinePauses = new MachinePauses()
   const term = await termOf(cluster)
   await cluster.longestPauseMs()
   using memory = new PeakMemory(() => pidsOf(cluster))
@@ -76,6 +78,7 @@ export async function observe(
     nodeAnonymousMb: anonymousMb,
     nodeWithMappedMb: withMappedMb,
     longestPauseMs: await cluster.longestPauseMs(),
+    machinePauseMs: await machinePauses.longestMs(),
     // A single node elects itself at every start.
     elections: cluster.nodes.length > 1 ? (await termOf(cluster)) - term : undefined,
   })
