@@ -161,9 +161,9 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    for (const change of this.#summaries!.track(final)) if (batch.add(change)) await this.pause()\n`,
+        find: `    for (const change of this.#summaries!.track(final, summaries)) if (batch.add(change)) await this.pause()\n`,
         replace:
-          `    for (const change of this.#summaries!.track(final)) {\n` +
+          `    for (const change of this.#summaries!.track(final, summaries)) {\n` +
           `      await batch.write()\n` +
           `      batch = new SlicedBatch(this.#requireDatabase().batch())\n` +
           `      batch.add(change)\n` +
