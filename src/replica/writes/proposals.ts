@@ -30,10 +30,10 @@ const SHARED_BATCH_WRITES = 48
 export const RESERVE_FACTOR = 1.125
 
 /**
- * A placeholder for an entry between two batches. The core appends configurations itself, and nothing waits for them
- * here.
+ * Stands in for a completed write, or for an entry between two batches. The core appends configurations itself, and
+ * nothing waits for them here.
  */
-const CONFIGURATION_PLACEHOLDER: PendingWrite = Object.freeze({
+const PLACEHOLDER: PendingWrite = Object.freeze({
   kind: EntryKind.Configuration,
   data: new Uint8Array(0),
 })
@@ -160,7 +160,7 @@ export class Proposals {
     } else {
       let next = this.#headIndex + this.#inLog.length - this.#head
       assert(first >= next, `entry ${next} has already been proposed`)
-      for (; next < first; next++) this.#inLog.push(CONFIGURATION_PLACEHOLDER)
+      for (; next < first; next++) this.#inLog.push(PLACEHOLDER)
       for (const write of batch) this.#inLog.push(write)
     }
     return batch
@@ -171,7 +171,8 @@ export class Proposals {
     if (this.#head === this.#inLog.length || entry.index < this.#headIndex) return
     if (entry.index !== this.#headIndex) assert(false, `entry ${this.#headIndex} was skipped`)
     const write = this.#inLog[this.#head]!
-    this.#head++
+    // Under constant load, the array is shortened only after thousands of writes, each of which may hold megabytes.
+    this.#inLog[this.#head++] = PLACEHOLDER
     this.#headIndex++
     this.#bytesInLog -= write.data.length
     // An error only means that this entry did nothing. An earlier entry for the same write may have been executed.
