@@ -1,4 +1,4 @@
-import { DamagedDataError } from '../../errors.ts'
+import type { DamagedDataError } from '../../errors.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
 import { inSlices } from '../index/key-sort.ts'
 import { UndoLog } from '../index/undo-log.ts'
