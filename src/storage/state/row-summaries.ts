@@ -227,7 +227,7 @@ export class RowSummaries {
 
 /** The summaries of the buckets that one checkpoint writes whole. */
 export class NewSummaries {
-  readonly byBucket = new Map<number, Buffer>()
+  readonly byBucket: Map<number, Buffer> = new Map()
   readonly #maxFraction: number
   #current: { readonly writer: Writer; nextRow: number; rowBytes: number } | undefined
 
