@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { KeyCells } from '../../../src/kv/index/key-cells.ts'
-import { KeyIndex, KeyTable } from '../../../src/kv/index/key-index.ts'
+import { KeyIndex } from '../../../src/kv/index/key-index.ts'
+import { KeyTable } from '../../../src/kv/index/key-table.ts'
 import { sortByKey } from '../../../src/kv/index/key-sort.ts'
 
 const MIB = 1024 * 1024
