@@ -11,8 +11,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/row-directory.ts',
-        find: `    if (revision > this.#revisions[slot]!) this.#revisions[slot] = revision\n`,
-        replace: `    if (this.#revisions[slot] === 0) this.#revisions[slot] = revision\n`,
+        find: `    if (revision > chunk.revisions[at]!) chunk.revisions[at] = revision\n`,
+        replace: `    if (chunk.revisions[at] === 0) chunk.revisions[at] = revision\n`,
       },
     ],
     caughtBy: CLEANING,

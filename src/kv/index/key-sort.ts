@@ -7,7 +7,7 @@ const SMALL_LIST = 12
 const LARGE_LIST = 2 ** 16
 
 /** The number of cells to process before letting other work run. */
-export const CELLS_PER_TURN = 20_000
+export const CELLS_PER_TURN = 10_000
 
 /** Cells whose keys share their first `start` bytes. Bytes beyond the end of a key count as 0. */
 interface Group {
@@ -38,7 +38,7 @@ export function* sortByKey(cells: KeyCells, all: Uint32Array): Generator<undefin
       else pending.push({ list: run, start })
     }
     if (list.length > LARGE_LIST) yield* partitionByTwoBytes(cells, list, from, split)
-    else sortByFourBytes(cells, list, from, split)
+    else yield* sortByFourBytes(cells, list, from, split)
     work += list.length
     if (work < CELLS_PER_TURN) continue
     work = 0
@@ -78,7 +78,12 @@ function* partitionByTwoBytes(
 }
 
 /** Packs the bytes and the cell into a 64-bit number, and sorts those. */
-function sortByFourBytes(cells: KeyCells, list: Uint32Array, from: number, onRun: OnRun): void {
+function* sortByFourBytes(
+  cells: KeyCells,
+  list: Uint32Array,
+  from: number,
+  onRun: OnRun,
+): Generator<undefined, void> {
   const pairs = new BigUint64Array(list.length)
   const words = new Uint32Array(pairs.buffer)
   for (let i = 0; i < list.length; i++) {
@@ -87,6 +92,7 @@ function sortByFourBytes(cells: KeyCells, list: Uint32Array, from: number, onRun
   }
   pairs.sort()
   for (let i = 0, first = 0; i < list.length; i++) {
+    if ((i + 1) % CELLS_PER_TURN === 0) yield
     list[i] = words[2 * i]!
     if (i + 1 < list.length && words[2 * i + 3] === words[2 * i + 1]) continue
     onRun(first, i + 1)

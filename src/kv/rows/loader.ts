@@ -1,4 +1,5 @@
 import type { DamagedDataError } from '../../errors.ts'
+import { ChunkedArray } from '../index/chunked-array.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
 import { inSlices } from '../index/key-sort.ts'
 import { UndoLog } from '../index/undo-log.ts'
@@ -89,9 +90,9 @@ class Loader {
    * For each record in `undoLog`, the revision of the replaced change if it is at or before the compaction, and
    * otherwise 0.
    */
-  #bases = new Float64Array(1024)
+  readonly #bases = new ChunkedArray(Float64Array)
   /** The cells of all keys, in the order in which they were allocated. */
-  #cells = new Uint32Array(1024)
+  readonly #cells = new ChunkedArray(Uint32Array)
   /** The lease of each key's newest change, by cell. The leases of older changes may no longer exist. */
   readonly #leased = new Map<number, bigint>()
 
@@ -130,13 +131,7 @@ class Loader {
   }
 
   readonly #cellAdded = (cell: number): void => {
-    const count = this.contents.index.size - 1
-    if (count === this.#cells.length) {
-      const grown = new Uint32Array(2 * count)
-      grown.set(this.#cells)
-      this.#cells = grown
-    }
-    this.#cells[count] = cell
+    this.#cells.set(this.contents.index.size - 1, cell)
   }
 
   /** Adds a change from at or before the compaction. Only each key's newest one is needed. */
@@ -152,10 +147,10 @@ class Loader {
     // Later changes of the key are already loaded, so this is what the first of them replaced.
     let first = cells.undoRef(cell)
     for (let older = first; older !== 0; older = undoLog.older(older)) first = older
-    if (change.revision < this.#bases[first]!) return
+    if (change.revision < this.#bases.get(first)) return
     if (undoLog.location(first) !== 0) directory.release(undoLog.location(first))
     undoLog.setLocation(first, location)
-    this.#bases[first] = change.revision
+    this.#bases.set(first, change.revision)
     directory.need(location)
   }
 
@@ -170,12 +165,7 @@ class Loader {
     this.#revision = revision
     const before = cells.revision(cell)
     const ref = undoLog.push(cell, cells.location(cell), revision, cells.undoRef(cell))
-    if (ref >= this.#bases.length) {
-      const grown = new Float64Array(2 * this.#bases.length)
-      grown.set(this.#bases)
-      this.#bases = grown
-    }
-    this.#bases[ref] = before <= compactedRevision ? before : 0
+    this.#bases.set(ref, before <= compactedRevision ? before : 0)
     cells.setUndoRef(cell, ref)
     if (cells.location(cell) !== 0) directory.setLive(cells.location(cell), false)
     this.#setNewest(cell, change, location)
@@ -212,10 +202,13 @@ class Loader {
     const { revision, keysHash, rows } = this.#meta
     if (this.#settled !== revision) throw damaged(META_KEY, 'the newest changes are missing')
     if (directory.size !== rows) throw damaged(META_KEY, `found ${directory.size} rows, expected ${rows}`)
-    const all = this.#cells
+    const all = new Uint32Array(index.size)
     let kept = 0
     yield* inSlices(index.size, (first, end) => {
-      for (let i = first; i < end; i++) if (this.#finishKey(all[i]!)) all[kept++] = all[i]!
+      for (let i = first; i < end; i++) {
+        const cell = this.#cells.get(i)
+        if (this.#finishKey(cell)) all[kept++] = cell
+      }
     })
     if (hash.value !== keysHash) throw damaged(META_KEY, 'some keys are missing or unexpected')
     yield* index.sortKeys(all.subarray(0, kept))

@@ -28,6 +28,32 @@ export interface RowSpace {
   readonly rowBytes: number
 }
 
+/** The directory grows by chunks, because copying the arrays of millions of rows would block the event loop. */
+const CHUNK_BITS = 12
+export const CHUNK_SLOTS = 2 ** CHUNK_BITS
+const SLOT_MASK = CHUNK_SLOTS - 1
+const LOCATION_BITS = CHUNK_BITS + 4
+const LOCATION_MASK = 2 ** LOCATION_BITS - 1
+
+/** `LiveRows` indexes this many chunks per step, which takes a few milliseconds. */
+const CHUNKS_PER_STEP = 8
+
+/** The fields of consecutive slots. */
+class Chunk {
+  numbers = new Float64Array(CHUNK_SLOTS)
+  /** True if a snapshot uses `numbers`, which must then be copied before it changes. */
+  sharesNumbers = false
+  /** The newest revision in each row, or 0 if the slot is free. */
+  readonly revisions = new Float64Array(CHUNK_SLOTS)
+  readonly changeCounts = new Uint8Array(CHUNK_SLOTS)
+  readonly needed = new Uint16Array(CHUNK_SLOTS)
+  readonly live = new Uint16Array(CHUNK_SLOTS)
+  readonly tombstones = new Uint16Array(CHUNK_SLOTS)
+  readonly deletions = new Uint16Array(CHUNK_SLOTS)
+  /** One for each location; see `KIB_THRESHOLD`. */
+  readonly sizes = new Uint16Array(CHUNK_SLOTS * MAX_ROW_CHANGES)
+}
+
 /**
  * Tracks all rows that are on disk or about to be written. For each change in a row, it records whether the change is
  * still needed, and whether it was live (its key's current change) at the last checkpoint.
@@ -37,24 +63,13 @@ export interface RowSpace {
  * in the row into 32 bits. 0 means no location.
  */
 export class RowDirectory {
-  #numbers = new Float64Array(64)
-  /** The newest revision in each row, or 0 if the slot is free. */
-  #revisions = new Float64Array(64)
-  #changeCounts = new Uint8Array(64)
-  #needed = new Uint16Array(64)
-  #live = new Uint16Array(64)
-  #tombstones = new Uint16Array(64)
-  #deletions = new Uint16Array(64)
-  readonly #changeSizes = new RowSizes()
+  readonly #chunks = [new Chunk()]
+  readonly #bucketSizes = new BucketSizes()
   readonly #free: number[] = []
   #end = 1
   #tombstoneCount = 0
   #neededBytes = 0
   #liveBytes = 0
-
-  constructor() {
-    this.#changeSizes.grow(this.#numbers.length * MAX_ROW_CHANGES)
-  }
 
   /** One more than the highest slot in use. */
   get end(): number {
@@ -74,99 +89,92 @@ export class RowDirectory {
   /** The space used by the rows. */
   get space(): RowSpace {
     const liveBytes = this.#liveBytes
-    return { liveBytes, historyBytes: this.#neededBytes - liveBytes, rowBytes: this.#changeSizes.bytes }
+    return { liveBytes, historyBytes: this.#neededBytes - liveBytes, rowBytes: this.#bucketSizes.bytes }
   }
 
   /** The space currently used by any range of row numbers. */
   ranges(): RowRanges {
-    return this.#changeSizes.ranges()
+    return this.#bucketSizes.ranges()
   }
 
   /** Registers a new, empty row, and returns its slot. */
   add(number: number): number {
     const slot = this.#free.pop() ?? this.#end++
-    if (slot === this.#numbers.length) this.#grow()
-    this.#numbers[slot] = number
-    this.#revisions[slot] = 0
-    this.#changeCounts[slot] = 0
-    this.#needed[slot] = this.#live[slot] = this.#tombstones[slot] = this.#deletions[slot] = 0
-    this.#changeSizes.add(number)
-    return slot
-  }
-
-  #grow(): void {
-    const length = 2 * this.#numbers.length
-    const copy = <T extends { set(from: T): void }>(to: T, from: T): T => {
-      to.set(from)
-      return to
+    const chunk = (this.#chunks[slot >>> CHUNK_BITS] ??= new Chunk())
+    const at = slot & SLOT_MASK
+    if (chunk.sharesNumbers) {
+      chunk.numbers = chunk.numbers.slice()
+      chunk.sharesNumbers = false
     }
-    this.#numbers = copy(new Float64Array(length), this.#numbers)
-    this.#revisions = copy(new Float64Array(length), this.#revisions)
-    this.#changeCounts = copy(new Uint8Array(length), this.#changeCounts)
-    this.#needed = copy(new Uint16Array(length), this.#needed)
-    this.#live = copy(new Uint16Array(length), this.#live)
-    this.#tombstones = copy(new Uint16Array(length), this.#tombstones)
-    this.#deletions = copy(new Uint16Array(length), this.#deletions)
-    this.#changeSizes.grow(length * MAX_ROW_CHANGES)
+    chunk.numbers[at] = number
+    chunk.revisions[at] = chunk.changeCounts[at] = 0
+    chunk.needed[at] = chunk.live[at] = chunk.tombstones[at] = chunk.deletions[at] = 0
+    this.#bucketSizes.add(number, ROW_BYTES)
+    return slot
   }
 
   /** Registers a row's next change with its size in bytes, and returns its location. */
   addChange(slot: number, revision: number, bytes: number, isDeletion = false): number {
-    if (revision > this.#revisions[slot]!) this.#revisions[slot] = revision
-    const position = this.#changeCounts[slot]!++
-    if (isDeletion) this.#deletions[slot]! |= 1 << position
+    const chunk = this.#chunks[slot >>> CHUNK_BITS]!
+    const at = slot & SLOT_MASK
+    if (revision > chunk.revisions[at]!) chunk.revisions[at] = revision
+    const position = chunk.changeCounts[at]!++
+    if (isDeletion) chunk.deletions[at]! |= 1 << position
     const location = slot * MAX_ROW_CHANGES + position
-    this.#changeSizes.addChange(this.#numbers[slot]!, location, bytes)
+    chunk.sizes[location & LOCATION_MASK] =
+      bytes < KIB_THRESHOLD ? bytes : KIB_THRESHOLD + Math.min(bytes >>> 10, KIB_THRESHOLD - 1)
+    this.#bucketSizes.add(chunk.numbers[at]!, this.sizeOf(location))
     return location
   }
 
   /** True if the change at a location deleted its key. */
   isDeletion(location: number): boolean {
-    return (this.#deletions[location >>> 4]! & (1 << (location & 15))) !== 0
+    const { deletions } = this.#chunks[location >>> LOCATION_BITS]!
+    return (deletions[(location >>> 4) & SLOT_MASK]! & (1 << (location & 15))) !== 0
   }
 
   /** The stored size of the change at a location, in bytes. Large sizes are rounded down to KiB. */
   sizeOf(location: number): number {
-    return this.#changeSizes.of(location)
+    const size = this.#chunks[location >>> LOCATION_BITS]!.sizes[location & LOCATION_MASK]!
+    return size < KIB_THRESHOLD ? size : (size - KIB_THRESHOLD) << 10
   }
 
   /** The number under which a row is stored. */
   number(slot: number): number {
-    return this.#numbers[slot]!
+    return this.#chunks[slot >>> CHUNK_BITS]!.numbers[slot & SLOT_MASK]!
   }
 
   /** Marks a change as needed. */
   need(location: number): void {
     if (this.isNeeded(location)) return
-    this.#neededBytes += this.#changeSizes.of(location)
-    if (this.isLive(location)) this.#liveBytes += this.#changeSizes.of(location)
-    this.#needed[location >>> 4]! |= 1 << (location & 15)
+    this.#neededBytes += this.sizeOf(location)
+    if (this.isLive(location)) this.#liveBytes += this.sizeOf(location)
+    this.#chunks[location >>> LOCATION_BITS]!.needed[(location >>> 4) & SLOT_MASK]! |= 1 << (location & 15)
   }
 
   /** Marks a change as no longer needed. */
   release(location: number): void {
     if (!this.isNeeded(location)) return
-    this.#neededBytes -= this.#changeSizes.of(location)
-    if (this.isLive(location)) this.#liveBytes -= this.#changeSizes.of(location)
-    this.#needed[location >>> 4]! &= ~(1 << (location & 15))
+    this.#neededBytes -= this.sizeOf(location)
+    if (this.isLive(location)) this.#liveBytes -= this.sizeOf(location)
+    this.#chunks[location >>> LOCATION_BITS]!.needed[(location >>> 4) & SLOT_MASK]! &= ~(1 << (location & 15))
   }
 
   isNeeded(location: number): boolean {
-    return (this.#needed[location >>> 4]! & (1 << (location & 15))) !== 0
+    const { needed } = this.#chunks[location >>> LOCATION_BITS]!
+    return (needed[(location >>> 4) & SLOT_MASK]! & (1 << (location & 15))) !== 0
   }
 
   /** Records whether a change was its key's current one at the last checkpoint, or will be at the next. */
   setLive(location: number, live: boolean): void {
     if (live === this.isLive(location)) return
-    if (this.isNeeded(location))
-      this.#liveBytes += live ? this.#changeSizes.of(location) : -this.#changeSizes.of(location)
-    const bit = 1 << (location & 15)
-    if (live) this.#live[location >>> 4]! |= bit
-    else this.#live[location >>> 4]! &= ~bit
+    if (this.isNeeded(location)) this.#liveBytes += live ? this.sizeOf(location) : -this.sizeOf(location)
+    this.#chunks[location >>> LOCATION_BITS]!.live[(location >>> 4) & SLOT_MASK]! ^= 1 << (location & 15)
   }
 
   isLive(location: number): boolean {
-    return (this.#live[location >>> 4]! & (1 << (location & 15))) !== 0
+    const { live } = this.#chunks[location >>> LOCATION_BITS]!
+    return (live[(location >>> 4) & SLOT_MASK]! & (1 << (location & 15))) !== 0
   }
 
   /**
@@ -174,28 +182,30 @@ export class RowDirectory {
    * the deletion, the next startup would mistake those for current.
    */
   markTombstone(location: number): void {
-    this.#tombstones[location >>> 4]! |= 1 << (location & 15)
+    this.#chunks[location >>> LOCATION_BITS]!.tombstones[(location >>> 4) & SLOT_MASK]! |=
+      1 << (location & 15)
     this.#tombstoneCount++
   }
 
   isTombstone(location: number): boolean {
-    return (this.#tombstones[location >>> 4]! & (1 << (location & 15))) !== 0
+    const { tombstones } = this.#chunks[location >>> LOCATION_BITS]!
+    return (tombstones[(location >>> 4) & SLOT_MASK]! & (1 << (location & 15))) !== 0
   }
 
   /** True if all of a row's changes are at or before a revision. False for a free slot or a retired row. */
   isUpTo(slot: number, revision: number): boolean {
-    const newest = this.#revisions[slot]!
+    const newest = this.#chunks[slot >>> CHUNK_BITS]!.revisions[slot & SLOT_MASK]!
     return newest > 0 && newest <= revision
   }
 
   /** The number of needed changes in a row. */
   neededIn(slot: number): number {
-    return countBits(this.#needed[slot]!)
+    return countBits(this.#chunks[slot >>> CHUNK_BITS]!.needed[slot & SLOT_MASK]!)
   }
 
   /** The fraction of all change bytes that is needed, from 0 to 1. */
   neededFraction(): number {
-    return this.#neededBytes / Math.max(1, this.#changeSizes.bytes - this.size * ROW_BYTES)
+    return this.#neededBytes / Math.max(1, this.#bucketSizes.bytes - this.size * ROW_BYTES)
   }
 
   /** The same fraction for one row. */
@@ -203,28 +213,28 @@ export class RowDirectory {
     let needed = 0
     let all = 0
     for (
-      let location = slot * MAX_ROW_CHANGES, end = location + this.#changeCounts[slot]!;
+      let location = slot * MAX_ROW_CHANGES, end = location + this.changesIn(slot);
       location < end;
       location++
     ) {
-      all += this.#changeSizes.of(location)
-      if (this.isNeeded(location)) needed += this.#changeSizes.of(location)
+      all += this.sizeOf(location)
+      if (this.isNeeded(location)) needed += this.sizeOf(location)
     }
     return needed / all
   }
 
   /** The number of changes in a row. */
   changesIn(slot: number): number {
-    return this.#changeCounts[slot]!
+    return this.#chunks[slot >>> CHUNK_BITS]!.changeCounts[slot & SLOT_MASK]!
   }
 
   /** Releases a row's tombstones. */
   dropTombstones(slot: number): void {
-    const tombstones = this.#tombstones[slot]!
+    const tombstones = this.#chunks[slot >>> CHUNK_BITS]!.tombstones[slot & SLOT_MASK]!
     if (tombstones === 0) return
     this.#tombstoneCount -= countBits(tombstones)
     this.#releaseAll(slot, tombstones)
-    this.#tombstones[slot] = 0
+    this.#chunks[slot >>> CHUNK_BITS]!.tombstones[slot & SLOT_MASK] = 0
   }
 
   /**
@@ -232,8 +242,8 @@ export class RowDirectory {
    */
   retire(slot: number): void {
     this.dropTombstones(slot)
-    this.#releaseAll(slot, this.#needed[slot]!)
-    this.#revisions[slot] = RETIRED
+    this.#releaseAll(slot, this.#chunks[slot >>> CHUNK_BITS]!.needed[slot & SLOT_MASK]!)
+    this.#chunks[slot >>> CHUNK_BITS]!.revisions[slot & SLOT_MASK] = RETIRED
   }
 
   /** Releases the changes in a row whose bits are set. */
@@ -243,35 +253,26 @@ export class RowDirectory {
 
   /** Frees the slot of a row that has been deleted from the store. */
   remove(slot: number): void {
-    this.#revisions[slot] = 0
-    const first = slot * MAX_ROW_CHANGES
-    this.#changeSizes.remove(this.#numbers[slot]!, first, first + this.#changeCounts[slot]!)
+    const chunk = this.#chunks[slot >>> CHUNK_BITS]!
+    chunk.revisions[slot & SLOT_MASK] = chunk.live[slot & SLOT_MASK] = 0
+    let bytes = ROW_BYTES
+    for (let i = 0; i < this.changesIn(slot); i++) bytes += this.sizeOf(slot * MAX_ROW_CHANGES + i)
+    this.#bucketSizes.add(this.number(slot), -bytes)
     this.#free.push(slot)
   }
 
   /** The live changes in all rows as of the last checkpoint. */
   liveRows(): LiveRows {
-    // This takes a single event loop turn, which is too short to sort millions of rows.
-    const masks = new Uint16Array(this.#changeSizes.bucketCount * BUCKET_ROWS)
-    const offsets = new Map<number, number>()
-    let [bucket, offset] = [-1, 0]
-    for (let slot = 1; slot < this.#end; slot++) {
-      if (this.#revisions[slot] === 0) continue
-      const number = this.#numbers[slot]!
-      if (Math.floor(number / BUCKET_ROWS) !== bucket) {
-        bucket = Math.floor(number / BUCKET_ROWS)
-        if (!offsets.has(bucket)) offsets.set(bucket, offsets.size * BUCKET_ROWS)
-        offset = offsets.get(bucket)!
-      }
-      masks[offset + (number - bucket * BUCKET_ROWS)] = this.#live[slot]!
-    }
-    return new LiveRows(offsets, masks)
+    const chunks = this.#chunks.map((chunk, i) => {
+      chunk.sharesNumbers = true
+      return { numbers: chunk.numbers, live: chunk.live.slice(0, this.#end - i * CHUNK_SLOTS) }
+    })
+    return new LiveRows(chunks, this.#bucketSizes.bucketCount)
   }
 }
 
-/** The sizes of all changes, at 2 bytes each, and their totals for rows that are adjacent in the store. */
-export class RowSizes {
-  #sizes = new Uint16Array(0)
+/** The total sizes of rows that are adjacent in the store. */
+class BucketSizes {
   /** Keyed by bucket number. Those only grow, so insertion order is sorted order. */
   readonly #buckets = new Map<number, number>()
   #bytes = 0
@@ -286,39 +287,8 @@ export class RowSizes {
     return this.#buckets.size
   }
 
-  /** Makes room for this many locations. */
-  grow(capacity: number): void {
-    const sizes = new Uint16Array(capacity)
-    sizes.set(this.#sizes)
-    this.#sizes = sizes
-  }
-
-  /** Registers an empty row. */
-  add(number: number): void {
-    this.#addBytes(number, ROW_BYTES)
-  }
-
-  /** Registers a change in a row. */
-  addChange(number: number, location: number, bytes: number): void {
-    this.#sizes[location] =
-      bytes < KIB_THRESHOLD ? bytes : KIB_THRESHOLD + Math.min(bytes >>> 10, KIB_THRESHOLD - 1)
-    this.#addBytes(number, this.of(location))
-  }
-
-  /** The size of a change: exact up to 32 KiB, and rounded down to a KiB beyond that. */
-  of(location: number): number {
-    const size = this.#sizes[location]!
-    return size < KIB_THRESHOLD ? size : (size - KIB_THRESHOLD) << 10
-  }
-
-  /** Removes a row whose changes have the locations in [`from`, `to`). */
-  remove(number: number, from: number, to: number): void {
-    let bytes = ROW_BYTES
-    for (let location = from; location < to; location++) bytes += this.of(location)
-    this.#addBytes(number, -bytes)
-  }
-
-  #addBytes(number: number, bytes: number): void {
+  /** Adds to the size of a row. `bytes` may be negative. */
+  add(number: number, bytes: number): void {
     const bucket = Math.floor(number / BUCKET_ROWS)
     const sum = (this.#buckets.get(bucket) ?? 0) + bytes
     if (sum === 0) this.#buckets.delete(bucket)
@@ -386,19 +356,44 @@ export class RowRanges {
   }
 }
 
+interface LiveChunk {
+  readonly numbers: Float64Array
+  readonly live: Uint16Array
+}
+
 /** A snapshot of which changes in each row are their keys' current ones. */
 export class LiveRows {
   /** For each bucket of row numbers, where its masks start. */
-  readonly #offsets: ReadonlyMap<number, number>
+  readonly #offsets = new Map<number, number>()
   readonly #masks: Uint16Array
+  readonly #unindexed: LiveChunk[]
 
-  constructor(offsets: ReadonlyMap<number, number>, masks: Uint16Array) {
-    this.#offsets = offsets
-    this.#masks = masks
+  constructor(chunks: LiveChunk[], bucketCount: number) {
+    this.#unindexed = chunks
+    this.#masks = new Uint16Array(bucketCount * BUCKET_ROWS)
+  }
+
+  /** Indexes some more rows by number, and returns whether all are. Otherwise `of` indexes the rest in one go. */
+  prepare(): boolean {
+    const offsets = this.#offsets
+    for (const { numbers, live } of this.#unindexed.splice(0, CHUNKS_PER_STEP)) {
+      for (let at = 0, bucket = -1, offset = 0; at < live.length; at++) {
+        if (live[at] === 0) continue
+        const number = numbers[at]!
+        if (Math.floor(number / BUCKET_ROWS) !== bucket) {
+          bucket = Math.floor(number / BUCKET_ROWS)
+          if (!offsets.has(bucket)) offsets.set(bucket, offsets.size * BUCKET_ROWS)
+          offset = offsets.get(bucket)!
+        }
+        this.#masks[offset + (number - bucket * BUCKET_ROWS)] = live[at]!
+      }
+    }
+    return this.#unindexed.length === 0
   }
 
   /** A mask with one bit per change in a row, starting at the lowest bit. 0 for an unknown row. */
   of(number: number): number {
+    while (this.#unindexed.length > 0) this.prepare()
     const offset = this.#offsets.get(Math.floor(number / BUCKET_ROWS))
     return offset === undefined ? 0 : this.#masks[offset + (number % BUCKET_ROWS)]!
   }

@@ -178,7 +178,9 @@ export class LevelStateStore implements StateStore {
 
   async snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined> {
     assert(this.#checkpoint === undefined, 'a snapshot cannot be taken while a checkpoint is being written')
-    return openSnapshot(this.#requireDatabase().snapshot(), liveRows, this.#snapshots)
+    const snapshot = await openSnapshot(this.#requireDatabase().snapshot(), liveRows, this.#snapshots)
+    while (!liveRows.prepare()) await this.pause()
+    return snapshot
   }
 
   async close(): Promise<void> {

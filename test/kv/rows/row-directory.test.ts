@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { countBits, MAX_ROW_CHANGES, ROW_BYTES, RowDirectory } from '../../../src/kv/rows/row-directory.ts'
+import { CHUNK_SLOTS, countBits, MAX_ROW_CHANGES, ROW_BYTES, RowDirectory } from '../../../src/kv/rows/row-directory.ts'
 
 interface Row {
   readonly number: number
@@ -138,6 +138,46 @@ describe('the row directory', () => {
     for (let i = 0; i < 100; i++) assert.equal(marks.of(i + 1), i < 50 ? 1 : 0)
     assert.equal(marks.of(500), 0)
     assert.equal(directory.end, 101, 'slots are used again')
+  })
+
+  it('keeps the rows of many chunks apart, and indexes a snapshot of them in steps while slots are reused', () => {
+    const directory = new RowDirectory()
+    const count = 20 * CHUNK_SLOTS
+    const maskOf = (number: number): number => number % 7
+    const add = (number: number): number => {
+      const slot = directory.add(number)
+      for (let i = 0; i < 3; i++) {
+        const location = directory.addChange(slot, number, (number + i) % 1001, number % 3 === i)
+        directory.setLive(location, (maskOf(number) & (1 << i)) !== 0)
+        if (number % 5 === i) directory.need(location)
+        if (number % 11 === i) directory.markTombstone(location)
+      }
+      return slot
+    }
+    const slots = Array.from({ length: count }, (_, i) => add(i + 1))
+    for (const [i, slot] of slots.entries()) {
+      const [number, second] = [i + 1, slot * MAX_ROW_CHANGES + 1]
+      assert.equal(directory.number(slot), number)
+      assert.ok(directory.isUpTo(slot, number) && !directory.isUpTo(slot, number - 1))
+      assert.equal(directory.sizeOf(second), (number + 1) % 1001)
+      assert.equal(directory.isDeletion(second), number % 3 === 1)
+      assert.equal(directory.isNeeded(second), number % 5 === 1)
+      assert.equal(directory.isTombstone(second), number % 11 === 1)
+    }
+
+    const before = directory.liveRows()
+    assert.equal(before.prepare(), false)
+    for (const slot of slots) {
+      directory.retire(slot)
+      directory.remove(slot)
+    }
+    assert.deepEqual(directory.space, { liveBytes: 0, historyBytes: 0, rowBytes: 0 })
+    for (let number = count + 1; number <= 1.5 * count; number++) add(number)
+    const after = directory.liveRows()
+    for (let number = 1; number <= 1.5 * count; number++) {
+      assert.equal(before.of(number), number <= count ? maskOf(number) : 0)
+      assert.equal(after.of(number), number <= count ? 0 : maskOf(number))
+    }
   })
 
   it('counts bits', () => {
