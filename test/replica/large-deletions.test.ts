@@ -61,6 +61,29 @@ describe('a deletion of many keys', () => {
     assert.deepEqual([machine.revision, driven.failures], [revision + 2, []])
   })
 
+  it('does no more work per turn as it goes on, however often timers fire', async (t) => {
+    const { clock, driver, machine } = await DriverFixture.leading()
+    for (const prefix of 'abc') {
+      driver.write(write(putMany(`k${prefix}`)))
+      await clock.settle()
+    }
+    const { mock } = t.mock.method(machine, 'applyPart')
+    const deleting = write(deletion('k'))
+    const stepsPerTurn: number[] = []
+    const onTurn = (): void => {
+      stepsPerTurn.push(mock.callCount())
+      mock.resetCalls()
+      clock.pass(200)
+      if (stepsPerTurn.length < 40) clock.soon(onTurn)
+    }
+    driver.write(deleting)
+    onTurn()
+    await clock.settle()
+    assert.ok(deleting.succeeded)
+    // One step each for the timer, a completed log write and the scheduled cycle.
+    assert.ok(Math.max(...stepsPerTurn) <= 3, stepsPerTurn.join())
+  })
+
   it('waits for checkpoints when its changes would take too much memory', async () => {
     const maxUnwrittenBytes = 200_000
     const { driver, clock, machine } = await DriverFixture.leading(['n1'], { maxUnwrittenBytes })
@@ -133,6 +156,19 @@ describe('a deletion of many keys', () => {
 })
 
 describe('a long cleanup', () => {
+  it('yields after a slow step', async (t) => {
+    const [store, clock] = [new MemoryStateStore(), new ManualClock()]
+    await store.open()
+    const machine = await KvStateMachine.restore(store)
+    const settings = { checkpointIntervalMs: 0, checkpointBytes: 0 }
+    const { mock } = t.mock.method(machine, 'tidy', () => {
+      clock.spend(10)
+      return true
+    })
+    assert.equal(new Checkpointer({ machine }, store, clock, settings).cleanUp(), true)
+    assert.equal(mock.callCount(), 1)
+  })
+
   it('continues between heartbeats on a quiet node', async (t) => {
     const driven = await DriverFixture.leading()
     let steps = 0

@@ -10,6 +10,9 @@ import type { CurrentState } from './current-state.ts'
 /** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
 const CLEANUP_STEPS = 3
 
+/** In a large store, a step may take ten times as long. No further one starts after this many milliseconds. */
+const CLEANUP_TURN_MS = 5
+
 /**
  * The number of batches in which a checkpoint of `checkpointBytes` or more is written. Each batch waits for the disk.
  * A single large batch would tie up the CPU and the disk, and be copied repeatedly as its buffer grows.
@@ -118,8 +121,11 @@ export class Checkpointer {
   /** Does a few milliseconds of cleanup. Returns whether more can be done now. Throws DamagedDataError. */
   cleanUp(): boolean {
     if (this.#writing !== undefined || this.#paused) return false
-    for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++)
+    const deadline = this.#clock.now() + CLEANUP_TURN_MS
+    for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++) {
       this.needsCleanup = this.#state.machine.tidy()
+      if (this.#clock.now() >= deadline) break
+    }
     return this.needsCleanup
   }
 
