@@ -209,6 +209,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.tidy()
   }
 
+  prefetchCleanup(): Promise<void> | undefined {
+    return this.#machine.prefetchCleanup()
+  }
+
   liveRows(): LiveRows {
     return this.#machine.liveRows()
   }

@@ -76,6 +76,7 @@ export interface SlotFile {
 export interface Database {
   getSync(key: Uint8Array): Uint8Array | undefined
   get(key: Uint8Array): Promise<Uint8Array | undefined>
+  getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]>
   batch(): DatabaseBatch
   iterator(range: DatabaseRange): DatabaseIterator
   /** A view of the current contents. */

@@ -21,6 +21,7 @@ class BreakableDisk extends MemoryDisk {
     const database = await super.openDatabase(name, options)
     return {
       getSync: (key) => database.getSync(key),
+      getMany: (keys) => database.getMany(keys),
       get: (key) => database.get(key),
       iterator: (range) => database.iterator(range),
       snapshot: () => database.snapshot(),

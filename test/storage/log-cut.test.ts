@@ -139,6 +139,7 @@ describe('a trimmed log (§5)', () => {
       void ranges.push([from, upTo])
     const watched: Database = {
       ...{ compactRange, getSync: (key) => database.getSync(key), get: (key) => database.get(key) },
+      getMany: (keys) => database.getMany(keys),
       approximateSize: (from, to) => database.approximateSize(from, to),
       ...{ batch: () => database.batch(), iterator: (range) => database.iterator(range) },
       ...{ snapshot: () => database.snapshot(), close: () => database.close() },

@@ -351,6 +351,7 @@ describe('a log whose process crashes', () => {
     let fails = false
     const once: Database = {
       getSync: (key) => database.getSync(key),
+      getMany: (keys) => database.getMany(keys),
       get: (key) => database.get(key),
       iterator: (range) => database.iterator(range),
       snapshot: () => database.snapshot(),

@@ -28,6 +28,7 @@ export class FailingDisk implements Disk {
     const database = await this.#change(() => this.#disk.openDatabase(name, options))
     return {
       getSync: (key) => database.getSync(key),
+      getMany: (keys) => database.getMany(keys),
       get: (key) => database.get(key),
       iterator: (range) => database.iterator(range),
       snapshot: () => database.snapshot(),

@@ -151,6 +151,10 @@ class MemoryDatabase implements Database {
     return this.getSync(key)
   }
 
+  async getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    return keys.map((key) => this.getSync(key))
+  }
+
   async compactRange(): Promise<void> {
     assertAlive(this.#life)
   }

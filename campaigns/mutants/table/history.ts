@@ -61,7 +61,7 @@ export const COMPACTION: readonly Mutant[] = [
       {
         file: 'src/kv/rows/cleaner.ts',
         find: `        if (cells.isDeleted(cell)) {\n`,
-        replace: `        if (cells.isDeleted(cell) || (location !== 0 && cells.createRevision(cell) === revision)) {\n`,
+        replace: `        if (cells.isDeleted(cell) || (location !== 0 && cells.createRevision(cell) === record.revision)) {\n`,
       },
     ],
     caughtBy: HISTORY,

@@ -82,6 +82,11 @@ export class SimulatedDatabase implements Database {
     return this.getSync(key)
   }
 
+  async getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    await this.#io.wait(1)
+    return keys.map((key) => this.getSync(key))
+  }
+
   async compactRange(): Promise<void> {
     this.#assertOpen()
     await this.#io.wait(20)

@@ -1,6 +1,6 @@
 import { assert } from '../../raft/assert.ts'
 import type { KeyIndex } from '../index/key-index.ts'
-import type { UndoLog } from '../index/undo-log.ts'
+import type { UndoLog, UndoRecord } from '../index/undo-log.ts'
 import { numberedKey, Prefix } from '../layout.ts'
 import type { KvTuning } from '../limits.ts'
 import type { StateChange } from '../types.ts'
@@ -22,6 +22,9 @@ const THRESHOLD_STEP = 0.1
 const RELEASES_PER_STEP = 2000
 const CHECKS_PER_STEP = 10_000
 const READS_PER_STEP = 8
+
+/** A large value has its own row, which is never moved, so this many rows take at most 4 MiB. */
+const PREFETCH_ROWS = 256
 
 /** One checkpoint deletes at most this many rows, because it lists them in a single event loop turn. */
 export const MAX_DELETES = 50_000
@@ -61,6 +64,8 @@ export class Cleaner {
   /** The next slot in this pass, and the slot at which the pass ends. */
   #next = 1
   #end: number
+  /** The rows to be moved have been prefetched up to this slot. */
+  #prefetchEnd = 0
   /** During a full pass, the newest revision whose tombstones can be dropped afterward. Otherwise 0. */
   #tombstonesUpTo = 0
   /** After a full pass, the next slot whose tombstones are dropped. */
@@ -110,6 +115,7 @@ export class Cleaner {
     if (this.#next < this.#end || this.#tombstonesUpTo > 0) return
     this.#next = this.#nextToDrop = 1
     this.#end = directory.end
+    this.#prefetchEnd = 0
     this.#threshold =
       directory.neededFraction() >= TARGET_UTILIZATION
         ? MIN_THRESHOLD
@@ -119,6 +125,18 @@ export class Cleaner {
     this.#tombstonesUpTo = tooMany ? Math.max(0, compactedRevision - MAX_ROW_CHANGES) : 0
   }
 
+  /** See `StateMachine.prefetchCleanup`. */
+  prefetch(): Promise<void> | undefined {
+    if (this.#next < this.#prefetchEnd || this.#nextToRelease() !== undefined) return undefined
+    const slots: number[] = []
+    const end = Math.min(this.#end, this.#next + CHECKS_PER_STEP)
+    let slot = this.#next
+    for (; slot < end && slots.length < PREFETCH_ROWS; slot++)
+      if (this.#isWorthCleaning(slot) && this.#deps.directory.neededIn(slot) > 0) slots.push(slot)
+    this.#prefetchEnd = slot
+    return slots.length === 0 ? undefined : this.#rows.prefetch(slots)
+  }
+
   /** Does about a millisecond of work. Returns whether there is more to do now. Throws DamagedDataError. */
   step(): boolean {
     // Anything moved now would not be in a written checkpoint when the next pass starts.
@@ -126,15 +144,15 @@ export class Cleaner {
     return this.#release() || this.#continuePass()
   }
 
-  /** Releases changes that were replaced at or before the compaction. Returns whether there may be more. */
+  /** Releases changes that were replaced at or before the compaction. Returns whether there were any. */
   #release(): boolean {
     const { index, undoLog, directory } = this.#deps
     const { cells } = index
     for (let count = 0; count < RELEASES_PER_STEP; count++) {
       const { head } = undoLog
-      if (head >= this.#written) return false
-      const { cell, location, revision } = undoLog.record(head)
-      if (revision > this.#compactedRevision) return false
+      const record = this.#nextToRelease()
+      if (record === undefined) return count > 0
+      const { cell, location } = record
       if (location !== 0) directory.release(location)
       if (cell !== 0 && undoLog.hasRef(head, cells.undoRef(cell))) {
         cells.setUndoRef(cell, 0)
@@ -148,11 +166,19 @@ export class Cleaner {
     return true
   }
 
+  #nextToRelease(): UndoRecord | undefined {
+    const { undoLog } = this.#deps
+    if (undoLog.head >= this.#written) return undefined
+    const record = undoLog.record(undoLog.head)
+    return record.revision > this.#compactedRevision ? undefined : record
+  }
+
   #continuePass(): boolean {
     const { directory } = this.#deps
     let reads = 0
     for (let checks = 0; this.#next < this.#end; this.#next++, checks++) {
       if (checks === CHECKS_PER_STEP || reads === READS_PER_STEP) return true
+      if (checks > 0 && this.#next === this.#prefetchEnd) return true
       if (this.#pendingDeletes.length === MAX_DELETES) return false
       const slot = this.#next
       if (!this.#isWorthCleaning(slot)) continue

@@ -16,6 +16,8 @@ export class Rows {
    * too.
    */
   #last: { readonly number: number; readonly row: Uint8Array; reader: RowReader } | undefined
+  /** Unverified rows, by number. A stored row never changes, and its number is never reused. */
+  #prefetched = new Map<number, Uint8Array | undefined>()
 
   constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows) {
     this.#reader = reader
@@ -26,20 +28,33 @@ export class Rows {
   /** Returns a reader at the start of a row. Throws DamagedDataError if the row is missing or damaged. */
   row(slot: number): RowReader {
     const number = this.#directory.number(slot)
-    const row = this.byNumber(number)
+    const row = this.byNumber(number, this.#prefetched.get(number))
+    this.#prefetched.delete(number)
     if (row === undefined) throw damaged(numberedKey(Prefix.Row, number), 'it is missing')
     return row
   }
 
   /** Like `row`, but takes the row's number in the store. Returns undefined if there is no such row. */
-  byNumber(number: number): RowReader | undefined {
+  byNumber(number: number, prefetched?: Uint8Array): RowReader | undefined {
     const row = this.#newRows.find(number)
     if (row !== undefined) return new RowReader(row)
     const storeKey = numberedKey(Prefix.Row, number)
-    const stored = this.#reader.get(storeKey)
+    const stored = prefetched ?? this.#reader.get(storeKey)
     if (stored === undefined) return undefined
     checkSeal(storeKey, stored)
     return new RowReader(stored)
+  }
+
+  /** Reads stored rows in the background, and keeps each until it is used or until the next call completes. */
+  prefetch(slots: readonly number[]): Promise<void> | undefined {
+    const numbers = slots.map((slot) => this.#directory.number(slot))
+    return this.#reader.getMany?.(numbers.map((number) => numberedKey(Prefix.Row, number))).then(
+      (rows) => {
+        this.#prefetched = new Map(numbers.map((number, i) => [number, rows[i]]))
+      },
+      // The rows are read again when they are needed, and that reports the error.
+      () => {},
+    )
   }
 
   /**

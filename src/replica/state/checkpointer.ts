@@ -60,6 +60,8 @@ export class Checkpointer {
   #writing: Promise<void> | undefined
   /** The space reclamation step in progress. */
   #reclaiming: Promise<void> | undefined
+  /** The read that cleanup is waiting for. */
+  #prefetching: Promise<void> | undefined
   /** True if there may be more space to reclaim. */
   #mayReclaim = true
   /** True if the state machine may have cleanup to do. A field, because it is read at every heartbeat. */
@@ -123,6 +125,10 @@ export class Checkpointer {
     if (this.#writing !== undefined || this.#paused) return false
     const deadline = this.#clock.now() + CLEANUP_TURN_MS
     for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++) {
+      this.#prefetching ??= this.#state.machine.prefetchCleanup()?.then(() => {
+        this.#prefetching = undefined
+      })
+      if (this.#prefetching !== undefined) break
       this.needsCleanup = this.#state.machine.tidy()
       if (this.#clock.now() >= deadline) break
     }
@@ -194,6 +200,7 @@ export class Checkpointer {
     this.#paused = true
     await this.#writing
     await this.#reclaiming
+    await this.#prefetching
   }
 
   /** Resumes with a new store, which must contain the machine's current state. */

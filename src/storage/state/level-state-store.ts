@@ -81,6 +81,10 @@ export class LevelStateStore implements StateStore {
     return this.#requireDatabase().getSync(key)
   }
 
+  getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    return this.#requireDatabase().getMany(keys)
+  }
+
   async *scan(prefix: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array][]> {
     const end = prefixEnd(prefix)
     while (this.#checkpoint !== undefined) await this.#checkpoint

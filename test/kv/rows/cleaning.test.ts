@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { DamagedDataError } from '../../../src/errors.ts'
 import { keyNumber } from '../../../src/kv/layout.ts'
 import type { KvTuning } from '../../../src/kv/limits.ts'
 import type { KeyRecord } from '../../../src/kv/types.ts'
@@ -47,6 +48,49 @@ describe('cleaning', () => {
     await checkStart(replica, ['a', 'b', 'c', 'stays'])
     replica.cleanUp()
     assert.equal(rows(replica).length, 2, 'there is nothing more to do')
+  })
+
+  describe('with prefetching', () => {
+    const keys = Array.from({ length: 700 }, (_, i) => `stays${i}`)
+
+    /** A quarter of each row is needed. */
+    async function sparse(read: (row: Uint8Array) => Uint8Array): Promise<Replica> {
+      const replica = await Replica.create({}, tuning)
+      const get = replica.store.get.bind(replica.store)
+      const getMany = async (rows: Uint8Array[]) => rows.map((key) => read(get(key)!))
+      Object.assign(replica.store, { getMany })
+      for (const key of keys) for (const each of [key, 'a', 'a', 'a']) replica.put(each, key)
+      compact(replica, replica.machine.revision)
+      replica.checkpoint()
+      return replica
+    }
+
+    async function clean(replica: Replica): Promise<void> {
+      do await replica.machine.prefetchCleanup()
+      while (replica.machine.tidy())
+      replica.checkpoint()
+    }
+
+    it('reads no row synchronously', async (t) => {
+      const replica = await sparse((row) => row)
+      const { mock } = t.mock.method(replica.store, 'get')
+      await clean(replica)
+      assert.equal(mock.callCount(), 0)
+      assert.equal(rows(replica).length, keys.length / 4 + 1)
+      for (const key of keys) assert.equal(replica.value(key), key)
+      await checkStart(replica, keys)
+    })
+
+    it('reads the rows again if that fails', async () => {
+      const replica = await sparse(() => assert.fail('the disk is broken'))
+      await clean(replica)
+      assert.equal(rows(replica).length, keys.length / 4 + 1)
+    })
+
+    it('never moves a damaged row', async () => {
+      const replica = await sparse((row) => row.map((byte, i) => (i === 12 ? byte ^ 1 : byte)))
+      await assert.rejects(clean(replica), DamagedDataError)
+    })
   })
 
   describe('decides as of the written checkpoint', () => {
