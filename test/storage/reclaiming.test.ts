@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyNumber, numberedKey, Prefix } from '../../src/kv/layout.ts'
-import { RowSizes } from '../../src/kv/rows/row-directory.ts'
+import { BucketSizes, ROW_BYTES } from '../../src/kv/rows/row-directory.ts'
 import type { Database } from '../../src/storage/disk.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { bytesOfRows, deletedBytes, reclaimRows } from '../../src/storage/state/level-state-store.ts'
@@ -13,13 +13,12 @@ const ROW = 10_000
 /** Adds and deletes rows in a database on the real disk. */
 class Rows {
   readonly database: Database
-  readonly #sizes = new RowSizes()
+  readonly #sizes = new BucketSizes()
   readonly #live = new Set<number>()
   #last = 0
 
   constructor(database: Database) {
     this.database = database
-    this.#sizes.grow(1)
   }
 
   static async use(run: (rows: Rows) => Promise<void>): Promise<void> {
@@ -42,8 +41,7 @@ class Rows {
         const number = ++this.#last
         batch.put(numberedKey(Prefix.Row, number), Buffer.alloc(ROW, number))
         this.#live.add(number)
-        this.#sizes.add(number)
-        this.#sizes.addChange(number, 0, ROW)
+        this.#sizes.add(number, ROW_BYTES + ROW)
       }
       await batch.write({ sync: true })
     }
@@ -54,7 +52,7 @@ class Rows {
     for (const number of [...this.#live].filter(isGone)) {
       batch.del(numberedKey(Prefix.Row, number))
       this.#live.delete(number)
-      this.#sizes.remove(number, 0, 1)
+      this.#sizes.add(number, -ROW_BYTES - ROW)
     }
     await batch.write({ sync: true })
   }

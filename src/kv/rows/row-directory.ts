@@ -272,7 +272,7 @@ export class RowDirectory {
 }
 
 /** The total sizes of rows that are adjacent in the store. */
-class BucketSizes {
+export class BucketSizes {
   /** Keyed by bucket number. Those only grow, so insertion order is sorted order. */
   readonly #buckets = new Map<number, number>()
   #bytes = 0
