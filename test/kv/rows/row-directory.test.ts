@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { CHUNK_SLOTS, countBits, MAX_ROW_CHANGES, ROW_BYTES, RowDirectory } from '../../../src/kv/rows/row-directory.ts'
+import {
+  CHUNK_SLOTS,
+  countBits,
+  MAX_ROW_CHANGES,
+  ROW_BYTES,
+  RowDirectory,
+} from '../../../src/kv/rows/row-directory.ts'
 
 interface Row {
   readonly number: number
