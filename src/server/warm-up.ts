@@ -114,7 +114,7 @@ async function run(deps: WarmUpDeps, isDone: () => boolean): Promise<void> {
   const { start, logger, tempDir = tmpdir(), rounds = ROUNDS } = deps
   const startedAt = performance.now()
   let directory: string | undefined
-  // Also runs if a signal ends the process during the warm-up.
+  // Synchronous, because it also runs if a signal ends the process during the warm-up.
   const remove = (): void => {
     if (directory !== undefined) rmSync(directory, { recursive: true, force: true })
   }
@@ -122,7 +122,7 @@ async function run(deps: WarmUpDeps, isDone: () => boolean): Promise<void> {
   try {
     directory = mkdtempSync(join(tempDir, DIR_PREFIX))
     await callLeaderAndFollower(start, directory, (round) => round >= rounds || isDone())
-    remove()
+    await rm(directory, { recursive: true, force: true })
     await removeAbandoned(tempDir)
     logger.debug({ milliseconds: Math.round(performance.now() - startedAt) }, 'warmed up')
   } catch (error) {

@@ -177,7 +177,7 @@ export class Replica {
     const checkpoint = this.machine.freeze()
     assert.ok(checkpoint, 'there is something to be written')
     this.store.write(changesOf(checkpoint))
-    this.machine.checkpointWritten()
+    while (!this.machine.checkpointWritten());
   }
 
   /** Checkpoints and cleans until no row is worth cleaning. */

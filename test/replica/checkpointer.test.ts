@@ -88,6 +88,26 @@ describe('a checkpoint up to an entry', () => {
   })
 })
 
+describe('cleanup', () => {
+  it('waits for the rows that it will move, while checkpoints continue', async (t) => {
+    const { store, machine, checkpointer, apply } = await setUp()
+    let finishRead!: () => void
+    const read = new Promise<void>((resolve) => (finishRead = resolve))
+    t.mock.method(machine, 'prefetchCleanup', () => read, { times: 1 })
+    const steps = t.mock.method(machine, 'tidy').mock
+    apply('a')
+    const due = checkpointer.writeIfDue()
+    store.waiting.shift()!.done()
+    await due
+    checkpointer.cleanUp()
+    assert.deepEqual([checkpointer.index, steps.callCount()], [1, 0])
+    finishRead()
+    await settled()
+    checkpointer.cleanUp()
+    assert.ok(steps.callCount() > 0)
+  })
+})
+
 describe('a snapshot', () => {
   it("requested during a checkpoint has that checkpoint's rows and marks", async () => {
     const { store, checkpointer, apply } = await setUp()

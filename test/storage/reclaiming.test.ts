@@ -1,10 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { systemClock } from '../../src/clock.ts'
+import { DiskError } from '../../src/errors.ts'
 import { keyNumber, numberedKey, Prefix } from '../../src/kv/layout.ts'
 import { BucketSizes, ROW_BYTES } from '../../src/kv/rows/row-directory.ts'
 import type { Database } from '../../src/storage/disk.ts'
+import { LevelDatabase } from '../../src/storage/level-database.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { bytesOfRows, deletedBytes, reclaimRows } from '../../src/storage/state/level-state-store.ts'
+import {
+  bytesOfRows,
+  deletedBytes,
+  LevelStateStore,
+  reclaimRows,
+} from '../../src/storage/state/level-state-store.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const MB = 1_000_000
@@ -106,4 +114,28 @@ describe('the space used by deleted rows', () => {
       await rows.reclaim(2 * MB)
       await rows.check(4 * MB)
     }))
+})
+
+describe('a background read', () => {
+  it('starts only once a compaction has ended, even if that fails', async (t) => {
+    const disk = await NodeDisk.open(temporaryDirectory())
+    const store = new LevelStateStore({ disk, name: 'state-1', clock: systemClock(), createIfMissing: true })
+    await store.open()
+    t.after(() => store.close())
+    const key = numberedKey(Prefix.Row, 1)
+    await store.write([[key, Buffer.of(7)]])
+    const sizes = new BucketSizes()
+    sizes.add(1, ROW_BYTES)
+    const reads = t.mock.method(LevelDatabase.prototype, 'getMany').mock
+    let reading: Promise<unknown> | undefined
+    t.mock.method(LevelDatabase.prototype, 'approximateSize', async () => 10 * MB)
+    t.mock.method(LevelDatabase.prototype, 'compactRange', async () => {
+      reading = store.getMany([key])
+      await store.pause()
+      assert.equal(reads.callCount(), 0)
+      throw new DiskError('the disk fails')
+    })
+    await assert.rejects(store.reclaim(sizes.ranges(), 0), DiskError)
+    assert.deepEqual(await reading, [Buffer.of(7)])
+  })
 })

@@ -26,8 +26,11 @@ const READS_PER_STEP = 8
 /** A large value has its own row, which is never moved, so this many rows take at most 4 MiB. */
 const PREFETCH_ROWS = 256
 
-/** One checkpoint deletes at most this many rows, because it lists them in a single event loop turn. */
+/** One checkpoint deletes at most this many rows, because it does so in a single batch. */
 export const MAX_DELETES = 50_000
+
+/** One step frees the slots of this many deleted rows. */
+const FREES_PER_STEP = 2000
 
 interface CleanerDeps {
   readonly index: KeyIndex
@@ -90,24 +93,32 @@ export class Cleaner {
   }
 
   /** Called when a checkpoint is frozen. Returns the row deletions that belong to it. */
-  freeze(): readonly StateChange[] {
+  freeze(): { readonly deletions: Iterable<StateChange>; readonly count: number } {
     this.#isFrozen = true
     this.#frozenDeletes = this.#pendingDeletes
     this.#pendingDeletes = []
+    return { deletions: this.#deletions(), count: this.#frozenDeletes.length }
+  }
+
+  *#deletions(): Generator<StateChange> {
     const { directory } = this.#deps
-    return this.#frozenDeletes.map((slot) => [numberedKey(Prefix.Row, directory.number(slot)), undefined])
+    for (const slot of this.#frozenDeletes) yield [numberedKey(Prefix.Row, directory.number(slot)), undefined]
+  }
+
+  /** Called once the frozen checkpoint has been written. Returns false if it must be called again. */
+  freeDeleted(): boolean {
+    for (const slot of this.#frozenDeletes.splice(0, FREES_PER_STEP)) this.#deps.directory.remove(slot)
+    return this.#frozenDeletes.length === 0
   }
 
   /**
-   * Called once the frozen checkpoint has been written.
+   * Resumes cleanup, after `freeDeleted`.
    *
    * @param written the end of `undoLog` as of this checkpoint
    * @param lastRow the last row as of this checkpoint
    */
   thaw(written: number, compactedRevision: number, lastRow: number): void {
     const { directory, index } = this.#deps
-    for (const slot of this.#frozenDeletes) directory.remove(slot)
-    this.#frozenDeletes = []
     this.#isFrozen = false
     this.#written = written
     this.#compactedRevision = compactedRevision

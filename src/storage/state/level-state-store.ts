@@ -46,6 +46,8 @@ export class LevelStateStore implements StateStore {
   #database: Database | undefined
   /** The checkpoint that is being written. */
   #checkpoint: Promise<void> | undefined
+  /** Resolves when the latest step that reclaims space has ended, even if it failed. */
+  #reclaimed: Promise<unknown> | undefined
   #summaries: RowSummaries | undefined
   /** The latest write of summaries. A checkpoint must not overtake it. */
   #summariesWritten: Promise<void> | undefined
@@ -81,7 +83,9 @@ export class LevelStateStore implements StateStore {
     return this.#requireDatabase().getSync(key)
   }
 
-  getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+  async getMany(keys: Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    // Starting a read takes LevelDB's mutex on this thread, and a compaction holds it while it deletes its input files.
+    await this.#reclaimed
     return this.#requireDatabase().getMany(keys)
   }
 
@@ -139,7 +143,10 @@ export class LevelStateStore implements StateStore {
     const snapshots = this.#snapshots
     const isOverLimit = (await deletedBytes(this.#requireDatabase(), rows)) > allowedBytes
     snapshots.blockReclaim = isOverLimit && snapshots.count > 0
-    return isOverLimit && snapshots.count === 0 && reclaimRows(this.#requireDatabase(), rows)
+    if (!isOverLimit || snapshots.count > 0) return false
+    const step = reclaimRows(this.#requireDatabase(), rows)
+    this.#reclaimed = step.catch(() => {})
+    return step
   }
 
   async summarize(rows: RowRanges): Promise<boolean> {

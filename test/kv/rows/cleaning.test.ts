@@ -352,7 +352,7 @@ describe('cleaning', () => {
     await checkStart(replica, ['a'])
   })
 
-  it('spreads a large cleanup over several checkpoints', async () => {
+  it('spreads a large cleanup over several checkpoints and event loop turns', async () => {
     const replica = await Replica.create({}, { ...tuning, rowChanges: 1 })
     const { machine } = replica
     const keys = Array.from({ length: MAX_DELETES / 2 + 1000 }, (_, i) => bytes(`k${i}`))
@@ -361,6 +361,7 @@ describe('cleaning', () => {
         replica.run({ type: 'putMany', puts: keys.slice(i, i + 1000).map((key) => ({ key, value: key })) })
     compact(replica, machine.revision)
     const deleted: number[] = []
+    const added: string[] = []
     replica.checkpoint()
     for (;;) {
       while (machine.tidy());
@@ -369,9 +370,17 @@ describe('cleaning', () => {
       const changes = [...changesOf(frozen)]
       deleted.push(changes.filter(([, value]) => value === undefined).length)
       replica.store.write(changes)
-      while (!machine.checkpointWritten());
+      // New rows take the slots that are already free.
+      while (!machine.checkpointWritten()) {
+        const key = `new${added.length}`
+        added.push(key)
+        replica.put(key, key)
+      }
     }
     assert.deepEqual(deleted, [MAX_DELETES, 2 * keys.length - MAX_DELETES])
+    assert.ok(added.length > 10, `${added.length} turns`)
+    for (const key of added) assert.equal(replica.value(key), key)
+    await checkStart(replica, added)
   })
 
   it('uses at most about twice the space of the retained data', async () => {
