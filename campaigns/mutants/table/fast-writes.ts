@@ -1,4 +1,4 @@
-import { simulation, tests, type Mutant } from '../mutant.ts'
+import { tests, type Mutant } from '../mutant.ts'
 
 /** Bugs in fast writes, which complete before they have a position in the log. */
 export const FAST_WRITES: readonly Mutant[] = [
@@ -25,7 +25,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `  const threshold = recoveryThreshold(voters) + 1\n`,
       },
     ],
-    caughtBy: simulation(5, 200, ['crash', 'isolated-leader', 'pause']),
+    caughtBy: tests('nilext/recovery'),
   },
   {
     name: 'held-writes-dropped-early',
