@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { createServer as createHttpServer } from 'node:http'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { buffer } from 'node:stream/consumers'
+import { listLimits, type OperatorOptions } from '../../src/client/operator-call.ts'
 import type { BalsaClient } from '../../src/index.ts'
 import { reservePorts } from '../support/ports.ts'
 import { run } from '../support/programs.ts'
@@ -20,6 +21,7 @@ export const SOURCE_ADDRESS = `127.0.0.1:${SOURCE_PORT}`
 export interface Node {
   readonly port: number
   readonly client: BalsaClient
+  readonly operator: OperatorOptions
   /** Runs a command against the node. Rejects if it fails. */
   balsa(...args: string[]): Promise<string>
   stop(signal?: NodeJS.Signals): Promise<void>
@@ -64,8 +66,11 @@ export class Installation implements AsyncDisposable {
     const env = { ...process.env, ...(await this.#env) }
     const child = spawn(process.execPath, [this.#program, ...args], { env, stdio: ['ignore', 2, 2] })
     const exited = once(child, 'exit')
-    process.once('exit', () => child.kill('SIGKILL'))
-    const client = new this.#Client({ endpoints: [address], timeoutMs: 20_000, login })
+    const kill = () => child.kill('SIGKILL')
+    process.once('exit', kill)
+    child.once('exit', () => process.off('exit', kill))
+    const operator = { endpoints: [address], timeoutMs: 20_000, login }
+    const client = new this.#Client(operator)
     const stop = async (signal: NodeJS.Signals = 'SIGTERM'): Promise<void> => {
       await client.close()
       child.kill(signal)
@@ -78,7 +83,7 @@ export class Installation implements AsyncDisposable {
     })
     const user = login === undefined ? [] : ['--user', `${login.user}:${login.password}`]
     const balsa = (...args: string[]) => this.balsa(...args, '--endpoints', address, ...user)
-    return { port: port!, client, balsa, stop }
+    return { port: port!, client, operator, balsa, stop }
   }
 
   /** Forwards SOURCE_ADDRESS to a node. A connection stalls once the node has sent `maxBytes` on it. */
@@ -136,8 +141,9 @@ export class Installation implements AsyncDisposable {
   }
 }
 
-/** The keys, leases, users and roles of a cluster, as plain data. */
-export async function contentsOf(client: BalsaClient) {
+/** The keys, leases, users, roles and limits of a cluster, as plain data. */
+export async function contentsOf(node: Node) {
+  const { client } = node
   const keys: (string | number)[][] = []
   for await (const entry of client.scan({ prefix: '' })) {
     const { keyText, createRevision, modRevision, version, lease } = entry
@@ -155,7 +161,26 @@ export async function contentsOf(client: BalsaClient) {
       name,
       ...permissions.map(({ from, to, read, write }) => [text(from), text(to), read, write]),
     ]),
+    quotas: await quotasOf(node),
+    rateLimits: (await listLimits(node.operator)).rateLimits.map((limit) => [
+      limit.subject,
+      limit.requestsPerSecond,
+      limit.bytesPerSecond,
+      limit.mode,
+    ]),
   }
+}
+
+export async function quotasOf(node: Node): Promise<(string | number)[][]> {
+  const { quotas } = await listLimits(node.operator)
+  return quotas.map(({ quota, bytes, keys }) => [
+    Buffer.from(quota.prefix).toString(),
+    quota.maxBytes,
+    quota.maxKeys,
+    quota.mode,
+    bytes,
+    keys,
+  ])
 }
 
 export type Contents = Awaited<ReturnType<typeof contentsOf>>

@@ -9,6 +9,7 @@ import {
   contentsOf,
   Installation,
   type Node,
+  quotasOf,
   ROOT,
   SOURCE_ADDRESS,
   untilArchived,
@@ -17,7 +18,7 @@ import {
 import { addRecording, packDirectory } from './recording.ts'
 import { grantLease } from './small-cluster.ts'
 
-// Records the archives, backups and standbys of a release, for `recovery.slow.test.ts`. It replaces nothing.
+// Records the archives, backups and standbys of a release, for `recovery.ts`. It replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
@@ -32,8 +33,17 @@ const files = new Map<string, string | Buffer>()
 const expected: Record<string, Contents> = {}
 
 /** Retention must not remove anything, however much later the tests run. */
-async function startArchive(node: Node): Promise<void> {
-  await node.balsa('archive', 'start', 's3://bucket/archive', '--archive-lag', '1s', '--keep', '36500d')
+async function startArchive(node: Node, ...flags: string[]): Promise<void> {
+  await node.balsa(
+    'archive',
+    'start',
+    's3://bucket/archive',
+    '--archive-lag',
+    '1s',
+    '--keep',
+    '36500d',
+    ...flags,
+  )
   await untilArchived(node, 0)
 }
 
@@ -59,6 +69,12 @@ async function change({ client }: Node, round: string): Promise<number> {
   return (await client.put('round', round)).revision
 }
 
+/** Sets a quota on the keys of a round of `change`, and a rate limit for its user. */
+async function limit(node: Node, round: string): Promise<void> {
+  await node.balsa('quota', 'set', `${round}/`, '--keys', '4', '--bytes', '1MiB')
+  await node.balsa('rate-limit', 'set', round, '--requests', '100', '--bytes', '1MiB')
+}
+
 async function addLeasedKey({ client, port }: Node, key: string): Promise<void> {
   await client.put(key, 'leased', { leaseId: await grantLease({ clientAddress: `127.0.0.1:${port}` }) })
 }
@@ -71,6 +87,7 @@ async function recordArchive(): Promise<void> {
   await using release = install()
   const [data, backup] = [temporaryDirectory(), join(temporaryDirectory(), 'backup')]
   const open = await release.start(data, 'archived')
+  await limit(open, 'base')
   await change(open, 'base')
   await addLeasedKey(open, 'base/leased')
   await startArchive(open)
@@ -81,18 +98,41 @@ async function recordArchive(): Promise<void> {
 
   const node = await release.start(data, 'archived', ROOT)
   await node.client.changeRights({ action: 'deleteUser', user: 'base' })
+  await limit(node, 'segment')
   await untilArchived(node, await change(node, 'segment'))
   await node.balsa('backup', backup)
-  expected.archived = await contentsOf(node.client)
+  expected.archived = await contentsOf(node)
 
   release.isBucketDown = true
   await node.client.changeRights({ action: 'deleteUser', user: 'segment' })
   await node.client.revokeLease((await node.client.get('base/leased'))!.lease!)
+  await node.balsa('quota', 'rm', 'base/')
+  await limit(node, 'pending')
   await change(node, 'pending')
-  expected.pending = await contentsOf(node.client)
+  expected.pending = await contentsOf(node)
   await node.stop()
   files.set('archive.json', packBucket(release)).set('backup', readFileSync(backup))
   files.set('pending.json', packDirectory(data))
+}
+
+/** An encrypted archive and backup of the same revision, their private key, and the data directory. */
+async function recordEncrypted(): Promise<void> {
+  await using release = install()
+  const [data, scratch] = [temporaryDirectory(), temporaryDirectory()]
+  const [backup, identity] = [join(scratch, 'backup'), join(scratch, 'identity')]
+  const encryption = ['--encrypt-to', (await release.balsa('keygen', identity)).trim()]
+  const node = await release.start(data, 'encrypted')
+  await limit(node, 'base')
+  await change(node, 'base')
+  await startArchive(node, ...encryption)
+  await limit(node, 'segment')
+  await addLeasedKey(node, 'segment/leased')
+  await untilArchived(node, await change(node, 'segment'))
+  await node.balsa('backup', backup, ...encryption)
+  expected.encrypted = await contentsOf(node)
+  await node.stop()
+  files.set('encrypted-archive.json', packBucket(release)).set('encrypted-backup', readFileSync(backup))
+  files.set('encrypted.json', packDirectory(data)).set('identity', readFileSync(identity))
 }
 
 /** A source and its standby, which is one change behind, and the archive of another standby that was promoted. */
@@ -101,24 +141,26 @@ async function recordStandbys(): Promise<void> {
   const [sourceData, standbyData] = [temporaryDirectory(), temporaryDirectory()]
   const source = await release.start(sourceData, 'source')
   await release.offerAsSource(source)
+  await limit(source, 'copied')
   await change(source, 'copied')
   const standby = await release.start(standbyData, 'standby')
   const promoted = await release.start(temporaryDirectory(), 'promoted')
   for (const node of [standby, promoted]) {
     await node.balsa('follow', SOURCE_ADDRESS)
     await untilCopied(node, 'round', 'copied')
+    await until('the copied quota', async () => (await quotasOf(node)).length > 0)
   }
   await startArchive(promoted)
   await addLeasedKey(source, 'followed/leased')
   const revision = await change(source, 'followed')
   await untilCopied(standby, 'round', 'followed')
   await untilArchived(promoted, revision)
-  expected.standby = await contentsOf(standby.client)
+  expected.standby = await contentsOf(standby)
   await standby.stop()
 
   await promoted.balsa('follow', '--promote')
   await untilArchived(promoted, await change(promoted, 'promoted'))
-  expected.promoted = await contentsOf(promoted.client)
+  expected.promoted = await contentsOf(promoted)
   await promoted.stop()
   await source.client.put('round', 'missed')
   await source.stop()
@@ -140,11 +182,12 @@ async function recordIncomplete(): Promise<void> {
   await until('a part of the copy', async () => (await standby.client.status()).nodes[0]!.revision! > 1)
   await standby.stop('SIGKILL')
   files.set('incomplete.json', packDirectory(data))
-  await release.balsa('backup', backup, '--data', data)
+  await release.balsa('backup', backup, '--data', data, '--allow-incomplete')
   files.set('incomplete-backup', readFileSync(backup))
 }
 
 await recordArchive()
+await recordEncrypted()
 await recordStandbys()
 await recordIncomplete()
 files.set('expected.json', JSON.stringify(expected))

@@ -2,6 +2,9 @@ import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'n
 import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 
+/** The releases that `record-recovery.ts` has recorded. */
+export const RECORDED_RELEASES: readonly string[] = ['0a3e9326', '20f94b7f']
+
 /**
  * Reads data that earlier versions of Balsa left on disk, by data directory format. Recordings of a released format
  * never change, because such directories exist in production.

@@ -95,7 +95,13 @@ const content: Target = {
   ],
   isAsync: true,
   async seeds() {
-    const names = ['format-2/empty-backup', 'format-2/backup', 'format-3/backup', 'release-0a3e9326/backup']
+    const names = [
+      'format-2/empty-backup',
+      'format-2/backup',
+      'format-3/backup',
+      'release-0a3e9326/backup',
+      'release-20f94b7f/backup',
+    ]
     const backups = names.map(recordedBackup)
     return [backups[0]!, ...(await Promise.all(backups.map(backupInputOf)))]
   },

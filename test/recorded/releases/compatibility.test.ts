@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { setUp } from '../../../scripts/lib/setup.mjs'
-import { flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
+import { COMMAND_LINES, flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
 
 const ROOT = join(RELEASES, '../../..')
 
@@ -42,6 +42,8 @@ assert.ok(await setUp(ROOT, { types: true }))
 const missing = (recorded: readonly string[], current: readonly string[] = []) =>
   recorded.filter((fact) => !current.includes(fact))
 
+let shapes: Promise<Snapshot['json']> | undefined
+
 for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
   if (!entry.isDirectory()) continue
   const release = entry.name
@@ -59,7 +61,7 @@ for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
     it('keeps its flags', async () => assert.deepEqual(missing(snapshot.flags, await flagsOf(ROOT)), []))
 
     it('keeps its exit codes and --json fields', async () => {
-      const current = await jsonShapes(ROOT, Object.keys(snapshot.json))
+      const current = await (shapes ??= jsonShapes(ROOT, COMMAND_LINES))
       const lost = Object.entries(snapshot.json).flatMap(([line, facts]) =>
         missing(facts, current[line]).map((fact) => `${line}: ${fact}`),
       )

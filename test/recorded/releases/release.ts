@@ -24,7 +24,7 @@ export interface Snapshot {
   readonly json: Record<string, string[]>
 }
 
-/** Run in this order on a new node. Arguments are separated by spaces. */
+/** Run in this order on a new node, in an empty directory. Arguments are separated by spaces. Add lines only at the end. */
 export const COMMAND_LINES = [
   'put k/a 1',
   'put k/a 2 k/b/c 3',
@@ -52,17 +52,57 @@ export const COMMAND_LINES = [
   'health',
   'status',
   'put',
+  'put k/ttl 1 --ttl 2w',
+  'get k/ttl',
+  'quota set k/ --bytes 1.5MiB --keys 2',
+  'put k/over 1',
+  'quota set l/ --keys 1 --log-only',
+  'quota set k/',
+  'quota ls',
+  'du',
+  'du k/ --largest 1',
+  'quota rm k/',
+  'quota rm k/',
+  'rate-limit set ann --requests 100 --bytes 1MiB',
+  'rate-limit ls',
+  'rate-limit rm ann',
+  'rate-limit rm ann',
+  'clients',
+  'clients slow',
+  'clients kill n1-999999',
+  'lock ls',
+  'lease ls',
+  'keygen key',
+  'keygen key',
+  'keygen --public key',
+  'export k/ export.jsonl',
+  'import export.jsonl --prefix copy/ --dry-run',
+  'import export.jsonl --prefix copy/',
+  'backup backup',
+  'backup verify backup',
+  'restore backup --dir restored --nodes 1',
+  'user add bob',
+  'auth status',
+  'auth enable',
+  'user add root secret',
+  'auth enable',
+  'get k/a',
+  'get k/a --user ann:secret',
+  'auth status --user root:secret',
 ].map((line, i) => `${i + 1}: ${line}`)
 
-/** Fields whose presence depends on the node's uptime. */
-const TRANSIENT = /\.activity\b/
+/** Fields whose presence depends on the node's uptime, its load, or how it was built. */
+const TRANSIENT = /\.(activity|slowRequests|mostly|buildCommit)\b/
 
 /** The environment without the user's own settings. */
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(BALSA|OTEL)_/.test(name)))
 
 /** Runs Node.js, and returns its exit code and output. */
-async function runNode(...args: string[]): Promise<{ code: unknown; stdout: string; stderr: string }> {
-  const done = promisify(execFile)(process.execPath, args, { env, timeout: 120_000 })
+async function runNode(
+  args: string[],
+  cwd?: string,
+): Promise<{ code: unknown; stdout: string; stderr: string }> {
+  const done = promisify(execFile)(process.execPath, args, { cwd, env, timeout: 120_000 })
   return done.then(
     (output) => ({ code: 0, ...output }),
     (error: { code: unknown; stdout: string; stderr: string }) => error,
@@ -91,9 +131,10 @@ async function withNode<T>(root: string, use: (endpoint: string) => Promise<T>):
 export function jsonShapes(root: string, lines: readonly string[]): Promise<Snapshot['json']> {
   return withNode(root, async (endpoint) => {
     const balsa = [join(root, 'dist/cli/main.js'), '--endpoints', endpoint, '--time-out', '30s', '--json']
+    const directory = temporaryDirectory()
     const shapes: Snapshot['json'] = {}
     for (const line of lines) {
-      const { code, stdout, stderr } = await runNode(...balsa, ...line.split(' ').slice(1))
+      const { code, stdout, stderr } = await runNode([...balsa, ...line.split(' ').slice(1)], directory)
       const fields = [...shapeOf(parse(stdout), 'stdout'), ...shapeOf(parse(stderr), 'stderr')]
       shapes[line] = [`exit code ${String(code)}`, ...new Set(fields.filter((each) => !TRANSIENT.test(each)))]
     }
@@ -184,7 +225,7 @@ export class Project {
     const source = this.#source('program.mts')
     const errors = ts.getPreEmitDiagnostics(this.#program, source)
     this.#program.emit(source)
-    const { code, stderr } = await withNode(this.#root, (at) => runNode(this.#path('program.mjs'), at))
+    const { code, stderr } = await withNode(this.#root, (at) => runNode([this.#path('program.mjs'), at]))
     const host = ts.createCompilerHost({})
     return [...errors.map((each) => ts.formatDiagnostic(each, host)), ...(code === 0 ? [] : [stderr])]
   }
