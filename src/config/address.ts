@@ -37,7 +37,16 @@ export function withPort(advertised: string, bound: string): string {
   return formatAddress({ host, port: port === 0 ? parseAddress(bound).port : port })
 }
 
-/** True for a wildcard host such as 0.0.0.0, which can be bound but not connected to. */
+/** True for a wildcard host such as 0.0.0.0 or ::, which can be bound but not connected to. */
 export function isWildcard(host: string): boolean {
-  return /^0+(\.0+)*$/.test(host) || /^[0:]+$/.test(host)
+  return /^([0:]+:ffff:)?[0:.]+$/i.test(host)
+}
+
+/**
+ * The address at which this machine reaches a bound address. Both wildcards accept IPv4, whereas ::1 is missing where
+ * IPv6 is turned off, as in many containers.
+ */
+export function localAddressOf(bound: string): string {
+  const { host, port } = parseAddress(bound)
+  return isWildcard(host) ? `127.0.0.1:${port}` : bound
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import type { Logger } from 'pino'
 import { pageHandler, newPageServer, type PageSources } from './pages.ts'
@@ -25,17 +26,12 @@ export async function openHealthPort(
   const server = newPageServer()
   server.maxConnections = MAX_CONNECTIONS
   server.on('request', pageHandler(sources))
-  const listen = (host: string, port: number): Promise<number> =>
-    new Promise((resolve, reject) => {
-      server.once('error', reject).listen({ host, port }, () => {
-        server.off('error', reject)
-        // The process is out of file descriptors. Without a listener, the error would crash it.
-        server.on('error', (error) =>
-          logger.warn(`cannot accept a health check connection: ${error.message}`),
-        )
-        resolve((server.address() as AddressInfo).port)
-      })
-    })
+  const listen = async (host: string, port: number): Promise<number> => {
+    await once(server.listen({ host, port }), 'listening')
+    // The process is out of file descriptors. Without a listener, the error would crash it.
+    server.on('error', (error) => logger.warn(`cannot accept a health check connection: ${error.message}`))
+    return (server.address() as AddressInfo).port
+  }
   return {
     address: await listenOn({ listen }, address, '--health-listen', { logger }),
     close() {

@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import { type Member, requestMembers } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
 import type { Clock } from '../clock.ts'
-import { withPort } from '../config/address.ts'
+import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
   ConfigurationError,
@@ -134,7 +134,8 @@ export class Joiner {
     const attempt: JoinProgress = { mustAdd: isNew, awaitsVote: false }
     if (!isNew) {
       // The configured member may be gone by now, or belong to a cluster that this node has left.
-      if (!foundsOrJoins(this.#config)) this.#endpoints = [node.clientAddress, ...this.#endpoints]
+      if (!foundsOrJoins(this.#config))
+        this.#endpoints = [localAddressOf(node.clientAddress), ...this.#endpoints]
       else await this.#sleep(electionMs)
     }
     // A node that an operator has just removed must not come straight back, so only a start has no grace period.

@@ -3,7 +3,7 @@ import type { Server as HttpServer } from 'node:http'
 import type { Logger } from 'pino'
 import { systemClock, type Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
-import { formatAddress, parseAddress } from '../config/address.ts'
+import { formatAddress, isWildcard, parseAddress } from '../config/address.ts'
 import { ConfigurationError, NotReadyError } from '../errors.ts'
 import { NodeBacklog } from '../rpc/backlog.ts'
 import { ClientAccounts } from '../rpc/client-accounts.ts'
@@ -206,6 +206,9 @@ const TRANSIENT_ERRORS: ReadonlySet<string | undefined> = new Set([
   'EAI_NONAME',
 ])
 
+/** Errors for an IPv6 socket if the kernel was built or booted without IPv6, or a sandbox forbids it. */
+const NO_IPV6_ERRORS: ReadonlySet<string | undefined> = new Set(['EAFNOSUPPORT', 'EPROTONOSUPPORT'])
+
 export interface ListenDeps {
   readonly logger: Pick<Logger, 'warn'>
   /** Default: the system clock, which keeps the process alive while waiting. */
@@ -214,7 +217,7 @@ export interface ListenDeps {
 
 /**
  * Listens on an address, waiting for it if the machine does not have it yet. Resolves to the address with the bound
- * port.
+ * port. `[::]` accepts both IPv6 and IPv4, and becomes 0.0.0.0 on a machine without IPv6.
  *
  * @param flag the flag that sets the address
  * @throws NotReadyError if the address does not become available, ConfigurationError if it cannot be used
@@ -233,6 +236,11 @@ export async function listenOn(
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
       const problem = `Cannot listen on ${address}: ${message}.`
+      if (NO_IPV6_ERRORS.has(code) && host.includes(':')) {
+        if (isWildcard(host)) return listenOn(server, `0.0.0.0:${port}`, flag, { logger, clock })
+        const advice = `This machine has no IPv6: use an IPv4 address for ${flag}`
+        throw new ConfigurationError(`${problem} ${advice}`, { cause: error })
+      }
       if (!TRANSIENT_ERRORS.has(code)) {
         const advice = `Stop the process that uses the port, or choose another port with ${flag}`
         throw new ConfigurationError(`${problem} ${advice}`, { cause: error })

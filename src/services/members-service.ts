@@ -1,6 +1,8 @@
+import { isWildcard } from '../config/address.ts'
 import type { Replica } from '../replica/replica.ts'
 import { notLeader } from '../replica/refusals.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import { splitAddress } from '../rpc/dialed-connection.ts'
+import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
 import {
   membersRequest,
   membersResponse,
@@ -36,12 +38,22 @@ export function membersAtLeader(
         return
       }
       const change = async (): Promise<ErrorDetail | undefined> =>
-        (await callers.refusalOf(request.caller)) ?? (await memberChanges.change(request.body))
+        (await callers.refusalOf(request.caller)) ??
+        wildcardRefusal(request.body) ??
+        (await memberChanges.change(request.body))
       const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
-      void changed.then((refusal) => {
-        if (refusal === undefined) request.succeed({ ...cluster, members: memberChanges.list() })
-        else request.fail(refusal)
+      void changed.then((error) => {
+        if (error === undefined) request.succeed({ ...cluster, members: memberChanges.list() })
+        else request.fail(error)
       })
     },
   }
+}
+
+function wildcardRefusal({ changes }: MembersRequest): ErrorDetail | undefined {
+  const wildcard = changes
+    .flatMap(({ peerAddress, clientAddress }) => [peerAddress, clientAddress])
+    .find((address) => isWildcard(splitAddress(address).host))
+  if (wildcard === undefined) return undefined
+  return invalid(`${wildcard} is a wildcard address; use one that others can connect to`)
 }

@@ -70,7 +70,7 @@ class FakeEngine {
       State: { Status: state, Pid: pid, ExitCode: 0 },
       Config: {
         Labels: { 'com.docker.compose.service': node },
-        Env: [`BALSA_ID=${node}`, 'BALSA_LISTEN=0.0.0.0:7001'],
+        Env: [`BALSA_ID=${node}`, 'BALSA_LISTEN=[::]:7001'],
       },
       NetworkSettings: { Networks: { default: { IPAddress: address } } },
       HostConfig: {

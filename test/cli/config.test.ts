@@ -197,6 +197,8 @@ describe('node configuration', () => {
     ['a port out of range', { flags: { listen: 'a:70000' } }, /port 70000; expected 0 to 65535/],
     ['port 0 to dial', { flags: { advertise: 'a:0' } }, /--advertise: .*port 0; expected 1/],
     ['an IPv6 address without brackets', { flags: { listen: '::1:7001' } }, /not host:port.*\[::1\]:7001/],
+    ['an IPv6 wildcard to dial', { flags: { advertise: '[::]:7001' } }, /--advertise: .*wildcard address/],
+    ['a mapped wildcard to dial', { flags: { advertise: '[::ffff:0.0.0.0]:1' } }, /wildcard address/],
     ['a wildcard to dial', { flags: { advertise: '0.0.0.0:7001' } }, /--advertise: .*wildcard address/],
     [
       'a wildcard among the peers',

@@ -71,8 +71,8 @@ describe('deploy/kubernetes', () => {
       const mount = container.volumeMounts?.find(({ name }) => name === 'data')
       assert.ok(config.dataDir.startsWith(`${mount?.mountPath}/`), 'inside the volume')
       const ports = new Map((container.ports ?? []).map((port) => [port.name, port.containerPort]))
-      assert.equal(config.listen, `0.0.0.0:${ports.get('clients')}`)
-      assert.equal(config.peerListen, `0.0.0.0:${ports.get('peers')}`)
+      assert.equal(config.listen, `[::]:${ports.get('clients')}`)
+      assert.equal(config.peerListen, `[::]:${ports.get('peers')}`)
     }
     const endpoints = environmentOf(0)['BALSA_ENDPOINTS']?.split(',')
     assert.deepEqual(

@@ -117,6 +117,22 @@ describe('Joiner', () => {
     assert.equal(fixture.logged.at(-1), 'this node is now a voter')
   })
 
+  it('reaches its own node on [::] over IPv4, which also works where IPv6 is turned off', async () => {
+    const { config } = resolveConfig({ flags: { id: 'n4', join: 'n2:7001' } })
+    const endpoints: string[] = []
+    const fail = (endpoint: string): Promise<never> => {
+      endpoints.push(endpoint)
+      return Promise.reject(new UnavailableError('down'))
+    }
+    const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
+    const joiner = new Joiner(config, { connector: { askMembers: fail, status: fail }, clock, logger })
+    const state = { identity: FOUNDER, isEmpty: false, isStopping: false, hasLeader: false, role: undefined }
+    const node = { clientAddress: '[::]:7004', peerAddress: '[::]:8004', featureLevel: 1 }
+    void joiner.join({ ...node, standing: () => state })
+    await clock.settle()
+    assert.equal(endpoints[0], '127.0.0.1:7004')
+  })
+
   it('restarts an empty founder to join, but not hastily if the leader has accepted it', async () => {
     const [refused, accepted] = [new Fixture(), new Fixture()]
     accepted.connected = IDS
