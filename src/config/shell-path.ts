@@ -3,7 +3,7 @@ import { join } from 'node:path'
 
 /** A path that uses shell syntax but was never processed by a shell. */
 interface ShellPath {
-  /** The path as a shell would have expanded it. */
+  /** What to use instead: the path as a shell would have expanded it, if that is known. */
   readonly expanded: string
   /** A description of the mistake, such as "has quotes, which only a shell removes". */
   readonly why: string
@@ -13,7 +13,7 @@ interface ShellPath {
  * Detects paths such as `"/data"` (as passed by Docker's `--env-file`) and `~/balsa`. Returns undefined for any other
  * path. Taken literally, such a path points to an unintended location under the current directory.
  */
-export function shellPath(path: string, home = homedir()): ShellPath | undefined {
+export function shellPath(path: string, home = homeDirectory()): ShellPath | undefined {
   const unquoted = unquote(path)
   if (unquoted !== undefined)
     return {
@@ -23,8 +23,17 @@ export function shellPath(path: string, home = homedir()): ShellPath | undefined
   const [start] = /^(?:~|\$HOME|\$\{HOME\})(?=$|[/\\])/.exec(path) ?? []
   if (start === undefined) return undefined
   return {
-    expanded: join(home, path.slice(start.length)),
+    expanded: home === undefined ? 'an absolute path' : join(home, path.slice(start.length)),
     why: `starts with ${start}, which only a shell expands`,
+  }
+}
+
+/** Undefined if HOME is not set and /etc/passwd does not list the user, as in some containers. */
+export function homeDirectory(): string | undefined {
+  try {
+    return homedir() || undefined
+  } catch {
+    return undefined
   }
 }
 

@@ -189,7 +189,7 @@ describe('balsa shell with a cluster', () => {
 
 describe('the shell history', () => {
   it('omits passwords and tokens', () => {
-    const path = historyFile({ HOME: temporaryDirectory() })
+    const path = historyFile({ HOME: temporaryDirectory() })!
     saveHistory(path, [
       'user add ada x',
       'user --json password ada x',
@@ -201,7 +201,7 @@ describe('the shell history', () => {
 
   it('is stored oldest first, readable only by its owner, and loaded newest first', async () => {
     const home = temporaryDirectory()
-    const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })
+    const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })!
     assert.deepEqual(loadHistory(path), [])
     saveHistory(path, ['get b', 'get a'])
     assert.equal(await readFile(path, 'utf8'), 'get a\nget b\n')

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { devNull } from 'node:os'
 import { join } from 'node:path'
+import { homeDirectory } from '../../config/shell-path.ts'
 import { InvalidArgumentError } from '../../errors.ts'
 import { encodingOf } from '../../text.ts'
 
@@ -29,6 +30,8 @@ export type Profile = Readonly<Record<string, string | undefined>>
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
   const { externalDataInterceptor, parseKnownFiles, partition } = await import('./aws-sdk.ts')
+  // The SDK throws without a home directory, even if it is given the paths of its files.
+  if (homeDirectory() === undefined) process.env.HOME ||= '/nonexistent'
   const config = await readProfileFile(env, env.AWS_CONFIG_FILE, 'config')
   const credentials = await readProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials')
   // In the credentials file, the SDK skips a profile with a space in its name, so repeat it in the config file.

@@ -1,5 +1,5 @@
-import { homedir } from 'node:os'
 import { Argument, Option } from 'commander'
+import { homeDirectory } from '../../config/shell-path.ts'
 import { candidatesFor } from '../completion/candidates.ts'
 import { SCRIPTS } from '../completion/scripts.ts'
 import { type CliContext, print } from '../context.ts'
@@ -41,7 +41,8 @@ async function completeLine(
   commands: Commands,
 ): Promise<string> {
   // The shell has not yet expanded `--tls-ca ~/ca.pem`.
-  const before = line.words.slice(1).map((word) => (word.startsWith('~/') ? homedir() + word.slice(1) : word))
+  const home = homeDirectory() ?? '~'
+  const before = line.words.slice(1).map((word) => (word.startsWith('~/') ? home + word.slice(1) : word))
   const candidates = await candidatesFor(before, line.last ?? '', context, commands)
   if (candidates === 'files') return 'files\n'
   const lines = candidates.flatMap(({ word, description }) => {

@@ -1,11 +1,11 @@
 import { createInterface, type CompleterResult } from 'node:readline'
 import type { Command } from 'commander'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { ReadStream } from 'node:tty'
 import { isDeepStrictEqual } from 'node:util'
+import { homeDirectory } from '../../config/shell-path.ts'
 import { candidatesFor, filesFor } from '../completion/candidates.ts'
 import { write, type CliClient, type CliContext } from '../context.ts'
 import { ExitCode, explain, formatFailure, UsageError } from '../failure.ts'
@@ -72,7 +72,7 @@ class Shell {
       output: stdout,
       terminal: true,
       prompt: createColors(this.#context).strong('balsa> '),
-      history: loadHistory(historyPath),
+      history: historyPath === undefined ? [] : loadHistory(historyPath),
       historySize: MAX_HISTORY_LINES,
       removeHistoryDuplicates: true,
       completer: (text: string, done: (error: Error | null, result?: CompleterResult) => void) =>
@@ -80,7 +80,8 @@ class Shell {
     })
     let isOpen = true
     lines.on('close', () => (isOpen = false))
-    lines.on('history', (history: string[]) => saveHistory(historyPath, history))
+    if (historyPath !== undefined)
+      lines.on('history', (history: string[]) => saveHistory(historyPath, history))
     // Ctrl-C discards the line, as in other shells.
     lines.on('SIGINT', () => {
       lines.write(null, { ctrl: true, name: 'e' })
@@ -235,10 +236,11 @@ const MAX_HISTORY_LINES = 1000
 /** Matches lines that may contain a password or token. These are not saved. */
 const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|--(?:user|token)[\s=])/
 
-/** The path of the shell's history file: in XDG_STATE_HOME if set, otherwise in the home directory. */
-export function historyFile(env: Readonly<Record<string, string | undefined>>): string {
-  const state = env.XDG_STATE_HOME
-  return state ? join(state, 'balsa_history') : join(env.HOME || homedir(), '.balsa_history')
+/** The path of the shell's history file: in XDG_STATE_HOME if set, otherwise in the home directory, if any. */
+export function historyFile(env: Readonly<Record<string, string | undefined>>): string | undefined {
+  if (env.XDG_STATE_HOME) return join(env.XDG_STATE_HOME, 'balsa_history')
+  const home = env.HOME || homeDirectory()
+  return home && join(home, '.balsa_history')
 }
 
 /** Reads a history file, newest line first as readline expects. Returns an empty list if it cannot be read. */
