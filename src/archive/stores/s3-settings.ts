@@ -1,8 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
-import { devNull } from 'node:os'
+import { devNull, homedir } from 'node:os'
 import { join } from 'node:path'
-import { homeDirectory } from '../../config/shell-path.ts'
 import { InvalidArgumentError } from '../../errors.ts'
 import { encodingOf } from '../../text.ts'
 
@@ -30,8 +29,7 @@ export type Profile = Readonly<Record<string, string | undefined>>
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
   const { externalDataInterceptor, parseKnownFiles, partition } = await import('./aws-sdk.ts')
-  // The SDK throws without a home directory, even if it is given the paths of its files.
-  if (homeDirectory() === undefined) process.env.HOME ||= '/nonexistent'
+  ensureHome()
   const config = await readProfileFile(env, env.AWS_CONFIG_FILE, 'config')
   const credentials = await readProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials')
   // In the credentials file, the SDK skips a profile with a space in its name, so repeat it in the config file.
@@ -106,6 +104,15 @@ function endpointOf(text: string): URL {
   throw new InvalidArgumentError(
     'AWS_ENDPOINT_URL must be a URL such as https://s3.example.com, without a user or password.',
   )
+}
+
+/** The SDK throws for a user without a home directory, even if it is given the paths of its files. */
+function ensureHome(): void {
+  try {
+    homedir()
+  } catch {
+    process.env.HOME = '/nonexistent'
+  }
 }
 
 async function readProfileFile(
