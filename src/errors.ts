@@ -318,6 +318,8 @@ export interface OlderCopyOptions {
    * this node.
    */
   readonly leftBehind?: boolean
+  /** True if the cluster has replaced this node's directory with another one. Default: false. */
+  readonly retired?: boolean
 }
 
 /**
@@ -331,6 +333,8 @@ export class OlderCopyError extends StopError {
    * directory.
    */
   readonly leftBehind: boolean
+  /** @internal True if the cluster has replaced this directory, and so has everything that it acknowledged. */
+  readonly retired: boolean
   /** The message without the suggested command. */
   readonly finding: string
 
@@ -338,6 +342,7 @@ export class OlderCopyError extends StopError {
     super(`${finding} Run \`balsa recover --data DIR\` to see what to do.`, options)
     this.finding = finding
     this.leftBehind = options.leftBehind ?? false
+    this.retired = options.retired ?? false
   }
 }
 

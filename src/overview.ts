@@ -72,12 +72,24 @@ function formatMicros(micros: number): string {
 
 /** A node's health in a word or two. */
 export type Condition =
-  'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'memory low' | 'alarm'
+  | 'serving'
+  | 'connected'
+  | 'unreachable'
+  | 'no leader'
+  | 'disk low'
+  | 'memory low'
+  | 'alarm'
+  | 'other cluster'
+  | 'two clusters'
+
+/** The end of the health message of a member in whose place another cluster's node responds. */
+export const IN_OTHER_CLUSTER = 'belongs to another cluster'
 
 /** Reduces a node's health message to a `Condition`. */
 export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
-  if (!reachable) return 'unreachable'
+  if (!reachable) return health.endsWith(IN_OTHER_CLUSTER) ? 'other cluster' : 'unreachable'
   if (health === 'serving') return health
+  if (health.startsWith('two clusters')) return 'two clusters'
   if (health.startsWith('connected')) return 'connected'
   if (health.startsWith('no leader')) return 'no leader'
   if (health.startsWith('low on memory')) return 'memory low'
@@ -90,6 +102,8 @@ export const REMEDIES: Readonly<Partial<Record<Condition, string>>> = Object.fre
     'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
   alarm:
     'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
+  'other cluster':
+    'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
   'disk low':
     'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
   'memory low': 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
@@ -150,7 +164,8 @@ export function summaryOf(cluster: {
 
 /** Something that needs an operator's attention. */
 export interface Problem {
-  readonly kind: Exclude<Condition, 'serving'> | 'certificate' | 'stray endpoint' | 'archive' | 'standby'
+  readonly kind:
+    Exclude<Condition, 'serving' | 'other cluster'> | 'certificate' | 'stray endpoint' | 'archive' | 'standby'
   /** The id of the affected node. Absent for a cluster-wide problem, or if the id is unknown. */
   readonly node?: string
   readonly message: string
@@ -178,14 +193,17 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
   const problems: Problem[] = []
   for (const node of cluster.nodes) {
     const kind = conditionOf(node)
-    if (kind !== 'serving') problems.push({ kind, ...(node.id && { node: node.id }), message: node.health })
+    // The stray endpoints below include those nodes.
+    if (kind === 'serving' || kind === 'other cluster') continue
+    problems.push({ kind, ...(node.id && { node: node.id }), message: node.health })
   }
   for (const { id, certificates } of cluster.nodes) {
     for (const { warning } of certificates ?? [])
       if (warning !== '') problems.push({ kind: 'certificate', node: id, message: `${warning}.` })
   }
   for (const { endpoint, nodeId, clusterName } of cluster.strayEndpoints ?? []) {
-    const message = `${endpoint} belongs to another cluster (${nodeId} of "${clusterName}"): check the endpoints.`
+    const node = clusterName === '' ? nodeId : `${nodeId} of "${clusterName}"`
+    const message = `${endpoint || 'A node'} ${IN_OTHER_CLUSTER} (${node}): check the endpoints, and that node's data.`
     problems.push({ kind: 'stray endpoint', message })
   }
   const archive = archiveOf(cluster)

@@ -21,6 +21,7 @@ const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind'
   ['a stalled standby', { follow: { ...follow, error: 'timeout' } }, 'standby'],
   ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
   ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
+  ['a second cluster', { health: 'two clusters: another still runs on n2' }, 'two clusters'],
   ['a full disk', { health: 'low on disk space' }, 'disk low'],
   ['too little memory', { health: 'low on memory' }, 'memory low'],
   [
@@ -73,6 +74,7 @@ describe('the list of problems', () => {
       'disk low': ['balsa_disk_low'],
       'memory low': ['balsa_memory_low'],
       alarm: ['balsa_alarm'],
+      'two clusters': ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
       archive: ['balsa_archive_failing'],
       standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],

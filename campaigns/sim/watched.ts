@@ -245,6 +245,8 @@ export class WatchedTransport implements Transport {
       snapshots: handler.snapshots,
       greeting: () => handler.greeting(),
       admit: (peer) => handler.admit(withSupportedFeatures(peer)),
+      screen: (peer) => handler.screen(peer),
+      foreign: (node) => handler.foreign(node),
       onVerdict: (by, verdict) => handler.onVerdict(by, verdict),
       receive(messages, from, logBatch) {
         for (const message of messages) watcher.received(message)
@@ -268,6 +270,10 @@ export class WatchedTransport implements Transport {
 
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#transport.sendSnapshot(to, source)
+  }
+
+  probe(address: string): ReturnType<Transport['probe']> {
+    return this.#transport.probe(address)
   }
 
   close(finalRefusal?: Refusal): Promise<void> {

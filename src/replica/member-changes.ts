@@ -179,6 +179,11 @@ export class MemberChanges {
     return members.ids.map(clientAddressOf).filter((address) => address !== '')
   }
 
+  /** The log index of the configuration that `list` describes. */
+  get index(): LogIndex {
+    return this.#deps.members.index
+  }
+
   /** All members, as seen by this node. */
   list(): readonly MemberStatus[] {
     const { clientAddressOf, members, raft } = this.#deps

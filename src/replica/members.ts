@@ -81,6 +81,14 @@ export class Members {
     return isCommitted ? first?.index : undefined
   }
 
+  /**
+   * The newest configuration that is certain to be committed, even right after a restart: a leader appends one only
+   * when the one before it is (§4.1).
+   */
+  get settled(): IndexedConfiguration {
+    return this.#live.at(-2) ?? { index: this.#index, configuration: this.#configuration }
+  }
+
   /** Calls `listener` after every change. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)

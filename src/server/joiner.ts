@@ -107,13 +107,21 @@ export class Joiner {
     }
   }
 
+  /** Resolves to the reason why the other nodes are not a majority with a leader, or to undefined if they are. */
+  async checkMajority(): Promise<string | undefined> {
+    const found = await this.#lookUp()
+    if (found instanceof Error) return found.message
+    // A leader that has just lost its majority with this node responds until its election timeout.
+    return hasMajorityWithout(this.#config.id, found)
+      ? undefined
+      : 'too few voters are connected to the leader'
+  }
+
   /** Resolves to true once the other nodes are a majority with a leader, or to false if `stop` is called first. */
   async awaitMajority(): Promise<boolean> {
     while (!this.#stopped) {
-      const found = await this.#lookUp()
-      // A leader that has just lost its majority with this node responds until its election timeout.
-      if (!(found instanceof Error) && hasMajorityWithout(this.#config.id, found)) return !this.#stopped
-      const reason = found instanceof Error ? found.message : 'too few voters are connected to the leader'
+      const reason = await this.checkMajority()
+      if (reason === undefined) return !this.#stopped
       const message = 'the damaged data stays in place until the other nodes have a leader: if they are lost'
       this.#log('warn', `${message}, restore a backup or see \`balsa help recover\``, reason)
       await this.#sleep()
@@ -178,7 +186,7 @@ export class Joiner {
     const { advertise, electionMs, id, joinAs, peerAdvertise, selfRepair } = this.#config
     const { clock, logger } = this.#deps
     const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
-    const { hasLeader, identity, isEmpty } = node.standing()
+    const { configurationIndex, hasLeader, identity, isEmpty, lineage } = node.standing()
     if (cluster instanceof Error) {
       // A node without a leader already says so, and so does a founder that waits for the others.
       if (cluster instanceof UnavailableError) return 'waiting'
@@ -193,10 +201,17 @@ export class Joiner {
       attempt.leftOutSince ??= clock.now()
       return clock.now() - attempt.leftOutSince > graceMs ? 'restart' : 'waiting'
     }
-    if (!isSameCluster) {
+    if (!isSameCluster || lineage.compare(cluster.lineage) === 'different') {
       throw new Error(
-        "this node's data belongs to a different cluster than the one at --join. If that one was recovered or " +
-          'restored, stop this node, move its data directory away, and start it again',
+        "this node's data belongs to a different cluster than the one at --join. If that one was recovered, " +
+          'restored or installed anew, stop this node, move its data directory away, and start it again',
+      )
+    }
+    // Every leader has all committed entries. Joining this one would overwrite what may be their only copy.
+    if ((cluster.configurationIndex ?? Infinity) < configurationIndex) {
+      throw new UnavailableError(
+        'the leader at --join lacks membership changes that this node knows of. Unless it is about to step down, ' +
+          'its nodes run on older copies of their data directories: stop them, and see `balsa help recover`',
       )
     }
     if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {

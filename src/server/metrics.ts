@@ -202,7 +202,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_alarm',
     type: 'gauge',
-    help: '1 if data is damaged or has diverged',
+    help: '1 if data is damaged or has diverged, or there are two clusters',
     read: ({ alarm }) => Number(alarm !== undefined),
   },
   // ---- Raft ----

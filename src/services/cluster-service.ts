@@ -149,6 +149,7 @@ function statusOf(
     clusterTimeMs: view.clusterTimeMs,
     checkpointIndex: view.checkpointIndex,
     peers: view.peers.map((peer) => peerStatus(peer, view, members)),
+    rivals: view.rivals,
     compactedRevision: view.compactedRevision,
     featureLevel: view.featureLevel,
     disk: disk ?? null,

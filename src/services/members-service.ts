@@ -21,7 +21,7 @@ export interface ClusterName {
 
 /** `Cluster.Members`: lists and changes the members, on the leader. */
 export function membersAtLeader(
-  replica: Pick<Replica, 'leaderHint' | 'memberChanges' | 'status'>,
+  replica: Pick<Replica, 'leaderHint' | 'machine' | 'memberChanges' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
   cluster: ClusterName,
 ): Method<MembersRequest, MembersResponse> {
@@ -43,8 +43,9 @@ export function membersAtLeader(
         (await memberChanges.change(request.body))
       const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
       void changed.then((error) => {
-        if (error === undefined) request.succeed({ ...cluster, members: memberChanges.list() })
-        else request.fail(error)
+        if (error !== undefined) return request.fail(error)
+        const history = { lineage: replica.machine.lineage.encoded, configurationIndex: memberChanges.index }
+        request.succeed({ ...cluster, ...history, members: memberChanges.list() })
       })
     },
   }

@@ -41,6 +41,10 @@ export interface StartStore {
   readonly leftBehind: readonly NodeId[]
   /** Resolves once the list is durable. Rejects with DiskError or DiskFullError. */
   rememberLeftBehind(peers: readonly NodeId[]): Promise<void>
+  /** The highest configuration index at which a peer accepted this directory while it was empty. Undefined if 0. */
+  readonly admittedAt: number | undefined
+  /** Raises `admittedAt`. Resolves once durable, and rejects like `remember`. */
+  rememberAdmission(index: number): Promise<void>
 }
 
 interface Content {
@@ -48,6 +52,7 @@ interface Content {
   /** The last two known starts of each peer, oldest first. */
   readonly peers: Readonly<Record<NodeId, readonly Start[]>>
   readonly leftBehind: readonly NodeId[]
+  readonly admittedAt?: number | undefined
 }
 
 const EMPTY_CONTENT: Content = Object.freeze({ own: [], peers: {}, leftBehind: [] })
@@ -102,6 +107,14 @@ export class StartsFile implements StartStore {
     return this.#content.leftBehind
   }
 
+  get admittedAt(): number | undefined {
+    return this.#content.admittedAt
+  }
+
+  async rememberAdmission(index: number): Promise<void> {
+    if (index > (this.admittedAt ?? 0)) await this.#write((content) => ({ ...content, admittedAt: index }))
+  }
+
   async recordStart(logBatch: number): Promise<readonly Start[]> {
     const count = (this.own.at(-1)?.count ?? 0) + 1
     const own = [...this.own, { count, random: this.#random(), logBatch }].slice(-MAX_OWN_STARTS)
@@ -130,7 +143,7 @@ export class StartsFile implements StartStore {
 
   /** Durably forgets everything about the peers, as if they were new. Rejects with DiskError or DiskFullError. */
   forgetPeers(): Promise<void> {
-    return this.#write((content) => ({ ...content, peers: {}, leftBehind: [] }))
+    return this.#write((content) => ({ ...content, peers: {}, leftBehind: [], admittedAt: undefined }))
   }
 
   /** Resolves once all pending writes have finished. */

@@ -12,8 +12,11 @@ const VERDICT_FILE = 'verdict'
  * Durably records why no node may run on this directory, since the peer that detected the problem may be offline at
  * the next start. Rejects with DiskError or DiskFullError.
  */
-export async function writeVerdict(disk: Disk, { finding, leftBehind }: OlderCopyError): Promise<void> {
-  await disk.replaceFile(VERDICT_FILE, encodeChecked({ leftBehind, finding }))
+export async function writeVerdict(
+  disk: Disk,
+  { finding, leftBehind, retired }: OlderCopyError,
+): Promise<void> {
+  await disk.replaceFile(VERDICT_FILE, encodeChecked({ leftBehind, finding, ...(retired && { retired }) }))
 }
 
 /** Clears the verdict. Rejects with DiskError or DiskFullError. */
@@ -33,5 +36,8 @@ export async function readVerdict(disk: Disk): Promise<OlderCopyError | undefine
     )
   }
   if (!('finding' in value) || typeof value.finding !== 'string') return undefined
-  return new OlderCopyError(value.finding, { leftBehind: 'leftBehind' in value && value.leftBehind === true })
+  return new OlderCopyError(value.finding, {
+    leftBehind: 'leftBehind' in value && value.leftBehind === true,
+    retired: 'retired' in value && value.retired === true,
+  })
 }

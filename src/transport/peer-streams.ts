@@ -12,6 +12,7 @@ import { status, statusName } from '../rpc/status.ts'
 import {
   peerOf,
   findMismatch,
+  foreignNodeOf,
   helloTo,
   helloToUntrusted,
   isNonMember,
@@ -400,35 +401,49 @@ export class PeerStream implements IncomingListener {
 
   /** Sends the refusal after everything already written, and ends the stream. The other side's id must be known. */
   refuse(refusal: Refusal): void {
-    this.#stream.send(encodeHello(helloToUntrusted(this.#self, this.#id!, refusal)))
-    this.#stream.end()
+    this.#endWith(this.#id!, refusal)
     this.#end(refusal.reason, true)
+  }
+
+  #endWith(to: NodeId, refusal?: Refusal): void {
+    const { inMajority } = this.#handler.greeting()
+    this.#stream.send(encodeHello(helloToUntrusted(this.#self, to, refusal, inMajority)))
+    this.#stream.end()
   }
 
   #name(): string {
     return this.#id ?? 'an unidentified peer'
   }
 
-  #identify({ from, clusterId }: Hello): void {
-    const isCertified = allowedIds(this.#stream.certified)?.includes(from) !== false
-    this.#isIdentified =
-      from === this.#id && isCertified && Buffer.compare(clusterId, this.#self.clusterId) === 0
-    if (this.#isIdentified) this.#streams.options.identified(this, from)
+  #identify(hello: Hello): void {
+    const { from, to } = hello
+    const isAcceptor = this.#expected.role === 'acceptor'
+    if (allowedIds(this.#stream.certified)?.includes(from) === false) return
+    if (isAcceptor ? to !== this.#self.id : from !== this.#id) return
+    const foreign = foreignNodeOf(this.#self, hello, isAcceptor)
+    this.#isIdentified = !isAcceptor && foreign === undefined
+    if (foreign !== undefined) this.#handler.foreign(foreign)
+    else if (this.#isIdentified) this.#streams.options.identified(this, from)
   }
 
   #onHello(hello: Hello): void {
+    if (this.#expected.role === 'acceptor' && hello.to === '') {
+      // A probe is not a failed connection, so nothing is reported.
+      const isMember = this.#expected.peers.has(hello.from)
+      this.#endWith(hello.from, { reason: '', verdict: isMember ? 'none' : 'notMember' })
+      this.#end(undefined, false)
+      return
+    }
     const ids = allowedIds(this.#stream.certified)
     const mismatch = findMismatch(this.#self, hello, this.#expected, ids)
     // A dialer keeps the id of the node that it dialed, because that is the one it cannot reach.
     this.#id ??= hello.from
     if (mismatch !== undefined) {
-      const advice =
-        ids?.includes(hello.from) === false ? ', or set --peer-tls-shared on if all nodes share it' : ''
-      this.refuse({
-        reason: mismatch + advice,
-        verdict: isNonMember(this.#self, hello, this.#expected) ? 'notMember' : 'none',
-      })
-      return
+      const isCertified = ids?.includes(hello.from) !== false
+      const reason = isCertified ? mismatch : `${mismatch}, or set --peer-tls-shared on if all nodes share it`
+      if (!isNonMember(this.#self, hello, this.#expected)) return this.refuse({ reason })
+      const screened = isCertified ? this.#handler.screen(peerOf(hello)) : undefined
+      return this.refuse(screened ?? { reason, verdict: 'notMember' })
     }
     if ((this.#expected.role === 'dialer') !== shouldDial(this.#self.id, hello.from)) {
       this.#knock(hello)

@@ -14,8 +14,10 @@ import {
   PeerStreams,
   type TransportLogger,
 } from './peer-streams.ts'
+import { probe } from './probe.ts'
 import { SnapshotStreams } from './snapshots.ts'
 import type {
+  ForeignNode,
   SnapshotSource,
   SnapshotTransfer,
   PeerIdentity,
@@ -212,6 +214,16 @@ export class StreamTransport implements Transport {
 
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#snapshots!.send(to, source)
+  }
+
+  probe(address: string): Promise<ForeignNode | undefined> {
+    const { clock, dial, electionMs } = this.#options
+    return probe(address, {
+      self: this.#self,
+      clock,
+      dial,
+      timeoutMs: Math.max(electionMs, MIN_HANDSHAKE_MS),
+    })
   }
 
   async close(finalRefusal?: Refusal): Promise<void> {

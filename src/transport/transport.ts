@@ -36,12 +36,27 @@ export interface Greeting {
   readonly leaderPriority?: number | undefined
   /** Its view of the membership. Undefined while the cluster still has its initial members. */
   readonly members?: KnownMembers | undefined
+  /** The identity and ancestors in its state, as `Lineage.encoded`. Undefined if it predates this field. */
+  readonly lineage?: Uint8Array | undefined
+  /** The configuration index at which a peer accepted its empty data directory. Undefined for the initial one. */
+  readonly admittedAt?: number | undefined
 }
 
 /** Another node, as described by its Hello. */
 export interface Peer extends PeerIdentity, Greeting {
   /** The protocol extensions that it supports. */
   readonly features: readonly string[]
+}
+
+/** A node of another cluster. */
+export interface ForeignNode {
+  readonly id: NodeId
+  /** The same as this node's if only their lineages differ. */
+  readonly clusterId: Uint8Array
+  /** True if it knows a leader and is connected to a majority. */
+  readonly inMajority: boolean
+  /** True if its cluster has a member with this node's id. */
+  readonly claimsId: boolean
 }
 
 /** The reason for refusing a peer. */
@@ -60,6 +75,10 @@ export interface TransportHandler {
    * ignored until this resolves, either to a refusal or to undefined to admit the peer.
    */
   admit(peer: Peer): Promise<Refusal | undefined>
+  /** Called instead of `admit` for a node that is not a member. Returns a refusal that says more than that, if any. */
+  screen(peer: Peer): Refusal | undefined
+  /** Called when a node of another cluster responds in a member's place, or takes this node for one of its own. */
+  foreign(node: ForeignNode): void
   /** Called when a verified peer has refused this node. `verdict` is the consequence beyond their connection. */
   onVerdict(by: NodeId, verdict: Verdict): void
   /** Receives the snapshots that peers send on separate connections. */
@@ -107,6 +126,8 @@ export interface Transport {
    * the transfer.
    */
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer
+  /** Asks the node at an address for its cluster. Resolves to undefined unless it responds, and belongs to another. */
+  probe(address: string): Promise<ForeignNode | undefined>
   /** @param finalRefusal an optional refusal to send to every connected peer before closing */
   close(finalRefusal?: Refusal): Promise<void>
 }

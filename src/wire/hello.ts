@@ -13,7 +13,17 @@ import {
 } from './codec.ts'
 
 /** The consequences of a refusal for a node, beyond closing the stream. See Verdict in raft.proto. */
-export type Verdict = 'none' | 'olderCopy' | 'leftBehind' | 'withdrawn' | 'notMember'
+export type Verdict = (typeof VERDICTS)[number]
+
+const VERDICTS = [
+  'none',
+  'olderCopy',
+  'leftBehind',
+  'withdrawn',
+  'notMember',
+  'retired',
+  'otherLineage',
+] as const
 
 /** The first frame that each side sends on a peer stream. */
 export interface Hello {
@@ -53,6 +63,10 @@ export interface Hello {
   readonly leaderPriority?: number | undefined
   /** The members as the sender knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
+  /** The identity and ancestors in its state, as `Lineage.encoded`. */
+  readonly lineage?: Uint8Array | undefined
+  /** The configuration index at which a peer accepted its empty data directory. Undefined for the initial one. */
+  readonly admittedAt?: number | undefined
 }
 
 /** The members with their peer addresses, where recorded. */
@@ -98,7 +112,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   refusal: [9, string],
   starts: [10, list(start, 'starts')],
   inMajority: [11, bool],
-  verdict: [12, stringEnum(['none', 'olderCopy', 'leftBehind', 'withdrawn', 'notMember'], () => 'none')],
+  verdict: [12, stringEnum(VERDICTS, () => 'none')],
   isNew: [13, bool],
   peerAddress: [14, string],
   featureLevel: [15, uint],
@@ -108,6 +122,8 @@ export const hello: MessageType<Hello> = message<Hello>({
   joined: [19, optional(bool)],
   recordedAt: [20, unlessZero(uint)],
   leaderPriority: [21, optional(uint)],
+  lineage: [22, optional(ownBytes)],
+  admittedAt: [23, unlessZero(uint)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

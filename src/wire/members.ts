@@ -1,4 +1,4 @@
-import { bool, bytes, type Codec, list, message, string, uint } from './codec.ts'
+import { bool, bytes, type Codec, list, message, optional, string, uint } from './codec.ts'
 
 /** The actions that change a member. Message MemberChange of cluster.proto describes them. */
 export const MEMBER_ACTIONS = ['learner', 'voter', 'remove', 'update', 'replace'] as const
@@ -50,6 +50,10 @@ export interface MembersResponse {
   readonly clusterId: Uint8Array
   readonly clusterName: string
   readonly members: readonly MemberStatus[]
+  /** The leader's `Lineage.encoded`. Undefined if it predates this field. */
+  readonly lineage?: Uint8Array | undefined
+  /** The log index of the configuration. Undefined if the leader predates this field. */
+  readonly configurationIndex?: number | undefined
 }
 
 const CHANGE = message<MemberChangeRequest>({
@@ -80,4 +84,6 @@ export const membersResponse: Codec<MembersResponse> = message<MembersResponse>(
   clusterId: [1, bytes],
   clusterName: [2, string],
   members: [3, list(MEMBER, 'members')],
+  lineage: [4, optional(bytes)],
+  configurationIndex: [5, optional(uint)],
 })

@@ -182,6 +182,13 @@ describe('balsa status', () => {
     assert.equal((JSON.parse(json.stdout.text) as ClusterStatus).leader, null)
   })
 
+  it('exits with 3 if there is a second cluster', async () => {
+    const strayEndpoints = [{ endpoint: 'a:1', nodeId: 'n1', clusterName: 'restored' }]
+    const world = fakeWorld(withStatus({ ...led, strayEndpoints }))
+    assert.equal(await world.run('status'), 3)
+    assert.match(world.stdout.text, /a:1 belongs to another cluster/)
+  })
+
   it('prints JSON with the documented fields', async () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('--json', 'status'), 0)

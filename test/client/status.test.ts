@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { clusterStatus } from '../../src/client/status.ts'
+import { conditionOf } from '../../src/overview.ts'
 import { ResourceExhaustedError, InvalidArgumentError } from '../../src/errors.ts'
 import { FakeCluster } from './support.ts'
 
@@ -88,6 +89,19 @@ describe('status', () => {
       ],
     )
     assert.deepEqual(status.strayEndpoints, [{ endpoint: 'a:1', nodeId: 'n1', clusterName: 'staging' }])
+  })
+
+  it("reports another cluster in a member's place, also if only a node can reach it", async () => {
+    const cluster = new FakeCluster()
+    const clusterId = Buffer.from('own')
+    serving(cluster, 'a:1', 'n1', { clusterId, rivals: [{ id: 'n3', peerAddress: 'n3:8001' }] })
+    serving(cluster, 'b:1', 'n2', { clusterId: Buffer.from('other'), clusterName: 'restored' })
+    const { nodes, strayEndpoints } = await clusterStatus(cluster, ['a:1'], 100)
+    assert.deepEqual(nodes.map(conditionOf), ['serving', 'other cluster', 'other cluster'])
+    assert.deepEqual(strayEndpoints, [
+      { endpoint: 'b:1', nodeId: 'n2', clusterName: 'restored' },
+      { endpoint: 'n3:8001', nodeId: 'n3', clusterName: '' },
+    ])
   })
 
   it('discovers nodes that are not endpoints through those that are', async () => {

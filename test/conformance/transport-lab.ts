@@ -5,6 +5,7 @@ import { sealEntries } from '../../src/wire/entry.ts'
 import type { Verdict } from '../../src/wire/hello.ts'
 import type { ProtocolRange } from '../../src/transport/hello.ts'
 import type {
+  ForeignNode,
   SnapshotReceiver,
   Peer,
   Greeting,
@@ -59,6 +60,7 @@ export class Recorder implements TransportHandler {
   /** The peers reported as alive. */
   readonly lives: NodeId[] = []
   readonly admitted: Peer[] = []
+  readonly foreignNodes: ForeignNode[] = []
   /** The log batch numbers that peers reported as on disk. */
   readonly logBatches: number[] = []
   /** Handles the snapshots that peers send. */
@@ -85,6 +87,12 @@ export class Recorder implements TransportHandler {
   admit(peer: Peer): Promise<Refusal | undefined> {
     this.admitted.push(peer)
     return this.#admit(peer)
+  }
+
+  screen(): undefined {}
+
+  foreign(node: ForeignNode): void {
+    this.foreignNodes.push(node)
   }
 
   onVerdict(by: NodeId, verdict: Verdict): void {

@@ -26,6 +26,8 @@ const SILENT_GREETING: Greeting = {
   joined: undefined,
   recordedAt: undefined,
   leaderPriority: undefined,
+  lineage: undefined,
+  admittedAt: undefined,
 }
 
 /** What every transport must do. `makeLab` creates a separate network for each test. */
@@ -177,6 +179,16 @@ export function transportConformance(
         /: n1 belongs to cluster 7468652d7361, n2 belongs to cluster 616e6f746865: start both with the same cluster name/
       assert.match(at1, words)
       assert.match(at2, words)
+    })
+
+    it('reports a node of another cluster to both sides, and whether that cluster serves', async () => {
+      const clusterId = Buffer.from('another')
+      const n1 = await lab.start('n1')
+      const n2 = await lab.start('n2', { clusterId, greeting: { ...SILENT_GREETING, inMajority: true } })
+      await lab.until('both know', () => n1.heard.foreignNodes.length * n2.heard.foreignNodes.length > 0)
+      const [at1, at2] = [n1, n2].map(({ heard }) => heard.foreignNodes[0]!)
+      assert.deepEqual([at1!.id, Buffer.from(at1!.clusterId), at1!.inMajority], ['n2', clusterId, true])
+      assert.deepEqual([at2!.id, at2!.inMajority], ['n1', false])
     })
 
     it('refuses an unsupported protocol', async () => {

@@ -241,6 +241,7 @@ const [disk, cache] = [
   { bytes: 1, hits: 2, misses: 3 },
 ]
 const status: cluster.StatusResponse = {
+  rivals: [],
   buildCommit: '',
   ...{ id: 'n1', clusterId, clusterName: 'balsa', clientAddress: 'n1:7001', peerAddress: 'n1:8001' },
   clusterIdentity: Buffer.alloc(0),

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DiskError, OlderCopyError } from '../../src/errors.ts'
+import { Lineage } from '../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { isOlderCopy } from '../../src/replica/peers/older-copies.ts'
 import type { Start } from '../../src/wire/hello.ts'
@@ -281,5 +282,92 @@ describe('a node on an older copy', () => {
     await other.restart()
     await other.clock.advance(ELECTION_MS)
     assert.equal(other.peers.batchToReport(5), 5, 'it does not wait for ever')
+  })
+})
+
+const [OWN, OTHER] = [1, 2].map((byte) => new Lineage([], Buffer.alloc(16, byte))) as [Lineage, Lineage]
+
+describe('a peer with the same cluster id', () => {
+  const restored = (lastRevision: number, identity?: Uint8Array): Lineage =>
+    new Lineage([{ clusterId: Buffer.alloc(16), lastRevision, firstRevision: 99 }], identity)
+
+  for (const [name, own, theirs, isAdmitted] of [
+    ['the same identity', OWN, OWN, true],
+    ['no state yet', OWN, Lineage.NONE, true],
+    ['a release that sends no lineage', OWN, undefined, true],
+    ['the same backup, before the first leader', restored(5, OWN.identity), restored(5), true],
+    ['the data of an earlier installation', OWN, OTHER, false],
+    ['a restore that has not run yet', OWN, restored(5), false],
+    ['another backup', restored(5), restored(6), false],
+  ] as const) {
+    it(`and ${name} is ${isAdmitted ? 'admitted' : 'refused, and cannot replace the member'}`, async () => {
+      const { machine, peers } = await Fixture.create()
+      machine.lineage = own
+      const refusal = await peers.admit({ ...n2(7), lineage: theirs?.encoded })
+      assert.equal(refusal?.verdict, isAdmitted ? undefined : 'otherLineage')
+      assert.equal(refusal === undefined, isAdmitted)
+      assert.equal(peers.newIdentityOf('n2'), undefined)
+    })
+  }
+})
+
+describe('a data directory that the cluster has replaced', () => {
+  /** n1 has never seen n2. The cluster recorded disk 8 for it at index 5, and gave that its vote at index 6. */
+  async function witness(): Promise<Fixture> {
+    const fixture = await Fixture.create()
+    const contacts = new Map([['n2', { incarnation: 8, peerAddress: 'n2:1', clientAddress: '' }]])
+    fixture.machine.lineage = OWN
+    fixture.members.changed([
+      // After a restart, the node does not know yet that the others are committed.
+      { index: 0, configuration: fixture.members.configuration },
+      { index: 5, configuration: configurationOf(['n1', 'n3'], ['n2'], contacts) },
+      { index: 6, configuration: configurationOf(['n1', 'n2', 'n3'], [], contacts) },
+    ])
+    return fixture
+  }
+
+  for (const [name, facts, isRetired] of [
+    ["a founder's", {}, true],
+    ['an earlier replacement', { joined: true, recordedAt: 3 }, true],
+    ['a copy that is part of a majority', { inMajority: true }, true],
+    ['a later replacement', { joined: true, recordedAt: 9 }, false],
+    ['a later replacement that is catching up', { joined: true }, false],
+    ['a later replacement without --join that is catching up', { admittedAt: 9 }, false],
+    ['an empty one', { lineage: Lineage.NONE.encoded }, false],
+    ["another installation's, whose indexes mean nothing here", { lineage: OTHER.encoded }, false],
+  ] as const) {
+    it(`is ${isRetired ? 'told to stop if it is' : 'not confused with'} ${name}`, async () => {
+      const { failures, peers } = await witness()
+      const refusal = await peers.admit({ ...n2(7), lineage: OWN.encoded, ...facts })
+      assert.equal(refusal?.verdict === 'retired', isRetired)
+      if (isRetired) assert.equal(peers.newIdentityOf('n2'), undefined)
+      assert.deepEqual(failures, [])
+    })
+  }
+
+  it('stops when it is told', async () => {
+    const { peers, failures } = await Fixture.create()
+    peers.handleVerdict('n3', 'retired')
+    assert.ok(failures[0] instanceof OlderCopyError && failures[0].retired)
+  })
+
+  it('differs from its replacement by the configuration in which that was admitted, across restarts', async () => {
+    const fixture = new Fixture()
+    fixture.isNew = true
+    await fixture.restart()
+    await fixture.peers.admit({ ...n2(7), members: { index: 9, addresses: [] } })
+    fixture.isNew = false
+    await fixture.restart()
+    await fixture.peers.admit({ ...n2(7), members: { index: 12, addresses: [] } })
+    assert.equal(fixture.peers.greeting().admittedAt, 9)
+  })
+})
+
+describe('a node that is no longer a member', () => {
+  it('is told to stop only if it runs on an older copy', async () => {
+    const fixture = await Fixture.create()
+    await fixture.meet(starts(1, 2))
+    assert.equal(fixture.peers.screen(n2(7, starts(1, 2, 3))), undefined)
+    assert.equal(fixture.peers.screen(n2(7, starts(1, 3)))?.verdict, 'olderCopy')
   })
 })

@@ -68,6 +68,7 @@ class Fixture {
         start: async (handler) => void (fixture.handler = handler),
         send: () => {},
         setPeers: () => {},
+        probe: async () => undefined,
         sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
         close: async () => {},
       },
@@ -95,8 +96,9 @@ class Fixture {
 describe('a replica that stops', () => {
   it('writes a final checkpoint and reports no error', async () => {
     const { replica, clock } = await Fixture.serving()
-    assert.equal(replica.view().checkpointIndex, 0)
-    const { lastApplied } = replica.view()
+    const { checkpointIndex, lastApplied } = replica.view()
+    assert.ok(checkpointIndex > 0, "the cluster's identity is written without delay")
+    assert.ok(checkpointIndex < lastApplied)
     await replica.stop()
     assert.equal(await replica.stopped, undefined)
     assert.equal(replica.view().checkpointIndex, lastApplied)

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { resolveConfig } from '../../src/config/config.ts'
 import { InvalidArgumentError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
+import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
 import type { MembersResponse } from '../../src/wire/members.ts'
@@ -18,6 +19,9 @@ class Fixture {
   readonly joiner: Joiner
   voters = IDS
   connected = ['n2', 'n3']
+  /** The leader's history, and that of n1. */
+  history: Pick<MembersResponse, 'lineage' | 'configurationIndex'> = {}
+  own = { lineage: Lineage.NONE, configurationIndex: 0, isEmpty: true }
   /** Handles a request to change the members. */
   change: (action: string, endpoint: string) => void = () => {}
 
@@ -39,7 +43,7 @@ class Fixture {
 
   /** Runs an empty node, by default on a directory that was made to join. */
   join(identity = newIdentity(EXPECTED, 2, clusterToJoin(this.#members()))): Outcome<'restart' | undefined> {
-    const standing = () => ({ identity, isEmpty: true, isStopping: false, hasLeader: false, role: undefined })
+    const standing = () => ({ identity, ...this.own, isStopping: false, hasLeader: false, role: undefined })
     const node = { clientAddress: 'n1:7001', peerAddress: 'n1:8001', featureLevel: 1, standing }
     return new Outcome(this.joiner.join(node))
   }
@@ -54,7 +58,7 @@ class Fixture {
       connected: this.connected.includes(id),
       entriesBehind: 0,
     }))
-    return { clusterId: FOUNDER.clusterId, clusterName: 'balsa', members }
+    return { clusterId: FOUNDER.clusterId, clusterName: 'balsa', members, ...this.history }
   }
 }
 
@@ -104,6 +108,26 @@ describe('Joiner', () => {
     assert.match(fixture.logged[0]!, /does not support self-repair.*balsa members replace n1/)
   })
 
+  it('never asks to join a cluster of another lineage, or one that lacks its committed membership', async () => {
+    const [lineage, other] = [1, 2].map((byte) => new Lineage([], Buffer.alloc(16, byte)))
+    for (const [history, reason] of [
+      [{ lineage: other!.encoded, configurationIndex: 9 }, /belongs to a different cluster/],
+      [{ lineage: lineage!.encoded, configurationIndex: 8 }, /older copies of their data directories/],
+      [{ lineage: lineage!.encoded, configurationIndex: 9 }, undefined],
+      [{}, undefined],
+    ] as const) {
+      const fixture = new Fixture()
+      let hasAsked = false
+      fixture.own = { lineage: lineage!, configurationIndex: 9, isEmpty: false }
+      fixture.history = history
+      fixture.change = () => void (hasAsked = true)
+      fixture.join()
+      await fixture.clock.advance(10_000)
+      assert.equal(hasAsked, reason === undefined)
+      if (reason !== undefined) assert.match(fixture.logged[0]!, reason)
+    }
+  })
+
   it('reports its vote although the response to the promotion was lost', async () => {
     const fixture = new Fixture()
     fixture.voters = ['n2', 'n3']
@@ -126,7 +150,8 @@ describe('Joiner', () => {
     }
     const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
     const joiner = new Joiner(config, { connector: { askMembers: fail, status: fail }, clock, logger })
-    const state = { identity: FOUNDER, isEmpty: false, isStopping: false, hasLeader: false, role: undefined }
+    const own = { identity: FOUNDER, lineage: Lineage.NONE, configurationIndex: 0, isEmpty: false }
+    const state = { ...own, isStopping: false, hasLeader: false, role: undefined }
     const node = { clientAddress: '[::]:7004', peerAddress: '[::]:8004', featureLevel: 1 }
     void joiner.join({ ...node, standing: () => state })
     await clock.settle()

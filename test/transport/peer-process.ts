@@ -29,6 +29,8 @@ await transport.start({
   snapshots: { offered: async () => ({ type: 'refuse', reason: 'not wanted' }) },
   greeting: () => ({ starts: [], inMajority: false, isNew: false, featureLevel: 0 }),
   admit: async () => undefined,
+  screen: () => undefined,
+  foreign() {},
   onVerdict: () => {},
   logBatch: () => 0,
   receive(messages) {

@@ -127,6 +127,8 @@ const VERDICT = {
   leftBehind: 'LEFT_BEHIND',
   withdrawn: 'WITHDRAWN',
   notMember: 'NOT_MEMBER',
+  retired: 'RETIRED',
+  otherLineage: 'OTHER_LINEAGE',
 }
 
 describe('frames between nodes', () => {
@@ -177,6 +179,9 @@ describe('frames between nodes', () => {
         'olderCopy' as const,
         'leftBehind' as const,
         'withdrawn' as const,
+        'notMember' as const,
+        'retired' as const,
+        'otherLineage' as const,
       ),
     }),
     encode: encodeHello,
@@ -334,6 +339,7 @@ describe('operator requests', () => {
       id: text,
       clusterId: bytes,
       clusterIdentity: bytes,
+      rivals: fc.array(fc.record({ id: text, peerAddress: text }), { maxLength: 2 }),
       clusterName: text,
       clientAddress: text,
       peerAddress: text,

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { type Logger, pino } from 'pino'
 import { loginOf, type TlsFlags } from '../global-options.ts'
-import { ConfigurationError, DamagedDataError } from '../../errors.ts'
+import { ConfigurationError } from '../../errors.ts'
 import { resolveConfig, type ConfigFile, type ConfigSources, type NodeConfig } from '../../config/config.ts'
 import { describeInvisible } from '../../config/spelling.ts'
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/settings.ts'
@@ -16,7 +16,7 @@ import { TextError } from '../../text.ts'
 import { nodeControlFromEnv } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { escapeText } from '../escape.ts'
-import { openJoiner, setDamageAside } from '../joining.ts'
+import { openJoiner, setDataAside } from '../joining.ts'
 import { type StopSignal, stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
 
@@ -86,8 +86,8 @@ async function serve(
       const outcome = await runNode(run)
       if (outcome === 'stopped') return 0
       if (outcome === 'restart') continue
-      if (config.selfRepair && outcome.error instanceof DamagedDataError) {
-        const repaired = setDamageAside(outcome.error, config, joining!.joiner, logger)
+      if (config.selfRepair) {
+        const repaired = setDataAside(outcome.error, config, joining!.joiner, logger)
         const result = await Promise.race([repaired, stop.received])
         if (result === true) continue
       }

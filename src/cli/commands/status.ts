@@ -24,11 +24,11 @@ const MAX_WAIT_MS = 2000
 /** The output width when there is no terminal to report one. */
 const DEFAULT_WIDTH = 80
 
-/** `balsa status`: prints one row per node. Exits with 3 if there is no leader. */
+/** `balsa status`: prints one row per node. Exits with 3 if there is no leader, or a second cluster. */
 export function addStatus(program: Command, invocation: Invocation): void {
   const command = program
     .command('status')
-    .description('show the status of all nodes; exits with 3 if there is no leader')
+    .description('show the status of all nodes; exits with 3 if there is no leader, or a second cluster')
     .option('--disk', 'show disk usage and free space for each node')
     .option('--wide', 'show all columns in one table, without wrapping lines')
   command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
@@ -55,7 +55,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, output.join('\n'))
-      return status.leader ? ExitCode.Ok : ExitCode.Unavailable
+      return status.leader && status.strayEndpoints === undefined ? ExitCode.Ok : ExitCode.Unavailable
     })
   })
 }

@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib'
+import { isSame } from '../../wire/kinship.ts'
 import { Reader, Writer } from '../../wire/protobuf.ts'
 import type { ClusterRef } from '../../wire/types.ts'
 
@@ -67,6 +68,19 @@ export class Lineage {
     return this.ancestors.slice(-MAX_REPORTED_ANCESTORS).reverse()
   }
 
+  /**
+   * How another node's `encoded` lineage compares with this one. A node that has not applied the identity yet is
+   * `compatible` if its ancestors can still grow into the other's. The identity is encoded last, so that is a prefix.
+   */
+  compare(encoded: Uint8Array = Lineage.NONE.encoded): 'same' | 'compatible' | 'different' {
+    const identity = identityIn(encoded)
+    if (identity !== undefined && this.identity !== undefined)
+      return isSame(identity, this.identity) ? 'same' : 'different'
+    const length = Math.min(encoded.length, this.encoded.length)
+    const isPrefix = isSame(encoded.subarray(0, length), this.encoded.subarray(0, length))
+    return isPrefix ? 'compatible' : 'different'
+  }
+
   /** The first revision at or after this one that is not in a gap. */
   beyondGap(revision: number): number {
     const gap = this.ancestors.find(
@@ -105,6 +119,15 @@ export class Lineage {
       if (ordinal + skipped > this.ancestors[i]!.firstRevision) return ordinal + skipped
     }
     return ordinal
+  }
+}
+
+/** Malformed bytes have no identity, and are no prefix of a lineage either. */
+function identityIn(encoded: Uint8Array): Uint8Array | undefined {
+  try {
+    return Lineage.decode(encoded).identity
+  } catch {
+    return undefined
   }
 }
 

@@ -145,6 +145,8 @@ export class OlderCopies {
     const { leftBehind } = this.#startStore
     if (verdict === 'olderCopy') {
       failed(olderCopyError(id, by, directory.path))
+    } else if (verdict === 'retired') {
+      failed(retiredError(id, by, directory.path))
     } else if (verdict === 'withdrawn') {
       await this.#withdraw(by)
     } else if (!leftBehind.includes(by)) {
@@ -230,6 +232,15 @@ function olderCopyError(id: NodeId, witness: NodeId, path: string): OlderCopyErr
       `alongside the original): ${witness} knows of a newer one. This copy lacks votes that ${id} has since cast and ` +
       `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` +
       `Restart ${id} with its newest data directory.`,
+  )
+}
+
+function retiredError(id: NodeId, witness: NodeId, path: string): OlderCopyError {
+  return new OlderCopyError(
+    `${path} is an older copy of ${id}'s data: ${witness} knows that the cluster has replaced it with another data ` +
+      `directory. It lacks the votes and writes since then. ${id} has stopped and will not start on this copy again. ` +
+      `Restart ${id} with its newest data directory.`,
+    { retired: true },
   )
 }
 

@@ -2,6 +2,7 @@ import type { Message } from '../../raft/messages.ts'
 import type { NodeId, Term } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import type {
+  ForeignNode,
   SnapshotReceiver,
   Peer,
   Greeting,
@@ -58,6 +59,14 @@ export class PeerHandler implements TransportHandler {
 
   admit(peer: Peer): Promise<Refusal | undefined> {
     return this.#deps.peers.admit(peer)
+  }
+
+  screen(peer: Peer): Refusal | undefined {
+    return this.#deps.peers.screen(peer)
+  }
+
+  foreign(node: ForeignNode): void {
+    this.#deps.peers.foreign(node)
   }
 
   onVerdict(by: NodeId, verdict: Verdict): void {

@@ -120,6 +120,11 @@ export class Checkpointer {
     this.#reclaim()
   }
 
+  /** Makes the next checkpoint due now. */
+  writeSoon(): void {
+    this.#lastAt = -Infinity
+  }
+
   /** Does a few milliseconds of cleanup. Returns whether more can be done now. Throws DamagedDataError. */
   cleanUp(): boolean {
     if (this.#writing !== undefined || this.#paused) return false

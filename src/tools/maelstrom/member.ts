@@ -136,6 +136,8 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
       forgetAll: async () => {},
       leftBehind: [],
       rememberLeftBehind: async () => {},
+      admittedAt: undefined,
+      rememberAdmission: async () => {},
     },
     // Maelstrom nodes have no addresses.
     address: { address: undefined, remember: async () => {} },

@@ -64,6 +64,9 @@ export class MessageTransport implements Transport {
     return { done: Promise.resolve(false), cancel() {} }
   }
 
+  /** There is only one cluster here. */
+  async probe(): Promise<undefined> {}
+
   async close(): Promise<void> {
     this.#handler = undefined
   }

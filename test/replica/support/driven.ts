@@ -245,6 +245,7 @@ export class DriverFixture {
           start: async () => {},
           send: (messages) => void this.#sent.push(...messages),
           setPeers: () => {},
+          probe: async () => undefined,
           sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
           close: async () => {},
         },

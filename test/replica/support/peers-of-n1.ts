@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { Lineage } from '../../../src/kv/history/lineage.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
@@ -7,7 +8,7 @@ import { Peers } from '../../../src/replica/peers/peers.ts'
 import { newIdentity } from '../../../src/storage/identity.ts'
 import { StartsFile } from '../../../src/storage/starts-file.ts'
 import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
-import type { Peer, Refusal } from '../../../src/transport/transport.ts'
+import type { ForeignNode, Peer, Refusal } from '../../../src/transport/transport.ts'
 import type { Start } from '../../../src/wire/hello.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
@@ -41,7 +42,9 @@ export class Fixture {
   /** The nodes that n1 keeps streams to, as of the last change. */
   followed: readonly string[] = []
   /** What n1 has applied. */
-  readonly machine = { featureLevel: 0 }
+  readonly machine = { featureLevel: 0, lineage: Lineage.NONE }
+  /** The nodes of other clusters, by address. */
+  readonly foreignNodes = new Map<string, ForeignNode>()
   readonly members = new Members('n1', configurationOf(['n1', 'n2', 'n3']), new Map())
   readonly #log = (_fields: unknown, message?: string): void => void this.logged.push(message ?? '')
   #draws = 0
@@ -60,9 +63,14 @@ export class Fixture {
       clock: this.clock,
       logger: { error: this.#log, info: this.#log },
       isEmpty: () => this.isNew,
+      hasNoEntries: () => this.isNew,
+      founders: new Map(['n1', 'n2', 'n3'].map((id) => [id, `${id}:1`])),
       canJoin: this.canJoin,
       diskBytes: () => 0,
-      transport: { setPeers: (peers) => void (this.followed = [...peers.keys()]) },
+      transport: {
+        setPeers: (peers) => void (this.followed = [...peers.keys()]),
+        probe: async (address) => this.foreignNodes.get(address),
+      },
       state: { machine: this.machine as StateMachine },
       featureLevel: 1,
       directory: {
