@@ -66,9 +66,11 @@ export interface NodeSetup {
   readonly oldLevel: number
   /** The user that every caller is authenticated as. */
   readonly user: string | undefined
+  /** If true, clients cannot reach it. Default: false. */
+  readonly isHidden?: boolean
 }
 
-const DEFAULT_SETUP: NodeSetup = Object.freeze({
+export const DEFAULT_SETUP: NodeSetup = Object.freeze({
   clusterName: 'simulated',
   oldLevel: Level.First,
   user: undefined,
@@ -89,6 +91,7 @@ export class SimulatedNode {
   readonly disk: SimulatedDisk
   readonly #world: NodeHost
   readonly #user: string | undefined
+  readonly #isHidden: boolean
   readonly #config: NodeConfig
   readonly #rng: Rng
   readonly #idRng: Rng
@@ -105,15 +108,24 @@ export class SimulatedNode {
   starts = 0
   /** True while its disk has damage that a fault has caused. */
   isDamaged = false
+  /** True if the cluster may have replaced its disk, because that was out of the machine for a while. */
+  protected mayBeRetired = false
+  /** The error that ended its last process. */
+  stopReason: Error | undefined
   /** The highest feature level that its release supports. */
   #supportedLevel: number
 
-  constructor(world: NodeHost, id: NodeId, { clusterName, oldLevel, user } = DEFAULT_SETUP) {
+  constructor(
+    world: NodeHost,
+    id: NodeId,
+    { clusterName, oldLevel, user, isHidden = false } = DEFAULT_SETUP,
+  ) {
     const { plan, events, trace } = world
     this.id = id
     this.#world = world
     this.#config = configOf(world, id, clusterName)
     this.#user = user
+    this.#isHidden = isHidden
     this.#supportedLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
     this.#rng = Rng.of(plan.seed, `node ${id}`)
     this.#idRng = Rng.of(plan.seed, `names ${id}`)
@@ -216,6 +228,7 @@ export class SimulatedNode {
     const removed = { image: this.disk.image(), shadow, isDamaged: this.isDamaged }
     this.disk.restore(next?.image ?? EMPTY_IMAGE)
     this.isDamaged = next?.isDamaged ?? false
+    this.mayBeRetired = next !== undefined
     return removed
   }
 
@@ -303,7 +316,10 @@ export class SimulatedNode {
       summaries: plan.summaries,
       join: joiner?.findCluster,
     }).catch(async (error: unknown) => {
-      if (!(this.isDamaged && error instanceof DamagedDataError)) throw error
+      // As in `setDataAside`.
+      const mustWait = isRetired(error) && (await joiner!.checkMajority()) !== undefined
+      if (mustWait || !(isRetired(error) || (this.isDamaged && error instanceof DamagedDataError)))
+        throw error
       await joiner!.awaitMajority()
       if (this.#process === process && this.crash(false)) {
         this.swapDisk()
@@ -344,7 +360,7 @@ export class SimulatedNode {
       },
     })
     if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
-    network.listen(clientAddress(this.id), process, services.forClients)
+    if (!this.#isHidden) network.listen(clientAddress(this.id), process, services.forClients)
     network.listen(peerAddress(this.id), process, services.forNodes)
     const addresses = { clientAddress: clientAddress(this.id), peerAddress: peerAddress(this.id) }
     void joiner
@@ -358,7 +374,7 @@ export class SimulatedNode {
   /** As with the Helm chart, founding is usually turned off once the cluster exists. */
   #newJoiner(process: Process): Joiner {
     const { invariants, plan } = this.#world
-    const bootstrap = plan.selfRepair!.keepsBootstrap || invariants!.leaders.size === 0
+    const bootstrap = plan.selfRepair!.keepsBootstrap || !invariants?.leaders.size
     const connector = joinerConnector(this.#world, process)
     return new Joiner({ ...this.#config, bootstrap }, { connector, clock: process.clock, logger: SILENT })
   }
@@ -451,10 +467,11 @@ export class SimulatedNode {
       reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
     this.#die(process, false)
+    this.stopReason = why
     if (why instanceof OlderCopyError && this.#latestImage !== undefined) {
       this.disk.restore(this.#latestImage)
       this.#latestImage = undefined
-    } else if (why !== undefined && !isDiskFailure(why))
+    } else if (why !== undefined && !isDiskFailure(why) && !(this.mayBeRetired && isRetired(why)))
       this.#world.broken('nodes stay up', `${this.id} stopped: ${why.stack ?? why.message}`)
     this.startIn(this.#rng.between(100, 1500))
   }
@@ -473,6 +490,11 @@ export class SimulatedNode {
 export function isDiskFailure(why: unknown): boolean {
   if (why instanceof DamagedDataError) return false
   return why instanceof DiskError || why instanceof DiskFullError
+}
+
+/** True if a node stopped because the cluster has replaced its disk. */
+export function isRetired(why: unknown): boolean {
+  return why instanceof OlderCopyError && why.retired
 }
 
 function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): NodeConfig {

@@ -3,7 +3,8 @@ import type { NodeId } from '../../src/raft/types.ts'
 import { CHECK_MS } from '../../src/replica/lease-keeper.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
-import { isRepaired } from './self-repair/faults.ts'
+import { runUntilRepaired } from './self-repair/faults.ts'
+import { makeMistake } from './self-repair/mistakes.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
@@ -50,10 +51,6 @@ const MIN_RESPONSES = 200
 /** After the faults end, all nodes must agree on a leader within this many election timeouts, plus `RECOVERY_MS`. */
 const ELECTIONS = 20
 const RECOVERY_MS = 6000
-
-/** The time allowed for all nodes to replace their disks, one at a time, in milliseconds. */
-const REPAIR_MS = 60_000
-const REPAIR_POLL_MS = 250
 
 /** How long a write may take after the faults end, including delayed and retransmitted messages. */
 const WRITE_MS = 500
@@ -107,6 +104,7 @@ class Run {
       this.#expectLinearizable()
       return this.#result(performance.now() - startedAt)
     }
+    makeMistake(world)
     this.#expectLeader()
     this.#expectNoQuota()
     this.#expectLocks()
@@ -142,21 +140,13 @@ class Run {
   /** Every node regains its vote without an operator. Returns false if the majority is lost, which needs one. */
   #expectRepair(): boolean {
     const world = this.#world
-    const broken = () => world.nodes.filter((node) => !isRepaired(node, world))
-    let isDone = false
-    for (const end = world.events.now + REPAIR_MS; !isDone && world.events.now < end;) {
-      if (!this.#until(world.events.now + REPAIR_POLL_MS) && world.breach !== undefined) return false
-      isDone = broken().length === 0
-    }
+    const broken = runUntilRepaired(world)
+    if (world.breach !== undefined) return false
+    const isDone = broken.length === 0
     const isLost = !isDone && world.plan.selfRepair!.isReckless && world.leader === undefined
     world.countRequest(isLost ? 'runs that lost the majority' : 'runs that repaired themselves')
     if (!isDone && !isLost)
-      world.broken(
-        'self-repair',
-        `${broken()
-          .map(({ id }) => id)
-          .join(' and ')} did not become a voter again`,
-      )
+      world.broken('self-repair', `${broken.map(({ id }) => id).join(' and ')} did not become a voter again`)
     return isDone
   }
 

@@ -50,4 +50,41 @@ export const SELF_REPAIR: readonly Mutant[] = [
     ],
     caughtBy: tests('replica/self-repair'),
   },
+  {
+    name: 'retired-disks-elect-a-leader',
+    mistake:
+      'Data directories that the cluster has replaced are only refused, so a majority of them serves old data',
+    edits: [
+      {
+        file: 'src/replica/peers/peers.ts',
+        find: 'if (this.#isRetired(peer))',
+        replace: 'if (this.#isRetired(peer) && peer.isNew)',
+      },
+    ],
+    caughtBy: selfRepair(40),
+  },
+  {
+    name: 'lineage-is-not-compared',
+    mistake: 'A data directory of an earlier installation with the same settings is admitted',
+    edits: [
+      {
+        file: 'src/kv/history/lineage.ts',
+        find: "isSame(identity, this.identity) ? 'same' : 'different'",
+        replace: "isSame(identity, this.identity) ? 'same' : 'compatible'",
+      },
+    ],
+    caughtBy: selfRepair(40),
+  },
+  {
+    name: 'restored-node-ignores-the-old-cluster',
+    mistake: 'A node that was recovered alone is ready while the other nodes still run the old cluster',
+    edits: [
+      {
+        file: 'src/replica/replica.ts',
+        find: 'this.#readiness.check() ?? this.#peers.rivals.notReady',
+        replace: 'this.#readiness.check()',
+      },
+    ],
+    caughtBy: selfRepair(40),
+  },
 ]

@@ -41,8 +41,8 @@ export function joinerConnector(world: NodeHost, process: Process): JoinerDeps['
     // The simulated nodes have no status service, and the joiner reads only these two fields.
     async status(endpoint) {
       const id = world.ids.find((each) => clientAddress(each) === endpoint)!
-      const shadow = world.invariants!.shadows.get(id)!
-      if (!shadow.up || !world.network.isReachable(process.name, id)) throw new UnreachedError(endpoint)
+      const shadow = world.invariants?.shadows.get(id)
+      if (!shadow?.up || !world.network.isReachable(process.name, id)) throw new UnreachedError(endpoint)
       return { id, term: shadow.term } as StatusResponse
     },
   }

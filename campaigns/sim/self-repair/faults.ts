@@ -26,6 +26,20 @@ export function isRepaired(node: SimulatedNode, { plan }: World): boolean {
   )
 }
 
+/** The time allowed for all nodes to replace their disks, one at a time, in milliseconds. */
+const REPAIR_MS = 60_000
+const REPAIR_POLL_MS = 250
+
+/** Runs until every node has its vote, or the time is up. Returns the nodes that still lack it. */
+export function runUntilRepaired(world: World): SimulatedNode[] {
+  const end = world.events.now + REPAIR_MS
+  for (;;) {
+    world.until(world.events.now + REPAIR_POLL_MS)
+    const broken = world.nodes.filter((node) => !isRepaired(node, world))
+    if (broken.length === 0 || world.events.now >= end || world.breach !== undefined) return broken
+  }
+}
+
 /** Picks a node whose disk may be lost and stops it, or returns undefined if that is not allowed now. */
 function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   const { founders, isReckless, keepsBootstrap, voters } = world.plan.selfRepair!

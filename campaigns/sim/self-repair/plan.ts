@@ -13,6 +13,8 @@ export interface SelfRepairPlan {
   readonly isReckless: boolean
   /** If true, `--bootstrap` stays on. One founder then keeps its disk, since all of them would found a new cluster. */
   readonly keepsBootstrap: boolean
+  /** What the operator does wrong once the cluster has repaired itself. */
+  readonly mistake: 'retired copies' | 'earlier installation' | 'unfinished recovery' | undefined
 }
 
 export function selfRepairPlanOf(seed: number, nodes: number): SelfRepairPlan {
@@ -27,5 +29,12 @@ export function selfRepairPlanOf(seed: number, nodes: number): SelfRepairPlan {
     priorities: new Map(ids.map((id) => [id, hasPriorities ? rng.below(3) : 1])),
     isReckless: rng.chance(0.35),
     keepsBootstrap: rng.chance(0.5),
+    mistake: rng.pick([
+      'retired copies',
+      'earlier installation',
+      'unfinished recovery',
+      undefined,
+      undefined,
+    ]),
   }
 }
