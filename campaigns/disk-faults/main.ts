@@ -16,7 +16,7 @@ const EXIT_TIMEOUT_MS = 20_000
 /** Nodes mostly wait for elections, and tracers for nodes. */
 const CONCURRENCY = 3
 
-/** Leaves the checkpoint at a clean stop as the only one. */
+/** Leaves the checkpoint at a clean stop as the only one, once the cluster has its identity. */
 const NO_CHECKPOINTS = { '--checkpoint-interval-ms': '3600000' }
 
 const EXIT_CODES: Readonly<Record<InjectedError, number>> = Object.freeze({ EIO: 5, ENOSPC: 6 })
@@ -109,6 +109,11 @@ async function failsAlone(step: Step, error: InjectedError): Promise<void> {
     await writer.more(50)
     await new Promise((resolve) => setTimeout(resolve, 300)) // for a checkpoint or two
     await node.kill()
+  }
+  if (step.phase === 'clean stop') {
+    node.start()
+    await client.put('first', 'x')
+    await node.stop()
   }
   await withFault(node, step, error, async () => {
     if (step.phase !== 'clean stop') return
