@@ -39,7 +39,7 @@ spec:
           labelSelector:
             matchLabels: { app.kubernetes.io/name: balsa }
       securityContext:
-        # The image's `node` user, which also gets access to the volume.
+        # The image's `node` user, which also gets access to the volume. On OpenShift, remove the three ids.
         runAsNonRoot: true
         runAsUser: 1000
         runAsGroup: 1000
@@ -80,7 +80,7 @@ spec:
               value: /data/balsa
             # The kubelet has no certificate, so its probes need an address without TLS.
             - name: BALSA_HEALTH_LISTEN
-              value: 0.0.0.0:9001
+              value: '[::]:9001'
             # Services keep routing new clients to a terminating pod until every machine has seen the change.
             - name: BALSA_DRAIN_MS
               value: '10000'

@@ -26,7 +26,7 @@ describe(`the files in ${CHART}`, () => {
   })
 
   it('have no scripts that Kubernetes would change by expanding variables', () => {
-    for (const file of ['hook.mjs', 'maintenance.sh'])
+    for (const file of ['hook.mjs', 'volume.mjs'])
       assert.doesNotMatch(readText(`${CHART}/files/${file}`), /\$[($]/)
   })
 })

@@ -5,15 +5,15 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { fileURLToPath } from 'node:url'
 import type { StatefulSet } from 'kubernetes-types/apps/v1.js'
 import type { Job } from 'kubernetes-types/batch/v1.js'
-import type { ConfigMap, Secret } from 'kubernetes-types/core/v1.js'
-import { parseAllDocuments } from 'yaml'
+import type { ConfigMap, PersistentVolumeClaim, Secret } from 'kubernetes-types/core/v1.js'
+import type { Role } from 'kubernetes-types/rbac/v1.js'
 import { resolveConfig } from '../../src/config/config.ts'
 import { flagOf, SETTING_KEYS } from '../../src/config/settings.ts'
 import { environmentName } from '../../src/config/variables.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { find, render, skip } from './support/chart.ts'
 import {
   type Manifest,
   podEnvironment,
@@ -22,11 +22,10 @@ import {
   schemaProblems,
 } from './support/manifests.ts'
 
-const CHART = fileURLToPath(new URL('../../deploy/helm/balsa', import.meta.url))
-const skip =
-  spawnSync('helm', ['version']).status !== 0 && 'helm is not on the PATH, so the chart is untested'
-
 const KEYS = ['age1first', 'age1second']
+
+/** What the manual prescribes for a running cluster under Argo CD. */
+const OFFLINE = { founders: 3, bootstrap: false, auth: { enabled: true, existingSecret: 'root' } }
 
 const EVERYTHING = {
   readReplicas: 2,
@@ -44,22 +43,6 @@ const EVERYTHING = {
     annotations: { 'eks.amazonaws.com/role-arn': 'arn:aws:iam::1:role/balsa' },
   },
   monitoring: { dashboard: true },
-}
-
-function render(values: object = {}, ...flags: string[]): Manifest[] {
-  const args = ['template', 'balsa', CHART, '-n', 'prod', '-f', '-', ...flags]
-  const { status, stdout, stderr } = spawnSync('helm', args, {
-    input: JSON.stringify(values),
-    encoding: 'utf8',
-  })
-  if (status !== 0) throw new Error(stderr)
-  return parseAllDocuments(stdout).flatMap((document) => (document.toJS() as Manifest | null) ?? [])
-}
-
-function find<T>(manifests: readonly Manifest[], kind: string, name: string): T {
-  const found = manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name)
-  assert.ok(found, `there is no ${kind} ${name}`)
-  return found as T
 }
 
 const eventsOf = ({ metadata }: Manifest) => metadata.annotations?.['helm.sh/hook']?.split(',') ?? []
@@ -198,19 +181,91 @@ describe('the Helm chart', { skip }, () => {
     for (const key of SETTING_KEYS) assert.ok(names.includes(environmentName(flagOf(key))), key)
   })
 
-  it('stops all nodes for a recovery, and clears the other volumes only afterward', () => {
-    const manifests = render(
-      { readReplicas: 1, maintenance: { task: 'recover', node: 'balsa-1' } },
-      '--is-upgrade',
-    )
+  it('stops all nodes for a recovery, and gives its job only one volume and one ConfigMap', () => {
+    const maintenance = { task: 'recover', node: 'balsa-1' }
+    const manifests = render({ readReplicas: 1, maintenance }, '--is-upgrade')
     for (const name of ['balsa', 'balsa-read'])
       assert.equal(find<StatefulSet>(manifests, 'StatefulSet', name).spec!.replicas, 0)
-    const [first, ...rest] = hooks(manifests, 'post-upgrade').map((job) => {
-      const { containers, volumes } = (job as Job).spec!.template.spec!
-      return `${containers[0]!.args![0]} ${volumes![0]!.persistentVolumeClaim!.claimName}`
-    })
-    assert.equal(first, 'recover data-balsa-1')
-    assert.deepEqual(rest.sort(), ['clear data-balsa-0', 'clear data-balsa-2', 'clear data-balsa-read-0'])
+    const claims = podsOf(manifests).flatMap(({ pod }) =>
+      pod.volumes!.flatMap((it) => it.persistentVolumeClaim?.claimName ?? []),
+    )
+    assert.deepEqual(claims, ['data-balsa-1'])
+    assert.deepEqual(
+      find<Role>(manifests, 'Role', 'balsa-maintenance').rules!.map((it) => [it.resources, it.resourceNames]),
+      [[['configmaps'], ['balsa-maintenance']]],
+    )
+    assert.ok(render(EVERYTHING).every(({ kind }) => !kind.startsWith('Role')))
+  })
+
+  it('restores during the installation, and then creates no empty cluster', () => {
+    const maintenance = { task: 'restore', source: 's3://bucket' }
+    const manifests = render({ maintenance })
+    assert.equal(hooks(manifests, 'post-install')[0]!.metadata.name, 'balsa-0-maintenance')
+    assert.equal(configOf(manifests, 'balsa-0', 'pre-install').bootstrap, false)
+    const claim = find<Manifest & PersistentVolumeClaim>(manifests, 'PersistentVolumeClaim', 'data-balsa-0')
+    const set = find<StatefulSet>(manifests, 'StatefulSet', 'balsa')
+    assert.deepEqual(claim.spec, set.spec!.volumeClaimTemplates![0]!.spec)
+    // Helm deletes the existing object of a hook, and any other object once it is no longer rendered.
+    assert.deepEqual([eventsOf(claim), claim.metadata.annotations!['helm.sh/resource-policy']], [[], 'keep'])
+    assert.ok(render({ ...OFFLINE, maintenance }).every(({ kind }) => kind !== 'PersistentVolumeClaim'))
+  })
+
+  it('changes an ordinary object whenever a hook changes, so that Argo CD syncs', () => {
+    const archive = { target: 's3://bucket' }
+    const restore = { task: 'restore', source: 's3://bucket' }
+    const variants = [
+      {},
+      ...[{}, { keep: '9d' }, { lag: '9s' }, { encryptTo: [KEYS[0]] }, { encryptTo: [KEYS[1]] }].map(
+        (it) => ({
+          archive: { ...archive, ...it },
+        }),
+      ),
+      ...[
+        { task: 'stop' },
+        { task: 'inspect' },
+        { task: 'recover', node: 'balsa-0' },
+        { task: 'recover', node: 'balsa-1' },
+        ...[{}, { source: '/data/a' }, { options: '--revision 5' }, { identitySecret: 'age' }, { id: 2 }].map(
+          (it) => ({ ...restore, ...it }),
+        ),
+      ].map((maintenance) => ({ maintenance })),
+    ]
+    const ordinary = (values: object) => JSON.stringify(render({ ...OFFLINE, ...values }, '--no-hooks'))
+    assert.equal(new Set(variants.map(ordinary)).size, variants.length)
+    assert.equal(ordinary({ maintenance: restore }), ordinary({ maintenance: restore }))
+  })
+
+  it('renames the jobs that change in an offline rendering, because kubectl cannot update them', () => {
+    for (const maintenance of [{}, { task: 'inspect' }, { task: 'recover', node: 'balsa-0' }]) {
+      const names = ['a', 'b'].flatMap((tag) =>
+        render({ ...OFFLINE, maintenance, image: { tag } }).flatMap((it) =>
+          it.kind === 'Job' ? it.metadata.name : [],
+        ),
+      )
+      assert.ok(names.length > 0)
+      assert.deepEqual([...new Set(names)], names)
+    }
+  })
+
+  it('listens on IPv4 and IPv6, unless the settings say otherwise', () => {
+    const addresses = (settings: object) => {
+      const { listen, peerListen, healthListen } = configOf(render({ settings }), 'balsa-0')
+      return { listen, peerListen, healthListen }
+    }
+    assert.deepEqual(Object.values(addresses({})), ['[::]:7001', '[::]:8001', '[::]:9001'])
+    assert.equal(addresses({ healthListen: '0.0.0.0:9001' }).healthListen, '0.0.0.0:9001')
+  })
+
+  it('can leave the user id to OpenShift', () => {
+    const podSecurityContext = { runAsUser: null, runAsGroup: null, fsGroup: null }
+    for (const maintenance of [{}, { task: 'inspect' }])
+      for (const { pod } of podsOf(render({ podSecurityContext, maintenance }))) {
+        assert.deepEqual(Object.keys(pod.securityContext!), [
+          'fsGroupChangePolicy',
+          'runAsNonRoot',
+          'seccompProfile',
+        ])
+      }
   })
 
   it('starts the archive with its public keys, and never turns encryption off', () => {
@@ -281,6 +336,11 @@ describe('the Helm chart', { skip }, () => {
       [{ ...EVERYTHING, archive: { ...EVERYTHING.archive, encryptTo: ['AGE-SECRET-KEY-1'] } }, /encryptTo/],
       [{ serviceAccount: { annotations: { a: 'b' } } }, /requires serviceAccount.create/],
       [{ maintenance: { task: 'recover' } }, /maintenance.node must be one of/],
+      [
+        { replicas: 5, bootstrap: true, maintenance: { task: 'recover', node: 'balsa-4' } },
+        /may still create/,
+      ],
+      [{ settings: { healthListen: '[::]:1' } }, /healthListen/],
       [{ maintenance: { task: 'restore' } }, /maintenance.source is missing/],
     ] as const)
       assert.throws(() => render(values), message)

@@ -127,7 +127,7 @@ describe('deploy/kubernetes', () => {
     )
     const { config } = resolveConfig({ env: environmentOf(0) })
     const port = ports?.find(({ name }) => name === 'health')?.containerPort
-    assert.equal(config.healthListen, `0.0.0.0:${port}`)
+    assert.equal(config.healthListen, `[::]:${port}`)
   })
 
   it('gives a node time to drain and stop before it is killed', () => {

@@ -64,6 +64,7 @@ archive:
   existingClaim: ''
 
 # The service account of nodes and restore jobs, through which IRSA or EKS Pod Identity grants access to the bucket.
+# During a restore or recovery, it may also change the ConfigMap NAME-maintenance.
 serviceAccount:
   create: false
   # Default: NAME if it is created, otherwise the namespace's default account.
@@ -81,7 +82,7 @@ priorityClassName: ''
 podAnnotations: {}
 podLabels: {}
 
-# The image's `node` user, which also gets access to the volume.
+# The image's `node` user, which also gets access to the volume. Any user id works. On OpenShift, set the three ids to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -92,6 +93,8 @@ podSecurityContext:
 
 # How long a restarted pod must be ready before a rollout stops the next one.
 minReadySeconds: 10
+# With OnDelete, a change reaches only the pods that you delete.
+updateStrategy: RollingUpdate
 
 podDisruptionBudget:
   enabled: true
@@ -111,7 +114,7 @@ monitoring:
   # Labels for all three, such as the one that your Prometheus selects.
   labels: {}
 
-# While a task is set, all nodes are stopped. Tasks move old data aside and delete nothing.
+# While a task is set, all nodes are stopped. A task takes effect on all volumes or on none, and old data is set aside.
 maintenance:
   # stop: do nothing else.
   # inspect: print the last log entry on each volume.
@@ -120,12 +123,14 @@ maintenance:
   task: ''
   # A pod name. Default for restore: the first pod.
   node: ''
-  # A backup file on that pod's volume (/data/…), or an archive (s3://bucket/path or /archive).
+  # A backup file (/data/… on that pod's volume, or /archive/…), or an archive (s3://bucket/path or /archive).
   source: ''
   # More options for `balsa restore`, separated by spaces, such as --at 2026-12-24T10:31:00Z.
   options: ''
   # For an encrypted source: a Secret whose key `identity` is an age identity file. Only the restore job mounts it.
   identitySecret: ''
+  # Any new value confirms that you mean to repeat an earlier task or its options.
+  id: ''
 
 # Helm works out the last three from the cluster. Set them if you render the chart offline, as Argo CD does.
 

@@ -1,15 +1,33 @@
+{{/* What the hooks make true in the cluster, as JSON. */}}
+{{- define "balsa.plan" -}}
+{{- $name := include "balsa.name" . -}}
+{{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
+{{- dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") | toJson -}}
+{{- end }}
+
+{{/*
+Helm replaces a job with the same name, but `kubectl apply` cannot change one, so an offline rendering names jobs by
+their content. Takes { root, name, spec }.
+*/}}
+{{- define "balsa.jobName" -}}
+{{- if and (kindIs "bool" .root.Values.bootstrap) (not (include "balsa.cluster" .root | fromYaml).isOnline) -}}
+{{ trunc 54 .name | trimSuffix "-" }}-{{ sha256sum .spec | trunc 8 }}
+{{- else -}}
+{{ .name }}
+{{- end -}}
+{{- end }}
+
 {{/* A pod that runs a task of files/hook.mjs. Takes { root, task }. */}}
 {{- define "balsa.hookPod" -}}
 {{- $task := .task -}}
 {{- with .root -}}
-{{- $name := include "balsa.name" . -}}
-{{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
-{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
+{{- $plan := include "balsa.plan" . | fromJson -}}
 {{- $_ := set $plan "isShrinking" (include "balsa.cluster" . | fromYaml).isShrinking -}}
 {{ include "balsa.pod" . }}
 restartPolicy: Never
 containers:
-  - {{- include "balsa.container" . | nindent 4 }}
+  - name: balsa
+    {{- include "balsa.container" . | nindent 4 }}
     command: [node, --input-type=module, -e, {{ .Files.Get "files/hook.mjs" | toJson }}]
     args: [{{ $task }}, {{ toJson $plan | toJson }}]
     env: {{- include "balsa.clientEnv" . | nindent 6 }}
@@ -25,13 +43,14 @@ volumes: {{- include "balsa.tlsVolume" . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* A hook that runs such a pod. If it fails, it is kept for its log. Takes { root, task, events, weight }. */}}
+{{/* A hook that runs such a pod. If it fails, it is kept for ten minutes. Takes { root, task, events, weight }. */}}
 {{- define "balsa.hookJob" -}}
 {{- $name := include "balsa.name" .root -}}
+{{- $spec := include "balsa.hookPod" . -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-{{ .task }}
+  name: {{ include "balsa.jobName" (dict "root" .root "spec" $spec "name" (printf "%s-%s" $name .task)) }}
   labels: {{- include "balsa.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: {{ .events }}
@@ -40,6 +59,9 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
+  # A pod that cannot start must not carry out an outdated plan much later.
+  activeDeadlineSeconds: 900
+  ttlSecondsAfterFinished: 600
   # An eviction is not a failure of the task.
   podFailurePolicy:
     rules:
@@ -48,5 +70,5 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: {{ $name }}-hook }
-    spec: {{- include "balsa.hookPod" . | nindent 6 }}
+    spec: {{- $spec | nindent 6 }}
 {{- end }}

@@ -1,11 +1,13 @@
 {{/* The parts that the pods of nodes and jobs have in common. */}}
 
 {{- define "balsa.pod" -}}
-# Balsa does not use the Kubernetes API.
+# Nodes do not use the Kubernetes API.
 automountServiceAccountToken: false
 # Otherwise the `balsa` service would inject variables such as BALSA_PORT, which clash with Balsa's settings.
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- $context := dict }}
+{{- range $key, $value := .Values.podSecurityContext }}{{ if not (kindIs "invalid" $value) }}{{ $_ := set $context $key $value }}{{ end }}{{ end }}
+securityContext: {{- toYaml $context | nindent 2 }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -21,7 +23,6 @@ priorityClassName: {{ quote . }}
 {{- end }}
 
 {{- define "balsa.container" -}}
-name: balsa
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | include "balsa.text") | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
@@ -64,6 +65,14 @@ securityContext:
 
 {{- define "balsa.tlsSecret" -}}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "balsa.name" .)) }}
+{{- end }}
+
+{{- define "balsa.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: { requests: { storage: {{ quote .Values.storage.size }} } }
+{{- with .Values.storage.className }}
+storageClassName: {{ quote . }}
+{{- end }}
 {{- end }}
 
 {{- define "balsa.tlsVolume" -}}

@@ -4,6 +4,7 @@ from the start of the first installation until the cluster has a leader.
 */ -}}
 {{- $name := include "balsa.name" . -}}
 {{- $cluster := include "balsa.cluster" . | fromYaml -}}
+{{- $task := .Values.maintenance.task -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -14,9 +15,11 @@ metadata:
     helm.sh/resource-policy: keep
     balsa/cluster-name: {{ quote $cluster.clusterName }}
     balsa/founders: {{ quote $cluster.founders }}
+    # Argo CD does not compare hooks, so it needs another object that changes with them.
+    balsa/plan: {{ include "balsa.plan" . | quote }}
 data:
   BALSA_BOOTSTRAP: {{ .Values.bootstrap | default false | include "balsa.text" | quote }}
-{{- if $cluster.isNew }}
+{{- if and $cluster.isNew (ne $task "restore") }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -27,8 +30,8 @@ metadata:
 data:
   BALSA_BOOTSTRAP: 'on'
 {{- end }}
-{{- if $cluster.isFounding }}
-{{- if not .Values.maintenance.task }}
+{{- if and $cluster.isFounding (not (has $task (list "stop" "inspect"))) }}
+{{- if not $task }}
 ---
 {{ include "balsa.hookJob" (dict "root" . "task" "wait" "events" "post-install,post-upgrade" "weight" -2) }}
 {{- end }}

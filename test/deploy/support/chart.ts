@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { parseAllDocuments } from 'yaml'
+import type { Manifest } from './manifests.ts'
+
+const CHART = fileURLToPath(new URL('../../../deploy/helm/balsa', import.meta.url))
+export const skip =
+  spawnSync('helm', ['version']).status !== 0 && 'helm is not on the PATH, so the chart is untested'
+
+export function render(values: object = {}, ...flags: string[]): Manifest[] {
+  const args = ['template', 'balsa', CHART, '-n', 'prod', '-f', '-', ...flags]
+  const { status, stdout, stderr } = spawnSync('helm', args, {
+    input: JSON.stringify(values),
+    encoding: 'utf8',
+  })
+  if (status !== 0) throw new Error(stderr)
+  return parseAllDocuments(stdout).flatMap((document) => (document.toJS() as Manifest | null) ?? [])
+}
+
+export function find<T>(manifests: readonly Manifest[], kind: string, name: string): T {
+  const found = manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name)
+  assert.ok(found, `there is no ${kind} ${name}`)
+  return found as T
+}
