@@ -4,11 +4,13 @@ import { type Lab, ROOT } from './lab.ts'
 
 /** The last release without a chart. */
 export const OLD_RELEASE = '0a3e9326'
+/** The latest release, whose chart is upgraded. */
+export const CHART_RELEASE = '20f94b7f'
 
 export interface ImageOptions {
   /** Build with the Dockerfile, instead of packing the tree's build. */
   readonly dockerfile: boolean
-  /** A built tree of the old release. */
+  /** A built tree of `OLD_RELEASE`. */
   readonly old?: string
 }
 
@@ -18,25 +20,30 @@ export function loadCurrentImage(lab: Lab, options: ImageOptions): Promise<strin
   return load(lab, ROOT, `dev-${sources.slice(0, 8)}`, options)
 }
 
-/** Loads an image of the old release, and returns its tag and its source tree. */
-export async function loadOldImage(lab: Lab, options: ImageOptions): Promise<{ tag: string; tree: string }> {
-  const tree = options.old ?? join(lab.directory, OLD_RELEASE)
-  if (options.old === undefined && !existsSync(join(tree, 'dist'))) {
-    lab.print(`extracting and building release ${OLD_RELEASE}`)
+/** Loads an image of a release, and returns its tag and its source tree. */
+export async function loadRelease(
+  lab: Lab,
+  release: string,
+  options: ImageOptions,
+): Promise<{ tag: string; tree: string }> {
+  const given = release === OLD_RELEASE ? options.old : undefined
+  const tree = given ?? join(lab.directory, release)
+  if (given === undefined && !existsSync(join(tree, 'dist'))) {
+    lab.print(`extracting and building release ${release}`)
     mkdirSync(tree, { recursive: true })
-    await lab.run('git', ['archive', '--output', `${tree}.tar`, OLD_RELEASE])
+    await lab.run('git', ['archive', '--output', `${tree}.tar`, release])
     await lab.run('tar', ['-xf', `${tree}.tar`, '-C', tree])
     if (!options.dockerfile) await lab.run('npm', ['--prefix', tree, 'run', 'build'])
   }
-  return { tag: await load(lab, tree, OLD_RELEASE, options), tree }
+  return { tag: await load(lab, tree, release, options), tree }
 }
 
-/** Why the old release is unavailable, or an empty string. */
-export async function oldReleaseObstacle(lab: Lab, options: ImageOptions): Promise<string> {
-  if (options.old !== undefined) return ''
-  return lab.run('git', ['cat-file', '-e', `${OLD_RELEASE}^{commit}`]).then(
+/** Why a release is unavailable, or an empty string. */
+export async function releaseObstacle(lab: Lab, release: string, options: ImageOptions): Promise<string> {
+  if (release === OLD_RELEASE && options.old !== undefined) return ''
+  return lab.run('git', ['cat-file', '-e', `${release}^{commit}`]).then(
     () => '',
-    () => `commit ${OLD_RELEASE} is not in this clone; fetch it or pass --old`,
+    () => `commit ${release} is not in this clone; fetch it`,
   )
 }
 

@@ -24,6 +24,14 @@ interface StatefulSet {
   readonly status: { readonly observedGeneration: number; readonly updateRevision: string }
 }
 
+export const CHART = 'deploy/helm/balsa'
+
+/** The values of every installation. */
+export function values(tag: string): string[] {
+  const shorterWaits = 'settings.drainMs=2000,minReadySeconds=2'
+  return ['--set', `image.repository=balsa,image.tag=${tag},spread.machines=required,${shorterWaits}`]
+}
+
 export function podNames(count: number): string[] {
   return Array.from({ length: count }, (_, ordinal) => `balsa-${ordinal}`)
 }
@@ -51,6 +59,38 @@ export class Installation {
     return this.lab.helm(['--namespace', this.namespace, ...args])
   }
 
+  /** Starts over with an empty namespace. */
+  async reset(): Promise<void> {
+    await this.remove()
+    await this.kubectl('create', 'namespace', this.namespace)
+    await this.kubectl('label', 'namespace', this.namespace, 'pod-security.kubernetes.io/enforce=restricted')
+  }
+
+  install(tag: string, ...flags: string[]): Promise<string> {
+    return this.helm('install', 'balsa', CHART, ...values(tag), ...flags)
+  }
+
+  /** The function `change` of docs/deploy.md. */
+  change(...flags: string[]): Promise<string> {
+    return this.helm('upgrade', 'balsa', CHART, '--reuse-values', '--force-conflicts', ...flags)
+  }
+
+  /** Expects the chart to refuse a change, and returns its message. */
+  refusal(...flags: string[]): Promise<string> {
+    return this.change(...flags).then(
+      () => assert.fail('the change was not refused'),
+      ({ message }: Error) => (assert.match(message, /execution error/), message),
+    )
+  }
+
+  /** Runs the commands that a message lists, exactly as they are printed. */
+  async follow(message: string): Promise<void> {
+    const commands = Array.from(message.matchAll(/^ {2}(kubectl|helm) (.*)$/gm))
+    assert.ok(commands.length > 0, `no commands in: ${message}`)
+    for (const [, program, rest] of commands)
+      await this.lab[program as 'kubectl' | 'helm'](rest!.replace('CHART', CHART).split(' '))
+  }
+
   async get<T>(resource: string): Promise<T> {
     return JSON.parse(await this.kubectl('get', resource, '--output=json')) as T
   }
@@ -62,9 +102,9 @@ export class Installation {
     ) as T
   }
 
-  async pods(): Promise<Pod[]> {
+  async pods(names = /^balsa-\d+$/): Promise<Pod[]> {
     const { items } = await this.get<{ items: Pod[] }>('pods')
-    return items.filter(({ metadata }) => /^balsa-\d+$/.test(metadata.name))
+    return items.filter(({ metadata }) => names.test(metadata.name))
   }
 
   async leader(): Promise<string> {
@@ -99,11 +139,18 @@ export class Installation {
       const members = await this.balsa<Member[]>('balsa-0', 'members')
       assert.deepEqual(
         members
+          .filter(({ id }) => !id.startsWith('balsa-read-'))
           .map(({ id, voter, connected }) => ({ id, voter, connected }))
           .sort((a, b) => a.id.localeCompare(b.id)),
         podNames(count).map((id) => ({ id, voter: true, connected: true })),
       )
     })
+  }
+
+  async assertImage(tag: string): Promise<void> {
+    const path = '--output=jsonpath={.items[*].spec.containers[0].image}'
+    const images = await this.kubectl('get', 'pods', ...podNames(3), path)
+    assert.deepEqual(images.split(' '), Array(3).fill(`balsa:${tag}`))
   }
 
   /** Waits until all three nodes have applied a revision. */

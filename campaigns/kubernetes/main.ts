@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Command } from 'commander'
-import { type ImageOptions, loadCurrentImage } from './images.ts'
+import { type ImageOptions, loadCurrentImage, OLD_RELEASE, releaseObstacle } from './images.ts'
 import { Installation } from './installation.ts'
 import { Lab } from './lab.ts'
 import { type Step, STEPS } from './steps.ts'
@@ -19,12 +19,12 @@ const program = new Command('npm run campaign -- kubernetes')
     (path) => resolve(path),
   )
   .option('--dockerfile', 'build the images with the Dockerfile, which takes minutes longer', false)
-  .option('--old <directory>', 'a built tree of the old release (default: build it from Git)', (path) =>
+  .option('--old <directory>', `a built tree of ${OLD_RELEASE} (default: build it from Git)`, (path) =>
     resolve(path),
   )
   .addHelpText(
     'after',
-    `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(15)}${title}`).join('\n')}`,
+    `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(17)}${title}`).join('\n')}`,
   )
 const flags = program.parse().opts<ImageOptions & { readonly only?: string; readonly lab?: string }>()
 const names = flags.only?.split(',') ?? STEPS.map(({ name }) => name)
@@ -53,7 +53,7 @@ function fail(what: string, error: unknown): void {
 
 /** Returns whether later steps can use the shared installation. */
 async function runStep(step: Step, tag: string): Promise<boolean> {
-  const obstacle = await step.obstacle?.(lab, flags)
+  const obstacle = step.release && (await releaseObstacle(lab, step.release, flags))
   if (obstacle) {
     skip(step.name, obstacle)
     return true

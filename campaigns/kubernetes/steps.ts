@@ -10,21 +10,20 @@ import {
   writeSync,
 } from 'node:fs'
 import { join, relative } from 'node:path'
-import { type ImageOptions, loadOldImage, OLD_RELEASE, oldReleaseObstacle } from './images.ts'
-import { type Installation, isReady, podNames } from './installation.ts'
-import type { Lab } from './lab.ts'
+import { CHART_RELEASE, type ImageOptions, loadRelease, OLD_RELEASE } from './images.ts'
+import { CHART, type Installation, isReady, podNames, values } from './installation.ts'
+import { applyRendered, interruptTask, restoreAtInstall } from './tasks.ts'
 
 export interface Step {
   readonly name: string
   readonly title: string
   /** The namespace of a step that has its own installation. The other steps share one. */
   readonly separate?: string
-  /** Why the step cannot run, or an empty string. */
-  obstacle?(lab: Lab, options: ImageOptions): Promise<string>
+  /** The release that the step needs from Git. */
+  readonly release?: string
   run(cluster: Installation, tag: string, options: ImageOptions): Promise<void>
 }
 
-const CHART = 'deploy/helm/balsa'
 const OUTAGE_MS = 60_000
 /** How long to watch empty nodes, which must not create a cluster. */
 const OBSERVATION_MS = 20_000
@@ -36,13 +35,14 @@ export const STEPS: readonly Step[] = [
   { name: 'delete-volume', title: 'delete a volume', run: deleteVolume },
   { name: 'damage-volume', title: "damage the leader's log", run: damageVolume },
   { name: 'rollout', title: 'roll out while a pod is down for a minute', run: rollOut },
+  { name: 'rollout-fix', title: 'roll out the change that a stopped pod needs', run: rollOutFix },
   { name: 'scale', title: 'scale from three nodes to five and back', run: scale },
   { name: 'drain', title: "drain the leader's machine", run: drain },
   {
     name: 'upgrade',
     title: `upgrade from the manifests of ${OLD_RELEASE} to the chart`,
     separate: 'balsa',
-    obstacle: oldReleaseObstacle,
+    release: OLD_RELEASE,
     run: upgrade,
   },
   {
@@ -50,27 +50,49 @@ export const STEPS: readonly Step[] = [
     title: 'lose two volumes, and recover by following the manual',
     run: loseMajority,
   },
+  {
+    name: 'upgrade-chart',
+    title: `upgrade from the chart and image of ${CHART_RELEASE}`,
+    separate: 'upgrade',
+    release: CHART_RELEASE,
+    run: upgradeChart,
+  },
+  {
+    name: 'wrong-image',
+    title: 'install with a wrong image, and fix it',
+    separate: 'wrong',
+    run: wrongImage,
+  },
+  {
+    name: 'restore',
+    title: 'interrupt a restore at each step',
+    separate: 'restore',
+    run: (cluster, tag) => interruptTask(cluster, tag, 'restore'),
+  },
+  {
+    name: 'recover',
+    title: 'interrupt a recovery at each step',
+    separate: 'recover',
+    run: (cluster, tag) => interruptTask(cluster, tag, 'recover'),
+  },
+  {
+    name: 'install-restore',
+    title: 'restore during the installation, with a user id like those of OpenShift',
+    separate: 'fresh',
+    run: restoreAtInstall,
+  },
+  {
+    name: 'apply',
+    title: 'install, upgrade and recover with `helm template | kubectl apply`',
+    separate: 'apply',
+    release: CHART_RELEASE,
+    run: applyRendered,
+  },
 ]
 
-function values(tag: string): string[] {
-  const shorterWaits = 'settings.drainMs=2000,minReadySeconds=2'
-  return ['--set', `image.repository=balsa,image.tag=${tag},spread.machines=required,${shorterWaits}`]
-}
-
-function change(cluster: Installation, ...flags: string[]): Promise<string> {
-  return cluster.helm('upgrade', 'balsa', CHART, '--reuse-values', '--force-conflicts', ...flags)
-}
-
 async function install(cluster: Installation, tag: string): Promise<void> {
-  await cluster.remove()
-  await cluster.kubectl('create', 'namespace', cluster.namespace)
-  await cluster.kubectl(
-    'label',
-    'namespace',
-    cluster.namespace,
-    'pod-security.kubernetes.io/enforce=restricted',
-  )
-  await cluster.helm('install', 'balsa', CHART, ...values(tag), '--set', 'tls.enabled=true')
+  await cluster.reset()
+  await cluster.install(tag, '--set', 'tls.enabled=true')
   await cluster.settle()
   await cluster.startClient(tag, true)
   await cluster.verify()
@@ -133,7 +155,8 @@ async function rollOut(cluster: Installation): Promise<void> {
   await cluster.kubectl('cordon', machine)
   await cluster.kubectl('delete', 'pod', 'balsa-0')
   await Promise.all([
-    change(cluster, '--set-string', `podAnnotations.rollout=${Date.now()}`),
+    // As with Argo CD, the chart has no chance to refuse.
+    cluster.kubectl('rollout', 'restart', 'statefulset/balsa'),
     cluster.lab.sleep(OUTAGE_MS),
   ])
   assert.ok(
@@ -147,13 +170,34 @@ async function rollOut(cluster: Installation): Promise<void> {
   await cluster.verify()
 }
 
+async function rollOutFix(cluster: Installation): Promise<void> {
+  const machine = await cluster.machineOf('balsa-0')
+  const taint = `broken-${Date.now()}`
+  await cluster.kubectl('taint', 'node', machine, `${taint}:NoSchedule`)
+  try {
+    await cluster.kubectl('delete', 'pod', 'balsa-0')
+    const fix = ['--set', `tolerations[0].key=${taint},tolerations[0].operator=Exists`]
+    const message = await cluster.refusal(...fix)
+    // An upgrade that replaces no pod is safe.
+    await cluster.change('--set', 'minReadySeconds=3')
+    await cluster.change(...fix, .../`(.*)`/.exec(message)![1]!.split(' '))
+    const ready = (await cluster.pods()).filter(isReady).map(({ metadata }) => metadata.name)
+    assert.deepEqual(ready, ['balsa-1', 'balsa-2'])
+    await cluster.follow(message)
+    await cluster.settle()
+  } finally {
+    await cluster.kubectl('taint', 'node', machine, `${taint}-`)
+  }
+  await cluster.verify()
+}
+
 async function scale(cluster: Installation): Promise<void> {
-  await change(cluster, '--set', 'replicas=5')
+  await cluster.change('--set', 'replicas=5')
   await cluster.settle(5)
   cluster.lab.print('five voters')
   // The hardest case: the leader is among the pods that leave.
   await cluster.kubectl('exec', 'balsa-0', '--', 'balsa', 'transfer-leader', 'balsa-4')
-  await change(cluster, '--set', 'replicas=3')
+  await cluster.change('--set', 'replicas=3')
   await cluster.settle(3)
   await cluster.verify()
 }
@@ -174,7 +218,7 @@ async function drain(cluster: Installation): Promise<void> {
 }
 
 async function upgrade(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
-  const old = await loadOldImage(cluster.lab, options)
+  const old = await loadRelease(cluster.lab, OLD_RELEASE, options)
   const overlay = join(cluster.lab.directory, 'old-manifests')
   mkdirSync(overlay, { recursive: true })
   writeFileSync(
@@ -192,25 +236,51 @@ async function upgrade(cluster: Installation, tag: string, options: ImageOptions
   cluster.lab.print('moving to the chart')
   // From "Without Helm" in docs/deploy.md.
   const resources = 'resources.requests.cpu=500m,resources.requests.memory=512Mi,resources.limits.memory=2Gi'
+  await cluster.install(tag, '--take-ownership', '--force-conflicts', '--set', resources)
+  await cluster.settle()
+  await cluster.assertImage(tag)
+  await cluster.verify()
+  await cluster.remove()
+}
+
+async function upgradeChart(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
+  const old = await loadRelease(cluster.lab, CHART_RELEASE, options)
+  await cluster.reset()
   await cluster.helm(
     'install',
     'balsa',
-    CHART,
-    '--take-ownership',
-    '--force-conflicts',
-    ...values(tag),
+    join(old.tree, CHART),
+    ...values(old.tag),
     '--set',
-    resources,
+    'tls.enabled=true',
   )
   await cluster.settle()
-  const images = await cluster.kubectl(
-    'get',
-    'pods',
-    ...podNames(3),
-    '--output=jsonpath={.items[*].spec.containers[0].image}',
+  await cluster.startClient(old.tag, true)
+  for (const [what, change] of [
+    ['the new chart with the old image', () => cluster.change()],
+    ['a rollback', () => cluster.helm('rollback', 'balsa')],
+    ['the new chart and image', () => cluster.change('--set', `image.tag=${tag}`)],
+  ] as const) {
+    cluster.lab.print(what)
+    await change()
+    await cluster.settle()
+    await cluster.verify()
+  }
+  await cluster.assertImage(tag)
+  await cluster.remove()
+}
+
+async function wrongImage(cluster: Installation, tag: string): Promise<void> {
+  await cluster.reset()
+  await assert.rejects(
+    cluster.install('missing', '--set', 'image.pullPolicy=Never', '--timeout=10s'),
+    /post-install/,
   )
-  assert.deepEqual(images.split(' '), Array(3).fill(`balsa:${tag}`))
-  await cluster.verify()
+  const fix = ['--set', `image.tag=${tag}`]
+  await cluster.follow(await cluster.refusal(...fix))
+  await cluster.change(...fix)
+  await cluster.settle()
+  await assert.rejects(cluster.get('configmap/balsa-bootstrap'), /not found/)
   await cluster.remove()
 }
 
@@ -234,7 +304,7 @@ async function loseMajority(cluster: Installation): Promise<void> {
 
   lab.print('no second cluster; recovering')
   // From "Recover from a lost majority" in docs/deploy.md.
-  await change(cluster, '--set', 'maintenance.task=inspect')
+  await cluster.change('--set', 'maintenance.task=inspect')
   const findings = await cluster.kubectl(
     'logs',
     '-l',
@@ -242,8 +312,8 @@ async function loseMajority(cluster: Installation): Promise<void> {
     '--tail=-1',
   )
   assert.equal(mostAdvanced(findings), 'balsa-2')
-  await change(cluster, '--set', 'maintenance.task=recover', '--set', 'maintenance.node=balsa-2')
-  await change(cluster, '--set', 'maintenance.task=')
+  await cluster.change('--set', 'maintenance.task=recover', '--set', 'maintenance.node=balsa-2')
+  await cluster.change('--set', 'maintenance.task=')
   await cluster.kubectl('rollout', 'status', 'statefulset/balsa', '--timeout=4m')
   await cluster.settle()
 
