@@ -18,14 +18,22 @@ export type Rights = AccessControl
 /** @deprecated Use `AccessControlChange`. */
 export type RightsChange = AccessControlChange
 
-/** A change to users or roles, or one that turns access control on or off. */
+/**
+ * A change to users or roles, or one that turns access control on or off. One that would leave no administrator able
+ * to log in is refused, unless it has `force`.
+ */
 export type AccessControlChange =
-  | { readonly action: 'enable' | 'disable' }
+  | { readonly action: 'enable' | 'disable'; readonly force?: boolean | undefined }
   /** Omit the password for certificate-only login; the certificate's common name must match the user name. */
   | { readonly action: 'addUser'; readonly user: string; readonly password?: string | undefined }
   | { readonly action: 'setPassword'; readonly user: string; readonly password: string }
-  | { readonly action: 'deleteUser'; readonly user: string }
-  | { readonly action: 'grantRole' | 'revokeRole'; readonly user: string; readonly role: string }
+  | { readonly action: 'deleteUser'; readonly user: string; readonly force?: boolean | undefined }
+  | {
+      readonly action: 'grantRole' | 'revokeRole'
+      readonly user: string
+      readonly role: string
+      readonly force?: boolean | undefined
+    }
   | { readonly action: 'addRole' | 'deleteRole'; readonly role: string }
   | {
       readonly action: 'grantPermission'
@@ -70,7 +78,7 @@ export function tokenRequest(ttlMs: number | undefined): IssueTokenRequest {
 }
 
 /** A login sends the password in base64, and nodes accept at most 16 KiB of headers. */
-const MAX_PASSWORD_BYTES = 10 * 1024
+export const MAX_PASSWORD_BYTES = 10 * 1024
 
 const NO_CHANGE: WireChange = Object.freeze({
   action: '',
@@ -82,13 +90,13 @@ const NO_CHANGE: WireChange = Object.freeze({
 
 /** The fields of each action, besides `action` itself. */
 const FIELDS: Readonly<Record<RightsChange['action'], readonly string[]>> = Object.freeze({
-  enable: [],
-  disable: [],
+  enable: ['force'],
+  disable: ['force'],
   addUser: ['user', 'password'],
   setPassword: ['user', 'password'],
-  deleteUser: ['user'],
-  grantRole: ['user', 'role'],
-  revokeRole: ['user', 'role'],
+  deleteUser: ['user', 'force'],
+  grantRole: ['user', 'role', 'force'],
+  revokeRole: ['user', 'role', 'force'],
   addRole: ['role'],
   deleteRole: ['role'],
   grantPermission: ['role', 'range', 'read', 'write'],
@@ -109,7 +117,7 @@ export async function toWireChange(change: RightsChange, { limits, prefix }: Nam
   if (!Object.hasOwn(FIELDS, action))
     throw new InvalidArgumentError(`\`action\` must be one of ${Object.keys(FIELDS).join(', ')}`)
   checkExtraFields(change)
-  const base = { ...NO_CHANGE, action }
+  const base = { ...NO_CHANGE, action, ...('force' in change && change.force === true && { force: true }) }
   if (action === 'grantPermission' || action === 'revokePermission') {
     // A caller who meant the namespace by `{ prefix: '' }` would grant access to the whole store.
     if (prefix.length > 0)
@@ -122,7 +130,7 @@ export async function toWireChange(change: RightsChange, { limits, prefix }: Nam
     if (!read && !write) throw new InvalidArgumentError('a permission must allow read, write or both')
     return { ...base, role: change.role, permission: permissionOf(range, read, write) }
   }
-  const values: Partial<Record<string, string>> = change
+  const values = change as Partial<Record<string, string>>
   const fieldValue = (name: string) => (FIELDS[action].includes(name) ? values[name] : undefined)
   const [user = '', role = '', password] = [fieldValue('user'), fieldValue('role'), fieldValue('password')]
   // Basic authentication would treat the part before the colon as the user name.

@@ -437,6 +437,16 @@ export function applyCopiedQuotas(
   return 'code' in limits ? limits : successorOf(accessControl, withLimits(accessControl.table, limits))
 }
 
+/**
+ * Returns the state after an offline reset: the root user exists, and has its role and this password hash. The size
+ * limit does not apply, so that a reset is always possible.
+ */
+export function withRootPassword(accessControl: AccessControl, password: Uint8Array): AccessControl {
+  const roles = [...new Set([ROOT, ...(accessControl.user(ROOT)?.roles ?? [])])].sort()
+  const table = withUser(accessControl, { name: ROOT, password, roles })
+  return new AccessControl({ ...table, changes: table.changes + 1 })
+}
+
 function successorOf(previous: AccessControl, table: RightsTable): AccessControl | ErrorDetail {
   const next = new AccessControl({ ...table, changes: previous.table.changes + 1 }, previous)
   if (next.size <= MAX_ACCESS_CONTROL_BYTES) return next

@@ -176,11 +176,13 @@ function withoutPassword({
   permission,
   quota,
   rateLimit,
+  force,
 }: RightsChange): Readonly<Record<string, unknown>> {
   const names = {
     action: truncate(action),
     user: truncate(user) || undefined,
     role: truncate(role) || undefined,
+    force,
   }
   if (quota !== undefined) return { ...names, ...quota, prefix: formatKey(keyString(quota.prefix)) }
   if (rateLimit !== undefined) return { ...names, ...rateLimit, subject: truncate(rateLimit.subject) }

@@ -69,6 +69,8 @@ export interface RightsChange {
   readonly permission: Permission | null
   readonly quota?: Quota | undefined
   readonly rateLimit?: RateLimit | undefined
+  /** Admit the change even if no administrator could log in afterward. */
+  readonly force?: boolean | undefined
 }
 
 /** A change to a limit, in the form that the log and Cluster.SetLimit take. */
@@ -116,6 +118,8 @@ export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
   permission: [5, nullable(permission, 'permission'), First],
   quota: [6, optional(quota, 'quota'), Level.Limits],
   rateLimit: [7, optional(rateLimit, 'rate limit'), Level.Limits],
+  // Only the leader's admission reads this, so a node that skips it cannot diverge.
+  force: [8, optional(bool), First],
 }
 
 /** The codec for a change. */

@@ -217,7 +217,7 @@ describe("the console's key methods, on a follower", () => {
 
   it('shows a user only what they may read', async () => {
     const { client } = cluster
-    await client.changeRights({ action: 'addUser', user: 'root' })
+    await client.changeRights({ action: 'addUser', user: 'root', password: 'secret' })
     await client.changeRights({ action: 'addUser', user: 'ada', password: 'secret' })
     await client.changeRights({ action: 'addRole', role: 'some' })
     for (const prefix of ['app/a/', 'app/c/'])

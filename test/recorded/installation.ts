@@ -142,7 +142,7 @@ export class Installation implements AsyncDisposable {
 }
 
 /** The keys, leases, users, roles and limits of a cluster, as plain data. */
-export async function contentsOf(node: Node) {
+export async function contentsOf(node: Pick<Node, 'client' | 'operator'>) {
   const { client } = node
   const keys: (string | number)[][] = []
   for await (const entry of client.scan({ prefix: '' })) {
@@ -171,7 +171,7 @@ export async function contentsOf(node: Node) {
   }
 }
 
-export async function quotasOf(node: Node): Promise<(string | number)[][]> {
+export async function quotasOf(node: Pick<Node, 'operator'>): Promise<(string | number)[][]> {
   const { quotas } = await listLimits(node.operator)
   return quotas.map(({ quota, bytes, keys }) => [
     Buffer.from(quota.prefix).toString(),

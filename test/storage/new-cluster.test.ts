@@ -53,10 +53,10 @@ async function fill(disk: Disk, process: Process): Promise<void> {
   await directory.close()
 }
 
-async function force(disk: DiskWithCopy, { clock }: Process): Promise<true> {
+async function force(disk: DiskWithCopy, { clock }: Process, rootPassword?: Uint8Array): Promise<true> {
   const found = await examine(disk, clock, { former: true })
   assert.equal(found.damage, undefined)
-  await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
+  await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log!, rootPassword })
   await found.close()
   return true
 }
@@ -73,6 +73,7 @@ async function inspectNode(disk: Disk, process: Process, peers?: string) {
     before: 'code' in past ? past.code : past[0]?.value.toString(),
     peers: [...directory.peerIncarnations().keys(), ...starts.peers.keys()].join(' '),
     sessions: machine.sessionCount,
+    rootPassword: machine.rights.user('root')?.password.join(),
   }
   await directory.close()
   return { ...found, clusterId: Buffer.from(identity.clusterId).toString('hex'), identity, recovered }
@@ -80,7 +81,8 @@ async function inspectNode(disk: Disk, process: Process, peers?: string) {
 
 type Found = Awaited<ReturnType<typeof inspectNode>>
 
-function isNewCluster(found: Found, before: Found): void {
+function isNewCluster(found: Found, before: Found, rootPassword: Uint8Array | undefined): void {
+  assert.equal(found.rootPassword, rootPassword?.join())
   const { members, value, before: first, peers, sessions, identity } = found
   assert.deepEqual([members, value, first, peers, sessions], ['n1', '2', '1', '', 0])
   assert.notEqual(found.clusterId, before.clusterId)
@@ -91,7 +93,8 @@ function isNewCluster(found: Found, before: Found): void {
 }
 
 /** Creates a new cluster, crashing at each disk step in turn. */
-function crashes(): Record<string, number> {
+function crashes(rootPassword?: Uint8Array): Record<string, number> {
+  const recover = (disk: DiskWithCopy, process: Process) => force(disk, process, rootPassword)
   const outcomes = { before: 0, between: 0, after: 0 }
   const first = new Machine(0)
   first.run(fill)
@@ -101,7 +104,7 @@ function crashes(): Record<string, number> {
     const machine = new Machine(step)
     machine.disk.restore(image)
     machine.temper.crashIn = step
-    const done = machine.run(force)
+    const done = machine.run(recover)
     machine.end(step % 2 === 0)
     try {
       const found = machine.run(inspectNode)!
@@ -111,15 +114,15 @@ function crashes(): Record<string, number> {
         outcomes.before++
         continue
       }
-      isNewCluster(found, before)
+      isNewCluster(found, before, rootPassword)
       outcomes.after++
     } catch (error) {
       assert.ok(error instanceof WrongDirectoryError, String(error))
       assert.match(error.message, /was interrupted. Run `balsa recover --data DIR --force-new-cluster --yes`/)
       outcomes.between++
       machine.end(false)
-      machine.run(force)
-      isNewCluster(machine.run(inspectNode)!, before)
+      machine.run(recover)
+      isNewCluster(machine.run(inspectNode)!, before, rootPassword)
     }
     if (done) return outcomes
   }
@@ -128,6 +131,11 @@ function crashes(): Record<string, number> {
 describe('a new cluster from one surviving directory', () => {
   it('has all the data and no old members; a crash leaves the old cluster, the new one, or work to finish', async () => {
     const outcomes = await outsidePromises(crashes)
+    for (const [outcome, count] of Object.entries(outcomes)) assert.ok(count > 0, `${outcome}: ${count}`)
+  })
+
+  it("resets root's password if and only if it becomes the new cluster, wherever it crashes", async () => {
+    const outcomes = await outsidePromises(() => crashes(Uint8Array.of(1, 2, 3)))
     for (const [outcome, count] of Object.entries(outcomes)) assert.ok(count > 0, `${outcome}: ${count}`)
   })
 

@@ -146,7 +146,7 @@ export class Application {
     const range = { key: rng.pick(KEYS) }
     return rng.pick<RightsChange>([
       { action: 'addUser', user: ROOT },
-      { action: rng.chance(0.7) ? 'enable' : 'disable' },
+      { action: rng.chance(0.7) ? 'enable' : 'disable', force: true },
       { action: 'addUser', user },
       { action: 'deleteUser', user },
       { action: rng.chance(0.7) ? 'addRole' : 'deleteRole', role },

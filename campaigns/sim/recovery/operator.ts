@@ -1,5 +1,6 @@
 import { openRestorePoint } from '../../../src/archive/reader/rebuild.ts'
 import { BalsaError } from '../../../src/errors.ts'
+import { ROOT } from '../../../src/kv/access-control.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { encodeBackup } from '../../../src/storage/backup/content.ts'
 import { type RestoreOptions, restoreBackup } from '../../../src/storage/backup/restore.ts'
@@ -49,6 +50,7 @@ export class Operator {
   readonly #world: RecoveryWorld
   readonly #rng: Rng
   readonly #keyRng: Rng
+  readonly #passwordRng: Rng
   #standby: Cluster | undefined
   /** The site of the primary before the last promotion. */
   #failedOverFrom: string | undefined
@@ -61,6 +63,7 @@ export class Operator {
     this.process = new Process('operator', world.events)
     this.#rng = Rng.of(world.plan.seed, 'operator')
     this.#keyRng = Rng.of(world.plan.seed, 'keys')
+    this.#passwordRng = Rng.of(world.plan.seed, 'passwords')
   }
 
   /** Resolves once the faults have ended and the last action is complete. */
@@ -233,6 +236,7 @@ export class Operator {
     const name = `${origin.cluster.name}-r`
     const onLoad = (machine: StateMachine): void => {
       this.#world.lineages.restored(cluster, machine.featureLevel)
+      this.#checkPassword(cluster, machine, rootPassword)
       const mismatch = origin.cluster.history.mismatch(stateOf(machine), revision, mustBeLast)
       if (mismatch !== undefined) cluster.broken('restores', `at revision ${revision}, ${mismatch}`)
     }
@@ -240,12 +244,16 @@ export class Operator {
     const cluster: Cluster = new Cluster(this.#world, { site, name, onLoad })
     this.#record(`restore ${origin.kind}`, cluster)
     if (isRepeat) this.#record('restore twice under one name', cluster)
+    // A reset adds a missing root user, which the history would report as a difference.
+    const hasRoot = origin.cluster.history.at(revision).every(({ rights }) => rights.includes(`${ROOT}(`))
+    const rootPassword = hasRoot && cluster.ids.length === 1 ? this.#pickPassword(cluster) : undefined
     this.#inherit(cluster, origin.cluster, revision, origin.reached)
     for (const { id, disk } of cluster.nodes) {
       await restoreBackup({
         ...origin.read(),
         clock: this.process.clock,
         nameOf: () => name,
+        rootPassword,
         members: cluster.ids,
         nodes: [{ id, directory: id }],
         openDisk: async () => disk.mount(this.process),
@@ -265,6 +273,7 @@ export class Operator {
     const onLoad = (machine: StateMachine): void => {
       const { lastRevision } = machine.lineage.ancestors.at(-1)!
       if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
+      this.#checkPassword(cluster, machine, rootPassword)
       if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
         cluster.broken('archives', 'forced recovery turned off archiving')
       this.#world.encryption.recovered(cluster, mirroring?.archive, machine.mirroring.archive)
@@ -286,6 +295,7 @@ export class Operator {
       onLoad,
     })
     this.#record('force a new cluster', cluster)
+    const rootPassword = this.#pickPassword(cluster)
     this.#inherit(cluster, old, revision)
     const { disk } = cluster.node(survivor.id)
     disk.restore(survivor.disk.image())
@@ -295,11 +305,23 @@ export class Operator {
     await makeNewCluster(
       mounted,
       this.process.clock,
-      { identity: found.identity!, log: found.log! },
+      { identity: found.identity!, log: found.log!, rootPassword },
       this.#randomness,
     )
     await found.close()
     this.#switchTo(this.#start(cluster))
+  }
+
+  /** Sometimes returns a new password hash for root. Nobody logs in, so any bytes will do. */
+  #pickPassword(cluster: Cluster): Uint8Array | undefined {
+    if (!this.#passwordRng.chance(0.4)) return undefined
+    this.#record("reset root's password", cluster)
+    return this.#passwordRng.bytes(50)
+  }
+
+  #checkPassword(cluster: Cluster, { rights }: StateMachine, expected: Uint8Array | undefined): void {
+    if (expected !== undefined && !Buffer.from(expected).equals(rights.user(ROOT)?.password ?? Buffer.of()))
+      cluster.broken('restores', "root's password was not reset")
   }
 
   #inherit(cluster: Cluster, parent: Cluster, upTo: number, known = upTo): void {

@@ -2,12 +2,13 @@ import type { Command } from 'commander'
 import type { Rights, RightsChange, RolePermission } from '../../client/access-control.ts'
 import type { Range } from '../../client/scan.ts'
 import { PermissionDeniedError } from '../../errors.ts'
-import { type Invocation, write } from '../context.ts'
+import { type CliContext, type Invocation, write } from '../context.ts'
 import { durationOption } from '../option-values.ts'
 import { ExitCode, UsageError } from '../failure.ts'
+import { globalOptions } from '../global-options.ts'
+import { readNewPassword } from '../password-input.ts'
 import { type Call, printResult, printTable, withClient } from '../with-client.ts'
 import { createColors, formatTable } from '../terminal.ts'
-import { readText } from '../text-input.ts'
 import { decode, display } from '../values.ts'
 
 const NOTATION = 'utf8'
@@ -17,10 +18,11 @@ const NO_TLS_WARNING =
   'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' +
   '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
 
-/** `$(cat FILE)` strips trailing newlines, so logging in with the same file that set such a password would fail. */
-const PADDED_PASSWORD_WARNING =
-  'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.\n' +
-  'If that is a mistake, set it again with `balsa user password`.\n'
+const NO_PASSWORD_WARNING =
+  'balsa: warning: without a password, the user can log in only with a client certificate. Set one with\n' +
+  '`balsa user password`, or pass --no-password if this is intended.\n'
+
+const FORCE_HELP = 'make the change even if no administrator could log in afterward'
 
 const ACCESS_MODES = ['read', 'write', 'readwrite'] as const
 type AccessMode = (typeof ACCESS_MODES)[number]
@@ -41,7 +43,9 @@ export function addAuth(program: Command, invocation: Invocation): void {
       action === 'enable'
         ? 'require authentication and enforce permissions'
         : 'allow all requests without authentication'
-    setChangeAction(auth.command(action).description(description), invocation, () => ({ action }))
+    const command = auth.command(action).description(description)
+    if (action === 'enable') command.option('--force', FORCE_HELP)
+    setChangeAction(command, invocation, (_args, { force }) => ({ action, ...(force && { force }) }))
   }
 }
 
@@ -62,55 +66,63 @@ export function addUser(program: Command, invocation: Invocation): void {
     const rows = users.map(({ name, roles }) => [name, roles.join(', ')])
     return `${formatTable(['user', 'roles'], rows, createColors(invocation.context))}\n${enabled ? 'Access control is on.' : 'Access control is off. Turn it on with `balsa auth enable`.'}`
   })
-  const passwordHelp = 'the password, or "-" to read it from standard input'
+  const { context } = invocation
+  const passwordHelp = 'the password, or "-" to read it from standard input (default: prompt on a terminal)'
+  const add = user
+    .command('add')
+    .description('add a user')
+    .argument('<name>', 'user name')
+    .argument('[password]', passwordHelp)
+    .option('--no-password', 'for certificate-only login')
+  setChangeAction(add, invocation, async ([user = '', given], flags) => {
+    const change = { action: 'addUser', user } as const
+    if (flags.password === false) {
+      if (given !== undefined) throw new UsageError('specify either a password or --no-password, not both')
+      return change
+    }
+    if (given !== undefined) return { ...change, password: await readNewPassword(given, user, context) }
+    if (!isInteractive(add, context)) return change
+    return {
+      ...change,
+      password: (await readNewPassword('-', user, context, ' (empty for none)')) || undefined,
+    }
+  })
+  const password = user
+    .command('password')
+    .description("set a user's password")
+    .argument('<name>', 'user name')
+    .argument('[password]', passwordHelp)
+  setChangeAction(password, invocation, async ([user = '', given]) => {
+    if (given === undefined && !isInteractive(password, context))
+      throw new UsageError('specify the password, or "-" to read it from standard input')
+    return { action: 'setPassword', user, password: await readNewPassword(given ?? '-', user, context) }
+  })
   setChangeAction(
     user
-      .command('add')
-      .description('add a user; omit the password for certificate-only login')
+      .command('delete')
+      .description('delete a user')
       .argument('<name>', 'user name')
-      .argument('[password]', passwordHelp),
+      .option('--force', FORCE_HELP),
     invocation,
-    async ([user = '', password]) => ({
-      action: 'addUser',
-      user,
-      password: await readPassword(password, invocation),
-    }),
-  )
-  setChangeAction(
-    user
-      .command('password')
-      .description("set a user's password")
-      .argument('<name>', 'user name')
-      .argument('<password>', passwordHelp),
-    invocation,
-    async ([user = '', password]) => ({
-      action: 'setPassword',
-      user,
-      password: (await readPassword(password, invocation)) ?? '',
-    }),
-  )
-  setChangeAction(
-    user.command('delete').description('delete a user').argument('<name>', 'user name'),
-    invocation,
-    ([name = '']) => ({
-      action: 'deleteUser',
-      user: name,
-    }),
+    ([name = ''], { force }) => ({ action: 'deleteUser', user: name, ...(force && { force }) }),
   )
   addToken(user, invocation)
   for (const [name, action, description] of [
     ['grant', 'grantRole', 'grant a role to a user; the "root" role allows everything'],
     ['revoke', 'revokeRole', 'revoke a role from a user'],
   ] as const) {
-    setChangeAction(
-      user
-        .command(name)
-        .description(description)
-        .argument('<user>', 'user name')
-        .argument('<role>', 'role name'),
-      invocation,
-      ([subject = '', role = '']) => ({ action, user: subject, role }),
-    )
+    const command = user
+      .command(name)
+      .description(description)
+      .argument('<user>', 'user name')
+      .argument('<role>', 'role name')
+    if (action === 'revokeRole') command.option('--force', FORCE_HELP)
+    setChangeAction(command, invocation, ([subject = '', role = ''], { force }) => ({
+      action,
+      user: subject,
+      role,
+      ...(force && { force }),
+    }))
   }
 }
 
@@ -177,6 +189,9 @@ export function addRole(program: Command, invocation: Invocation): void {
 
 interface Flags {
   readonly prefix?: true
+  readonly force?: true
+  /** False with `--no-password`. */
+  readonly password?: boolean
 }
 
 /**
@@ -190,13 +205,16 @@ function setChangeAction(
 ): void {
   command.action(async () => {
     const args = command.processedArgs as string[]
-    const change = await changeOf(args, command.opts<Flags>())
+    const flags = command.opts<Flags>()
+    const change = await changeOf(args, flags)
     await withClient(command, invocation, async (call) => {
       await call.client.changeRights(change, { timeoutMs: call.options.timeoutMs })
       await printResult(call, {}, 'OK')
       const { json, tls } = call.options
       if (change.action === 'enable' && tls === undefined && !json)
         await write(invocation.context.stderr, NO_TLS_WARNING)
+      if (change.action === 'addUser' && change.password === undefined && flags.password !== false && !json)
+        await write(invocation.context.stderr, NO_PASSWORD_WARNING)
       return ExitCode.Ok
     })
   })
@@ -220,13 +238,9 @@ function setListAction(
   command.action(() => withClient(command, invocation, show))
 }
 
-async function readPassword(
-  password: string | undefined,
-  { context }: Invocation,
-): Promise<string | undefined> {
-  const text = password === '-' ? (await readText(password, context)).replace(/\r?\n$/, '') : password
-  if (text !== undefined && text !== text.trim()) await write(context.stderr, PADDED_PASSWORD_WARNING)
-  return text
+/** A command whose output is captured belongs to a script, which must not stop at a prompt. */
+function isInteractive(command: Command, { stdin, stdout, stderr, env }: CliContext): boolean {
+  return [stdin, stdout, stderr].every(({ isTTY }) => isTTY === true) && !globalOptions(command, env).json
 }
 
 function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range {

@@ -8,6 +8,7 @@ import type { NodeDisk } from '../../storage/node-disk.ts'
 import type { Examination } from '../../storage/recovery/examination.ts'
 import type { IntactLog } from '../../storage/recovery/rebuild.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
+import { hashPassword } from '../../wire/access-control.ts'
 import { withByteCount } from '../backup-file.ts'
 import { requestBackup } from '../backup-source.ts'
 import { quote } from '../shell-words.ts'
@@ -20,6 +21,7 @@ import {
   type IncompleteFlag,
   incompleteWarning,
 } from '../incomplete-copy.ts'
+import { readRootPassword } from '../password-input.ts'
 import { showProgress, type Progress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 
@@ -29,6 +31,9 @@ interface RecoverFlags extends IncompleteFlag {
   readonly setAside?: boolean
   readonly rebuild?: boolean
   readonly forceNewCluster?: boolean
+  readonly rootPassword?: string
+  /** The hash of that password, once it has been read. */
+  readonly rootHash?: Uint8Array | undefined
 }
 
 interface RecoverContext extends CliContext {
@@ -65,10 +70,15 @@ export function addRecover(program: Command, invocation: Invocation): void {
         'if a majority of nodes is permanently lost, turn this directory into a new single-node cluster',
       ),
     )
+    .option(
+      '--root-password <password>',
+      'with --force-new-cluster, also set a new password for root; "-" prompts or reads standard input',
+    )
     .addOption(allowIncompleteOption())
-  command.action(async (flags: RecoverFlags) => {
+  command.action(async (given: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
+    const flags = { ...given, rootHash: await rootHashOf(given, context) }
     const { preserveOwnership } = await import('../../storage/directory-owner.ts')
     // If a signal killed the process, file ownership would not be restored.
     const report = await interruptible(context.signals, (signal) =>
@@ -77,6 +87,16 @@ export function addRecover(program: Command, invocation: Invocation): void {
     await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : formatReport(report))
     if (!report.done) invocation.exitCode = EXIT_CODES[report.damaged]
   })
+}
+
+/** Reads and hashes the new root password, if the flags set one. */
+async function rootHashOf(flags: RecoverFlags, context: CliContext): Promise<Uint8Array | undefined> {
+  if (flags.rootPassword === undefined) return undefined
+  if (flags.forceNewCluster !== true)
+    throw new UsageError(
+      '--root-password requires --force-new-cluster, because this node would otherwise differ from the other members',
+    )
+  return flags.yes === true ? hashPassword(await readRootPassword(flags.rootPassword, context)) : undefined
 }
 
 /** The findings for a data directory, and the repair that was made or is suggested. Printed as is with `--json`. */
@@ -349,6 +369,7 @@ async function forceNewCluster(
         'If more than one directory survived, run this command on each. Pick the one whose last entry has the ' +
         'highest term, then the highest index. Make sure that the other nodes are stopped and will not restart. ' +
         `Then run: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
+        (flags.rootPassword === undefined ? '' : ' --root-password -') +
         (incomplete === undefined ? '' : ' --allow-incomplete'),
       done: false,
     }
@@ -358,6 +379,7 @@ async function forceNewCluster(
   const { revision, archive } = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
     identity: identity!,
     log: log!,
+    rootPassword: flags.rootHash,
   })
   return {
     ...report,
@@ -365,6 +387,7 @@ async function forceNewCluster(
     meaning:
       `The directory is now a new cluster, with ${identity!.nodeId} as its only member. ` +
       `It continues at revision ${revision}, far above any that the old cluster could have reached.` +
+      (flags.rootHash === undefined ? '' : ' Root has the new password, and its old tokens are invalid.') +
       (archive
         ? ` Its archive continues in a new directory, ${archive.location}/${archive.folder}; the old one is kept.`
         : ''),

@@ -7,6 +7,7 @@ import type { RestorePoint, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { NewCluster } from '../../storage/backup/restore.ts'
 import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
+import { hashPassword } from '../../wire/access-control.ts'
 import {
   addRestorePointOptions,
   chooseRestorePoint,
@@ -48,9 +49,9 @@ import {
   incompleteWarning,
 } from '../incomplete-copy.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../key-files.ts'
+import { readRootPassword } from '../password-input.ts'
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
-import { readText } from '../text-input.ts'
 import { countsAsData, makePrivateDirectory } from '../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../storage/sync.ts'
 
@@ -151,7 +152,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     )
     .option(
       '--root-password <password>',
-      'root password for an etcd snapshot; must be the same on all nodes; "-" reads it from standard input',
+      'new password for root; "-" prompts or reads standard input; for an etcd snapshot, must be the same on all nodes',
     )
     .addOption(identityOption())
     .addOption(allowIncompleteOption())
@@ -176,8 +177,8 @@ async function restore(
     throw new UsageError('the snapshot and the password cannot both come from standard input')
   const identities = await readIdentities(flags, context, [file, flags.rootPassword])
   const rootPassword =
-    flags.rootPassword === '-' ? (await readText('-', context)).replace(/\r?\n$/, '') : flags.rootPassword
-  if (rootPassword === '') throw new UsageError('--root-password must not be empty')
+    flags.rootPassword === undefined ? undefined : await readRootPassword(flags.rootPassword, context)
+  const rootHash = rootPassword === undefined ? undefined : await hashPassword(rootPassword)
   await interruptible(context.signals, async (signal) => {
     const restoreFrom = async (restoreSource: RestoreSource): Promise<void> => {
       const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
@@ -195,11 +196,13 @@ async function restore(
         nodes.length < plan.members.length && flags.firstRevision === undefined && !flags.final
       const description =
         `Restored ${result.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
+        (rootPassword === undefined ? '' : 'Root has the new password. ') +
         plan.advice
       await write(context.stdout, `${json ? JSON.stringify(done) : description}\n`)
       for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
     }
-    if (isArchive(file)) return restoreFrom(await fromArchive(file, identities, flags, context, signal))
+    if (isArchive(file))
+      return restoreFrom(await fromArchive(file, identities, flags, rootHash, context, signal))
     const opened = await openBackupFile(file, context, signal)
     const flag =
       flags.restorePoint === undefined
@@ -210,7 +213,7 @@ async function restore(
         `--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`,
       )
     await using source = await detectFormat(await unpacked(opened, identities, signal))
-    if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
+    if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags, rootHash))
     await using handle = await openSeekable(source)
     const etcd = { handle, name: source.name, isFinal: flags.final === true, rootPassword }
     await restoreFrom(await fromEtcd(etcd, context, signal))
@@ -227,7 +230,11 @@ const loadEtcdModules = () =>
     import('../../storage/etcd-snapshot/import.ts'),
   ])
 
-function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): RestoreSource {
+function fromBackup(
+  { name, size, bytes }: BackupSource,
+  flags: RestoreFlags,
+  rootPassword: Uint8Array | undefined,
+): RestoreSource {
   rejectEtcdFlags(name, flags)
   return {
     size,
@@ -238,6 +245,7 @@ function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): R
         ...cluster,
         name,
         source,
+        rootPassword,
         check: ({ mirroring }) => checkComplete(mirroring, name, flags),
       })
       return {
@@ -298,17 +306,16 @@ async function fromEtcd(
   }
 }
 
-function rejectEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): void {
-  if (final === undefined && rootPassword === undefined) return
-  throw new UsageError(
-    `${final ? '--final' : '--root-password'} requires a file from \`etcdctl snapshot save\`, and ${name} is not one`,
-  )
+function rejectEtcdFlags(name: string, { final }: RestoreFlags): void {
+  if (final === undefined) return
+  throw new UsageError(`--final requires a file from \`etcdctl snapshot save\`, and ${name} is not one`)
 }
 
 async function fromArchive(
   location: string,
   identities: readonly string[],
   flags: RestoreFlags,
+  rootPassword: Uint8Array | undefined,
   context: CliContext,
   signal: AbortSignal,
 ): Promise<RestoreSource> {
@@ -340,6 +347,7 @@ async function fromArchive(
       const { revision, head, meta } = await restoreBackup({
         ...cluster,
         ...archivedState,
+        rootPassword,
         check: ({ mirroring }) => checkComplete(mirroring, archivedState.name, flags),
       })
       return {

@@ -1,6 +1,7 @@
 import { assert } from '../../raft/assert.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
 import type { ApplyResult } from '../../kv/types.ts'
+import type { RightsChange } from '../../wire/access-control.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 
@@ -114,6 +115,13 @@ export class Proposals {
 
   get waiting(): number {
     return this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
+  }
+
+  /** The changes of users, roles and limits that are waiting. */
+  accessChanges(): RightsChange[] {
+    return [...this.#inLog, ...this.#batch, ...this.#queued].flatMap(({ operation }) =>
+      operation?.type === 'rights' ? [operation] : [],
+    )
   }
 
   /** False if a limit is reached. Without limits, the queue could grow until every write timed out. */

@@ -18,7 +18,7 @@ import {
   writeIdentity,
   writeUnfinished,
 } from '../identity.ts'
-import { type InheritedState, inheritState } from '../state/inherited-state.ts'
+import { type InheritedState, type InheritOptions, inheritState } from '../state/inherited-state.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { Mark, MARK_FILE } from '../log/mark.ts'
@@ -44,6 +44,8 @@ export interface RestoreOptions extends NewCluster {
   readonly name: string
   /** Applied on top of the backup. */
   readonly changes?: LaterChanges | undefined
+  /** The hash of a new password for root. All members must be restored together. */
+  readonly rootPassword?: Uint8Array | undefined
   /** Called before the backup's keys are read. Throw to reject the backup. */
   readonly check?: (meta: SnapshotMeta) => void
 }
@@ -79,11 +81,17 @@ export interface NewCluster {
  * start on them.
  *
  * Throws WrongDirectoryError if a directory is not empty, ConfigurationError if the new cluster would have the same
- * id as the old one, and DamagedDataError if the backup is damaged. Also throws DiskError, DiskFullError and the
+ * id as the old one or its members could differ, and DamagedDataError if the backup is damaged. Also throws DiskError, DiskFullError and the
  * signal's abort reason. An error leaves the unfinished directories behind; see `discardRestored`.
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
-  const { source, name, changes, clock, nameOf, members } = options
+  const { source, name, changes, clock, nameOf, members, rootPassword } = options
+  // Nothing could ensure that the other members get the same password, and their states would then differ.
+  if (rootPassword !== undefined && options.nodes.length < members.length)
+    throw new ConfigurationError(
+      "--root-password cannot reset root's password on one member of several. Restore a single member " +
+        `(--members ${options.nodes[0]!.id}), start it, and add the others with \`balsa serve --join\`.`,
+    )
   const disks = await prepareNodes(options)
   const [first] = disks
   const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
@@ -117,7 +125,11 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     mirroring = { ...mirroring, following: replayed.mirroring.following }
   }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
-  const { boundary, revision } = await inherit(options, first, clusterId, changes?.reached)
+  const { boundary, revision } = await inherit(options, first, {
+    clusterId,
+    reached: changes?.reached,
+    rootPassword,
+  })
   await finishNodes(options, disks, clusterName, boundary)
   return { ...summary, meta: { ...summary.meta, mirroring }, revision }
 }
@@ -143,7 +155,7 @@ export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<
   // A snapshot does not identify its cluster, so its hash is used as the id.
   const { boundary, revision } = isFinal
     ? { boundary: applied, revision: snapshot.revision }
-    : await inherit(options, first, snapshot.sha256.subarray(0, 16))
+    : await inherit(options, first, { clusterId: snapshot.sha256.subarray(0, 16) })
   await finishNodes(options, disks, options.nameOf('etcd'), boundary)
   return revision
 }
@@ -165,18 +177,13 @@ async function prepareNodes({
   return disks as Disks
 }
 
-function inherit(
-  cluster: NewCluster,
-  disk: Disk,
-  clusterId: Uint8Array,
-  reached?: number,
-): Promise<InheritedState> {
+function inherit(cluster: NewCluster, disk: Disk, from: InheritOptions): Promise<InheritedState> {
   const { nodes, members, clock } = cluster
   const { firstRevision = nodes.length === members.length ? revisionOfNow(timeOfDay(clock)) : undefined } =
     cluster
   // A revision that the operator chose explicitly only has to exceed the state's.
-  const knownRevision = cluster.firstRevision === undefined ? reached : undefined
-  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision, reached: knownRevision })
+  const knownRevision = cluster.firstRevision === undefined ? from.reached : undefined
+  return inheritState(disk, FIRST_STATE, clock, { ...from, firstRevision, reached: knownRevision })
 }
 
 async function finishNodes(

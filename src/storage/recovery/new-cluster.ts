@@ -10,13 +10,19 @@ import {
   writeIdentity,
   type Identity,
 } from '../identity.ts'
-import { inheritState, type InheritedState } from '../state/inherited-state.ts'
+import { inheritState, type InheritedState, type InheritOptions } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
 import { copyState, type DiskWithCopy } from './copy.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import type { IntactLog } from './rebuild.ts'
+
+/** The surviving directory's contents, and what to change in them. */
+export interface Survivor extends Pick<InheritOptions, 'rootPassword'> {
+  readonly identity: Identity
+  readonly log: IntactLog
+}
 
 /** The sources of randomness that a simulation replaces. */
 export interface Randomness {
@@ -41,7 +47,7 @@ export interface Randomness {
 export async function makeNewCluster(
   disk: DiskWithCopy,
   clock: Clock,
-  { identity, log }: { readonly identity: Identity; readonly log: IntactLog },
+  { identity, log, rootPassword }: Survivor,
   { pickIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
 ): Promise<Pick<InheritedState, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
@@ -61,6 +67,7 @@ export async function makeNewCluster(
       clusterId,
       firstRevision: revisionOfNow(nowMs),
       archiveFolder,
+      rootPassword,
     })
   } catch (error) {
     // If this fails too, the next start removes the state.

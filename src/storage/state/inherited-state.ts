@@ -1,5 +1,6 @@
 import type { Clock } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
+import { withRootPassword } from '../../kv/access-control.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { Lineage } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
@@ -38,6 +39,8 @@ export interface InheritOptions {
    * A new directory for the archive to continue in, if the state has an archive. Default: archiving is turned off.
    */
   readonly archiveFolder?: string
+  /** The hash of a new password for root. Default: the users do not change. */
+  readonly rootPassword?: Uint8Array | undefined
 }
 
 /** The starting point of a cluster that inherited its state. */
@@ -93,7 +96,7 @@ async function convertToSuccessor(
 /** Derives a new cluster's meta record from the old cluster's. The new state has no sessions. */
 export function successorOf(
   meta: Meta,
-  { clusterId, firstRevision, reached = 0, archiveFolder }: InheritOptions,
+  { clusterId, firstRevision, reached = 0, archiveFolder, rootPassword }: InheritOptions,
 ): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
   const { archive, following, sparseUpTo } = meta.mirroring
@@ -112,6 +115,7 @@ export function successorOf(
     revision,
     lineage: new Lineage(extendAncestors(lineage, predecessors, { lastRevision, firstRevision: revision })),
     featureLevel: Math.max(featureLevel, Level.Lineage),
+    rights: rootPassword === undefined ? meta.rights : withRootPassword(meta.rights, rootPassword),
     mirroring: {
       ...NO_MIRRORING,
       sparseUpTo,

@@ -15,7 +15,7 @@ describe('a client', () => {
     await using root = connect(own)
     await root.putMany({ r: '', w: '' }, { ttlMs: 60_000 })
     for (const change of [
-      { action: 'addUser', user: 'root' },
+      { action: 'addUser', user: 'root', password: 'secret' },
       { action: 'grantRole', user: 'root', role: 'root' },
       { action: 'addUser', user: 'web', password: 'secret' },
       { action: 'addRole', role: 'web' },
