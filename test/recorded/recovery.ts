@@ -119,6 +119,38 @@ export function describeRecovery(release: string): void {
       assert.deepEqual(await restored(build, [ARCHIVE], ROOT), latest)
     })
 
+    it('lets a standby resume following, and promotes it', async () => {
+      await using build = install(release)
+      const source = await build.start(directoryOf(release, 'source'), 'source')
+      await build.offerAsSource(source)
+      const standby = await build.start(directoryOf(release, 'standby'), 'standby')
+      await untilCopied(standby, 'round', 'missed')
+      await source.client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
+      await untilCopied(standby, 'upgraded/ttl', 'for a day')
+      const { keys, leases } = await contentsOf(source)
+      await assert.rejects(standby.client.put('round', 'too early'), { reason: 'READ_ONLY' })
+
+      await standby.balsa('follow', '--promote')
+      assert.deepEqual(await contentsOf(standby), { ...expected.standby, keys, leases })
+      await standby.client.put('round', 'promoted')
+    })
+
+    if (release === '0a3e9326') return
+
+    it('enforces its quotas', async () => {
+      await using build = install(release)
+      const { client } = await build.start(directoryOf(release, 'pending'), 'archived', ROOT)
+      await client.put('segment/fourth', '')
+      await assert.rejects(client.put('segment/fifth', ''), { reason: 'QUOTA_EXCEEDED' })
+    })
+  })
+}
+
+/** Separate from `describeRecovery`, so that the two can run in parallel. */
+export function describeEncryption(release: string): void {
+  describe(`encryption with the data of release ${release}`, () => {
+    const expected = expectedOf(release)
+
     it('switches an archive to encryption, and restores from before and after that', async () => {
       await using build = install(release, 'archive')
       const identity = await generateIdentity()
@@ -150,22 +182,6 @@ export function describeRecovery(release: string): void {
       assert.deepEqual(await restored(build, [ARCHIVE, '--identity', file], ROOT), latest)
     })
 
-    it('lets a standby resume following, and promotes it', async () => {
-      await using build = install(release)
-      const source = await build.start(directoryOf(release, 'source'), 'source')
-      await build.offerAsSource(source)
-      const standby = await build.start(directoryOf(release, 'standby'), 'standby')
-      await untilCopied(standby, 'round', 'missed')
-      await source.client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
-      await untilCopied(standby, 'upgraded/ttl', 'for a day')
-      const { keys, leases } = await contentsOf(source)
-      await assert.rejects(standby.client.put('round', 'too early'), { reason: 'READ_ONLY' })
-
-      await standby.balsa('follow', '--promote')
-      assert.deepEqual(await contentsOf(standby), { ...expected.standby, keys, leases })
-      await standby.client.put('round', 'promoted')
-    })
-
     if (release === '0a3e9326') return
 
     it('verifies and restores an encrypted backup', async () => {
@@ -186,13 +202,6 @@ export function describeRecovery(release: string): void {
       for (const [key, content] of build.objects) assert.ok(content.includes('age-encryption.org/v1\n'), key)
       await build.balsa('archive', 'verify', '--from', ...archive)
       assert.deepEqual(await restored(build, archive), latest)
-    })
-
-    it('enforces its quotas', async () => {
-      await using build = install(release)
-      const { client } = await build.start(directoryOf(release, 'pending'), 'archived', ROOT)
-      await client.put('segment/fourth', '')
-      await assert.rejects(client.put('segment/fifth', ''), { reason: 'QUOTA_EXCEEDED' })
     })
   })
 }
