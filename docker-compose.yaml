@@ -2,12 +2,13 @@
 #   docker compose up -d --build --wait      returns once there is a leader
 #   npx balsa put greeting hello             from the host, through the published ports
 #   docker compose exec n1 balsa status      from inside a container
-#   docker compose kill n1                   and watch it survive
+#   docker compose kill n1                   and watch the cluster survive
+#   docker compose up -d                     starts n1 again, and leaves the others running
 # Five nodes: docker compose -f docker/compose.5.yaml up -d --build --wait
 name: balsa
 
+# No `image`: if services build the same tag, each replaces the others' image, and the next `up` recreates them all.
 x-node: &node
-  image: balsa
   build: .
   restart: unless-stopped
   stop_grace_period: 20s

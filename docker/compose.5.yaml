@@ -4,7 +4,6 @@
 name: balsa-5
 
 x-node: &node
-  image: balsa
   build: ..
   restart: unless-stopped
   stop_grace_period: 20s

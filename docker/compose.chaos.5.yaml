@@ -18,7 +18,7 @@ services:
   n5: { environment: *small, ports: !override ['127.0.0.1:17205:7001'] }
 
   disks:
-    image: balsa
+    build: ..
     entrypoint: [sleep, infinity]
     init: true
     user: '1000:1000'

@@ -24,7 +24,7 @@ services:
   # A tmpfs volume is lost when the last container that uses it stops, so this container keeps the volumes mounted while
   # nodes are stopped. It is also used to fill a disk, whether or not its node is running.
   disks:
-    image: balsa
+    build: .
     entrypoint: [sleep, infinity]
     init: true
     user: '1000:1000'

@@ -8,7 +8,7 @@ name: balsa-members
 
 x-joining: &joining # Starts only when named on the command line.
   profiles: [joining]
-  image: balsa
+  build: .
   restart: unless-stopped
   stop_grace_period: 20s
   read_only: true

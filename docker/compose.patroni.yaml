@@ -5,7 +5,6 @@
 # To reach the leader, connect to the database port of the node whose http://…:8008/primary returns 200.
 
 x-db: &db
-  image: balsa-patroni
   build: docker/patroni
   restart: unless-stopped
   depends_on:

@@ -21,7 +21,7 @@ x-node: &node
 services:
   # Runs as root, so that the nodes can read their own keys but not the CA's.
   certs:
-    image: balsa
+    build: .
     user: root
     entrypoint: [sh, -ec]
     command:

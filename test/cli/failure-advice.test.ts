@@ -33,3 +33,10 @@ describe('the advice for a cluster that is reachable', () => {
       assert.equal(explain(new UnavailableError(message)).advice, '')
   })
 })
+
+describe('the advice for a cluster that is unreachable', () => {
+  it('covers containers as well as a local cluster', () => {
+    const { advice } = explain(new UnavailableError('no node is reachable'))
+    assert.match(advice, /`docker compose start` for containers.*`balsa cluster start`/)
+  })
+})

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { readdirSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { DamagedDataError, DiskFullError, NotReadyError, OlderCopyError } from '../../src/errors.ts'
 import { resolveConfig } from '../../src/config/config.ts'
@@ -26,6 +27,16 @@ describe('deploy/systemd', () => {
     for (const error of [new DiskFullError(''), new NotReadyError('')]) {
       assert.ok(!codes?.includes(error.exitCode))
     }
+  })
+})
+
+describe('the Compose files', () => {
+  it("never name an image that they build, since services would replace each other's", () => {
+    const others = readdirSync(new URL('../../docker', import.meta.url)).filter((name) =>
+      name.endsWith('.yaml'),
+    )
+    for (const file of ['docker-compose.yaml', ...others.map((name) => `docker/${name}`)])
+      assert.doesNotMatch(readText(file), /^ *image:/m, file)
   })
 })
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { Writer } from '../cluster/support/writer.ts'
 import { ComposeCluster } from './support/compose.ts'
 
 describe('three containers', () => {
@@ -21,6 +22,57 @@ describe('three containers', () => {
     const [uid] = (await cluster.compose('exec', '-T', 'n1', 'id', '-u')).split('\n')
     assert.notEqual(uid, '0')
     await assert.rejects(cluster.compose('exec', '-T', 'n1', 'touch', '/app/x'), /[Rr]ead-only/)
+  })
+
+  it('come back one by one: `up` after `kill` leaves the others running', async () => {
+    const containers = async (format: string, ...ids: string[]): Promise<string> =>
+      cluster.docker('inspect', '--format', format, ...ids.map((id) => `balsa-${id}-1`))
+    for (const killed of cluster.ids) {
+      const others = cluster.ids.filter((id) => id !== killed)
+      const before = await containers('{{.Id}} {{.State.StartedAt}}', ...others)
+      await cluster.kill(killed)
+      await cluster.leader(killed)
+      const writer = new Writer(cluster.client(), { prefix: killed, inFlight: 2, pauseMs: 10 })
+      try {
+        await writer.more(5)
+        await cluster.compose('up', '-d')
+        await writer.more(5)
+      } finally {
+        await writer.stop()
+      }
+      assert.equal(await containers('{{.Id}} {{.State.StartedAt}}', ...others), before)
+      assert.deepEqual([writer.failed, writer.unknown], [[], []])
+      await writer.verify(cluster.client())
+      await cluster.converged()
+    }
+  })
+
+  it('keep running when another project builds the image', async () => {
+    const before = await cluster.compose('ps', '--quiet')
+    await cluster.compose('--project-name=balsa-other', 'build')
+    await cluster.compose('up', '-d')
+    await cluster.compose('--project-name=balsa-other', 'down', '--rmi=local')
+    assert.equal(await cluster.compose('ps', '--quiet'), before)
+  })
+
+  it('have an image that works for an arbitrary user id in group 0, without HOME', async () => {
+    const image = (await cluster.docker('inspect', '--format={{.Image}}', 'balsa-n1-1')).trim()
+    const options = [
+      '--user=1000660000:0',
+      '--read-only',
+      '--cap-drop=ALL',
+      '--network=none',
+      '--entrypoint=env',
+    ]
+    const command = ['--unset=HOME', 'balsa', 'serve', '--peer-advertise=127.0.0.1:8001']
+    const container = (await cluster.docker('run', '--detach', ...options, image, ...command)).trim()
+    try {
+      await cluster.logged(container, /the node is up/)
+      assert.match(await cluster.docker('exec', container, 'balsa', 'put', 'a', 'b'), /^OK/)
+      await cluster.docker('exec', container, 'balsa-ready')
+    } finally {
+      await cluster.docker('rm', '--force', '--volumes', container)
+    }
   })
 
   it('refuse a node started with a different configuration, and continue without it', async () => {

@@ -27,6 +27,16 @@ describe('three containers with TLS', () => {
   it('cannot read the CA key', () =>
     assert.rejects(cluster.compose('exec', '-T', 'n1', 'cat', '/certs/ca.key'), /Permission denied/))
 
+  it('leave the others running when `up` revives a killed one', async () => {
+    const started = () =>
+      cluster.docker('inspect', '--format={{.Id}} {{.State.StartedAt}}', 'balsa-n2-1', 'balsa-n3-1')
+    const before = await started()
+    await cluster.kill('n1')
+    await cluster.compose('up', '-d')
+    assert.equal(await started(), before)
+    await cluster.converged()
+  })
+
   it('lose nothing while nodes are killed and paused, and all certificates are renewed', async () => {
     await using target = await openComposeTarget({ files: cluster.files })
     const { nodes } = target

@@ -49,7 +49,13 @@ export class ComposeCluster {
   static async up(options: ComposeClusterOptions = {}): Promise<ComposeCluster> {
     const cluster = new ComposeCluster(options)
     await cluster.#remove()
-    await cluster.compose('up', '--detach', '--build', '--wait')
+    try {
+      await cluster.compose('up', '--detach', '--build', '--wait')
+    } catch (error) {
+      // The caller has no cluster to remove, and the containers would slow down later tests.
+      await cluster.#remove()
+      throw error
+    }
     if (options.hasTls) cluster.tls = await cluster.#certificates()
     return cluster
   }
@@ -106,7 +112,7 @@ export class ComposeCluster {
 
   /** Starts containers that were killed, and returns when they are healthy. */
   async start(...ids: string[]): Promise<void> {
-    await this.compose('up', '--detach', '--wait', '--no-recreate', ...ids)
+    await this.compose('up', '--detach', '--wait', ...ids)
   }
 
   async status(): Promise<ClusterStatus> {
