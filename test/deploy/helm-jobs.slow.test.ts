@@ -37,7 +37,10 @@ describe("the chart's maintenance jobs", { skip }, () => {
     await using release = await Release.create('balsa-0')
     const late = release.request(RECOVER)
     release.change({ requested: '' })
+    let requests = 0
+    release.onRequest = () => requests++
     await expect(late, 1, /no longer requested/)
+    assert.equal(requests, 0, 'its Role may be gone')
 
     const requestAtCommit = (requested: string) => {
       release.onRequest = (method) => {

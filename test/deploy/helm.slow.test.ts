@@ -305,7 +305,7 @@ describe('the Helm chart', { skip }, () => {
       assert.deepEqual(users.map(({ name }) => name).sort(), ['balsa', 'balsa-0-maintenance'])
       for (const { pod } of users) {
         const container = pod.containers[0]!
-        assert.equal(podEnvironment(container, 'balsa-0', 'prod').AWS_REGION, 'eu-west-1')
+        assert.equal(container.env!.find(({ name }) => name === 'AWS_REGION')?.value, 'eu-west-1')
         assert.ok(!container.envFrom?.some(({ secretRef }) => secretRef))
       }
     }

@@ -189,7 +189,8 @@ async function stageWith(...args) {
 }
 
 async function runTask(fillStaging) {
-  const { requested, finished } = await readRecord()
+  // A job that starts late may have lost its permission to read the record.
+  const { requested, finished } = env.REQUESTED_TASK === env.TASK_ID ? await readRecord() : {}
   if (requested !== env.TASK_ID) fail('this task is no longer requested, and changed nothing')
   if (finished.ids.includes(env.TASK_ID)) {
     if (finished.ids.at(-1) === env.TASK_ID && fs.existsSync(stagedFor(finished.cluster)))

@@ -111,6 +111,9 @@ containers:
       - { name: BALSA_DATA, value: /data/balsa }
       {{- if $id }}
       - { name: TASK_ID, value: {{ quote $id }} }
+      - name: REQUESTED_TASK
+        valueFrom:
+          configMapKeyRef: { name: {{ $name }}-maintenance, key: requested }
       - { name: RECORD_PATH, value: /api/v1/namespaces/{{ .Release.Namespace }}/configmaps/{{ $name }}-maintenance }
       - { name: ACCOUNT_DIRECTORY, value: /account }
       - { name: RESTORED_NAME, value: {{ printf "%s-restored" (include "balsa.cluster" . | fromYaml).clusterName | quote }} }
