@@ -12,6 +12,8 @@ import { checkOptions } from './arguments.ts'
 import type { Namespace } from './namespace.ts'
 import { keyRange, type Range } from './scan.ts'
 
+export { hashPassword }
+
 /** @deprecated Use `AccessControl`. */
 export type Rights = AccessControl
 

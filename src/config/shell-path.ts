@@ -3,7 +3,7 @@ import { join } from 'node:path'
 
 /** A path that uses shell syntax but was never processed by a shell. */
 interface ShellPath {
-  /** What to use instead: the path as a shell would have expanded it, if that is known. */
+  /** The path as a shell would have expanded it, if that is known. */
   readonly expanded: string
   /** A description of the mistake, such as "has quotes, which only a shell removes". */
   readonly why: string

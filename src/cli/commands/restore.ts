@@ -3,11 +3,11 @@ import { rmdirSync, accessSync, constants, readdirSync } from 'node:fs'
 import type { FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
+import { hashPassword } from '../../client/access-control.ts'
 import type { RestorePoint, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { NewCluster } from '../../storage/backup/restore.ts'
 import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
-import { hashPassword } from '../../wire/access-control.ts'
 import {
   addRestorePointOptions,
   chooseRestorePoint,
