@@ -33,8 +33,10 @@ describe("a port's certificates", () => {
 
   /** Triggers one check of the files. */
   async function check(): Promise<void> {
+    // Each set of credentials has one timer, which it sets again after its check.
+    const { timerCount } = clock
     clock.pass(1000)
-    await until('the end of the check', () => clock.timerCount > 0)
+    await until('the end of the check', () => clock.timerCount === timerCount)
   }
 
   function nameIn({ options }: Credentials): string {
