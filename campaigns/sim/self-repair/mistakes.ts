@@ -67,7 +67,13 @@ function restoreRetiredCopies(world: World, rng: Rng): void {
     if (leader && !isLate) world.broken('one history', `a retired copy of ${leader.id} became the leader`)
     return copies.every(({ stopReason }) => isRetired(stopReason))
   }
-  if (!wait(world, DETECTION_MS, haveStopped)) world.broken('one history', 'a retired copy did not stop')
+  // A node learns nothing about one that refuses it as a stranger; see "What is not detected" in docs/recovery.md.
+  const hasRemovedWitnesses = ({ replica }: SimulatedNode): boolean => {
+    const members = replica?.core.view().configurations.at(-1)!.configuration.contacts
+    return witnesses.every(({ id }) => members?.has(id) === false)
+  }
+  if (!wait(world, DETECTION_MS, haveStopped) && !copies.some(hasRemovedWitnesses))
+    world.broken('one history', 'a retired copy did not stop')
 }
 
 /** A node starts on a volume of an earlier cluster that had the same settings. */
