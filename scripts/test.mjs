@@ -6,7 +6,7 @@ import { bundleTests } from './lib/bundled-tests.mjs'
 import { runTestFile } from './lib/test-file.mjs'
 
 /** Suites that need more than Node.js, or several minutes. Each runs only when a path on the command line names it. */
-const SUITES = [
+export const SUITES = [
   'test/browser/',
   'test/docker/',
   'test/cluster/long/',
@@ -66,7 +66,7 @@ export async function main(root, argv) {
   const results = await runAll(root, files, {
     ...options,
     signal: abort.signal,
-    programOf: bundle?.programOf,
+    bundle,
   })
   bundle?.remove()
   if (receivedSignal !== undefined) {
@@ -157,7 +157,7 @@ function isHeavy(file) {
  *
  * @param {string} root
  * @param {string[]} files
- * @param {Options & { signal: AbortSignal, programOf?: ((file: string) => string) | undefined }} options
+ * @param {Options & { signal: AbortSignal, bundle?: import('./lib/bundled-tests.mjs').TestBundle }} options
  */
 async function runAll(root, files, options) {
   /** @type {Map<string, import('./lib/test-file.mjs').FileResult>} */
@@ -173,12 +173,13 @@ async function runAll(root, files, options) {
       const startedAt = performance.now()
       const result = await runTestFile(root, file, {
         ...options,
-        program: options.programOf?.(file),
+        program: options.bundle?.programOf(file),
         offline: !SUITES.some((directory) => file.startsWith(directory)),
       })
       if (options.signal.aborted) return
       results.set(file, result)
-      report(file, result, performance.now() - startedAt)
+      const text = reportOf(file, result, performance.now() - startedAt)
+      console.log(options.bundle?.withSourcePositions(text) ?? text)
     }
   }
   await Promise.all(Array.from({ length: workers }, (_, worker) => work(worker < heavyWorkers)))
@@ -186,24 +187,24 @@ async function runAll(root, files, options) {
 }
 
 /**
- * Prints a summary line for a file, and the details of its failures.
+ * A summary line for a file, and the details of its failures.
  *
  * @param {string} file
  * @param {import('./lib/test-file.mjs').FileResult} result
  * @param {number} elapsedMs
  */
-function report(file, result, elapsedMs) {
+function reportOf(file, result, elapsedMs) {
   const failed = result.failures.length
   const counts = [`${result.passed} passed`]
   if (failed > 0) counts.push(`${failed} failed`)
   if (result.skipped > 0) counts.push(`${result.skipped} skipped`)
-  console.log(`${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(elapsedMs / 1000).toFixed(1)} s)`)
-  for (const skip of result.skips) console.log(`    skipped: ${skip}`)
-  for (const failure of result.failures) {
-    console.log(`\n  ✖ ${failure.name}\n${indent(failure.error)}\n`)
-  }
-  if (failed > 0 && result.output.trim() !== '')
-    console.log(`  output:\n${indent(result.output.trimEnd())}\n`)
+  const lines = [
+    `${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(elapsedMs / 1000).toFixed(1)} s)`,
+    ...result.skips.map((skip) => `    skipped: ${skip}`),
+    ...result.failures.map(({ name, error }) => `\n  ✖ ${name}\n${indent(error)}\n`),
+  ]
+  if (failed > 0 && result.output.trim() !== '') lines.push(`  output:\n${indent(result.output.trimEnd())}\n`)
+  return lines.join('\n')
 }
 
 /** @param {string} text */

@@ -9,6 +9,44 @@ import { basename, join } from 'node:path'
 const INLINED = ['./server/open-telemetry.js', './archive/stores/aws-sdk.js', './storage/backup/age.js']
 
 /**
+ * Compiles each source file to JavaScript. It only strips the types; `npm run verify` checks them.
+ *
+ * @param {string} root
+ * @param {string} dist
+ * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
+ */
+export async function compile(root, dist, { sourcemap = true } = {}) {
+  const esbuild = await import('esbuild')
+  const files = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
+    (file) => file.endsWith('.ts') && !file.startsWith(join('console', 'ui')),
+  )
+  /** @param {{ path: string }} file @returns {import('esbuild').OnLoadResult} */
+  const withJsImports = ({ path }) => ({
+    contents: readFileSync(path, 'utf8').replaceAll(/((?:from |import[ (]\s*)'\.[^']*)\.ts'/g, "$1.js'"),
+    loader: 'ts',
+  })
+  try {
+    await esbuild.build({
+      absWorkingDir: root,
+      entryPoints: files.map((file) => join('src', file)),
+      outdir: dist,
+      outbase: 'src',
+      target: 'es2023',
+      platform: 'node',
+      sourcemap,
+      sourcesContent: false,
+      logLevel: 'error',
+      plugins: [{ name: 'js-imports', setup: (build) => build.onLoad({ filter: /\.ts$/ }, withJsImports) }],
+    })
+    return true
+  } catch {
+    return false
+  } finally {
+    await esbuild.stop()
+  }
+}
+
+/**
  * Adds what the `balsa` command needs besides the compiler's output.
  *
  * @param {string} dist

@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { bundleClient, bundleProgram, bundleTesting, bundleTypes, hasTypes } from './bundles.mjs'
+import { bundleClient, bundleProgram, bundleTesting, bundleTypes, compile, hasTypes } from './bundles.mjs'
 import { takeLock } from './lock.mjs'
 
 const ON_WINDOWS = process.platform === 'win32'
@@ -30,7 +30,7 @@ const SOURCES = ['src', 'protos', 'tsconfig.json', 'tsconfig.build.json', 'packa
  *
  * @param {string} root the clone
  * @param {{ rebuild?: boolean, types?: boolean }} [options] `rebuild`: build even if nothing changed. `types`: also
- *   bundle the type declarations, which only packages need
+ *   build the type declarations, which only packages need
  * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
  */
 export async function setUp(root, options = {}) {
@@ -49,7 +49,7 @@ export async function setUp(root, options = {}) {
     linkCommand(root)
     const stale = options.rebuild ? 'forced' : buildProblem(root)
     if (stale && !(await timed(`building (${stale})`, () => build(root)))) return false
-    return isTyped() || (await timed('bundling the types', () => bundleTypes(root)))
+    return isTyped() || (await timed('building the type declarations', () => buildTypes(root)))
   } finally {
     removeLeftovers(root)
     release()
@@ -194,9 +194,7 @@ async function build(root) {
   const tempDir = `.build-${process.pid}`
   const before = hashOfSources(root)
   const commit = commitOf(root)
-  const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-  const code = await run(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--outDir', tempDir], root)
-  if (code !== 0) {
+  if (!(await compile(root, join(root, tempDir)))) {
     log('the build failed; see the compiler errors above. dist was not changed.')
     return false
   }
@@ -208,6 +206,13 @@ async function build(root) {
   writeFileSync(stampFile(join(root, tempDir)), before)
   replaceDirectory(root, join(root, tempDir), 'dist')
   return true
+}
+
+/** @param {string} root */
+async function buildTypes(root) {
+  const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
+  const args = [compiler, '-p', 'tsconfig.build.json', '--noCheck']
+  return (await run(process.execPath, args, root)) === 0 && bundleTypes(root)
 }
 
 /**

@@ -38,7 +38,7 @@ export async function runTestFile(root, file, options) {
   const tempDir = mkdtempSync(join(tmpdir(), 'balsa-test-'))
   const events = join(tempDir, 'events')
   try {
-    const start = options.program === undefined ? RUN_TYPESCRIPT : ['--enable-source-maps']
+    const start = options.program === undefined ? RUN_TYPESCRIPT : []
     const args = [...start, `--test-reporter=${REPORTER}`, '--test-reporter-destination=stdout']
     if (options.grep !== undefined) args.push(`--test-name-pattern=${options.grep}`)
     const stop = options.stopAtFailure ? 'at failure' : 'never'

@@ -10,7 +10,6 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const DIST = join(ROOT, 'dist')
 
 describe('the build', () => {
-  // The compiler misses a dynamic import in a block that has `using`. So `using` needs a block of its own there.
   it('imports no TypeScript files', () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
       /\.c?js$/.test(file),
@@ -80,7 +79,8 @@ describe('the build', () => {
     const named = JSON.stringify([main, types, typesVersions, exports, bin]).matchAll(
       /"(?:\.\/)?(dist\/[^"]+)"/g,
     )
-    const paths = [...named].map(([, path]) => path!)
+    // Only packages have type declarations; test/packages checks those.
+    const paths = [...named].map(([, path]) => path!.replace(/\.d\.ts$/, '.js'))
     assert.ok(paths.length > 10)
     assert.deepEqual(
       paths.filter((path) => !existsSync(join(ROOT, path))),
