@@ -3,10 +3,8 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BalsaClient } from '../src/index.ts'
+import { type BalsaCluster, startBalsa } from './clusters/balsa.ts'
 import { runBalsa } from './command.ts'
-import { waitForArchive } from './large/balsa.ts'
-import { type LocalNode, startLocalCluster } from './local-cluster.ts'
 import { usageOf } from './processes.ts'
 
 /** The steady load: `BURST` small puts every 100 ms, for `SECONDS` seconds. */
@@ -34,24 +32,24 @@ export async function measureArchive(
   }
   try {
     {
-      await using cluster = await startLocalCluster(nodes)
-      await using client = new BalsaClient({ endpoints: [...cluster.endpoints], timeoutMs: 60_000 })
+      await using cluster = await startBalsa({ nodes })
       const put = async (batch: string[]): Promise<void> => {
-        await client.putMany(
+        await cluster.client.putMany(
           batch.map((key) => [key, randomBytes(Math.ceil(valueBytes / 2)).toString('hex')]),
         )
       }
       await inBatches(keys, put)
       log(`loaded ${keys} keys`)
-      await measureSteadyLoad(client, cluster.nodes) // warm-up
-      record('steady load without the archive', await measureSteadyLoad(client, cluster.nodes))
+      await measureSteadyLoad(cluster) // warm-up
+      record('steady load without the archive', await measureSteadyLoad(cluster))
       const startedAt = performance.now()
-      await runBalsa(['archive', 'start', archiveDir, '--endpoints', cluster.endpoints.join(',')])
-      await waitForArchive(client)
+      await cluster.run(['archive', 'start', archiveDir])
+      await cluster.waitForArchive()
       record('first base', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
-      record('steady load with the archive', await measureSteadyLoad(client, cluster.nodes))
+      record('steady load with the archive', await measureSteadyLoad(cluster))
       await inBatches(Math.ceil(keys / 10), put)
-      await waitForArchive(client)
+      await cluster.waitForArchive()
+      await cluster.stopAll('SIGTERM')
     }
     let bytes = 0
     for (const name of await readdir(archiveDir, { recursive: true }))
@@ -77,9 +75,9 @@ export async function measureArchive(
 }
 
 /** Measures the leader's CPU time and the archive's maximum lag. */
-async function measureSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[]): Promise<string> {
-  const { leader } = await client.status()
-  const { pid } = nodes.find(({ id }) => id === leader)!
+async function measureSteadyLoad(cluster: BalsaCluster): Promise<string> {
+  const { client } = cluster
+  const { pid } = await cluster.leader()
   const cpuMs = (): number => usageOf(pid)?.cpuMs ?? NaN
   const [before, startedAt] = [cpuMs(), performance.now()]
   let lagMs = 0

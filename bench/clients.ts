@@ -2,7 +2,7 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import type { Report, Task } from './client-process.ts'
-import { stopProcess } from './local-cluster.ts'
+import { stopProcess } from './processes.ts'
 import { resultOf, type LoadResult } from './load.ts'
 
 const PROGRAM = fileURLToPath(new URL('client-process.ts', import.meta.url))

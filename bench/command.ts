@@ -1,6 +1,9 @@
 import { spawn } from 'node:child_process'
-import { CLI } from './local-cluster.ts'
+import { fileURLToPath } from 'node:url'
 import { PeakMemory } from './processes.ts'
+
+/** The built `balsa` command. */
+export const CLI = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
 
 export interface CommandCost {
   readonly seconds: number

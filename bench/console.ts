@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Page } from 'playwright-core'
-import { BalsaClient } from '../src/index.ts'
 import { launchBrowser, openConsole } from '../test/support/browser.ts'
-import { type LocalNode, startLocalCluster } from './local-cluster.ts'
+import { startBalsa } from './clusters/balsa.ts'
+import type { NodeProcess } from './clusters/node.ts'
 import { usageOf } from './processes.ts'
 
 const TABS = 10
@@ -19,8 +19,8 @@ export async function measureConsole({
 }: {
   readonly basePort: number
 }): Promise<Record<string, string>> {
-  await using cluster = await startLocalCluster(3, { basePort })
-  await using client = new BalsaClient({ endpoints: cluster.endpoints })
+  await using cluster = await startBalsa({ basePort })
+  const { client } = cluster
   await using browser = await launchBrowser()
   const { leader: leaderId, term } = await client.status()
   const leader = cluster.nodes.find(({ id }) => id === leaderId)!
@@ -29,7 +29,7 @@ export async function measureConsole({
   const pages: Page[] = []
   for (const [name, route] of Object.entries(ROUTES)) {
     await Promise.all(pages.splice(0).map((page) => page.close()))
-    while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, route)).page)
+    while (pages.length < TABS) pages.push((await openConsole(browser, leader.address, route)).page)
     costs[`leader with ${TABS} tabs of ${name}, % of a core`] = await percentOfCore(leader)
   }
   if ((await client.status()).term !== term)
@@ -45,7 +45,7 @@ export async function measureConsole({
   }
 }
 
-async function percentOfCore({ pid }: LocalNode): Promise<string> {
+async function percentOfCore({ pid }: NodeProcess): Promise<string> {
   await sleep(MEASURE_MS / 2)
   const before = usageOf(pid)
   if (before === undefined) throw new Error('measuring CPU time requires /proc (Linux only)')
@@ -57,7 +57,7 @@ async function percentOfCore({ pid }: LocalNode): Promise<string> {
  * Kills a node and returns the milliseconds until the page shows it. The page records the time itself, because
  * querying it is slow.
  */
-async function timeToShow(page: Page, { pid }: LocalNode, selector: string): Promise<string> {
+async function timeToShow(page: Page, { pid }: NodeProcess, selector: string): Promise<string> {
   const observe = `void (window.shownAt = new Promise((resolve) => {
     const check = () => document.querySelector('${selector}') && resolve(Date.now())
     new MutationObserver(check).observe(document.body, { subtree: true, childList: true })

@@ -1,9 +1,8 @@
 // Measures the console's page Keys on three nodes with a million keys: `npm run bench -- keys-page`.
 import { availableParallelism, loadavg } from 'node:os'
 import { Command } from 'commander'
-import { BalsaClient } from '../src/index.ts'
 import { launchBrowser, openConsole } from '../test/support/browser.ts'
-import { startLocalCluster } from './local-cluster.ts'
+import { startBalsa } from './clusters/balsa.ts'
 
 const FOLDERS = 100
 const KEYS_PER_FOLDER = 10_000
@@ -18,8 +17,8 @@ new Command('npm run bench -- keys-page')
   .description("Measure how long the console's Keys page takes to load with a million keys. Needs Chromium.")
   .parse()
 
-await using cluster = await startLocalCluster(3)
-await using client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 60_000 })
+await using cluster = await startBalsa()
+const { client } = cluster
 for (let folder = 0; folder < FOLDERS; folder++)
   await client.putMany(
     Array.from({ length: KEYS_PER_FOLDER }, (_, i) => [`tenant-${folder}/user-${i}`, `{"id":${i}}`] as const),

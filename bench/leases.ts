@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaClient, type Lease } from '../src/index.ts'
-import { startBalsa } from './etcd/balsa-cluster.ts'
+import { startBalsa } from './clusters/balsa.ts'
 import { waitUntilIdle, usageOf } from './processes.ts'
 
 /** A client renews a lease after a third of its TTL, so each one is renewed every ten seconds. */

@@ -2,12 +2,10 @@ import { writeFile } from 'node:fs/promises'
 import Table from 'cli-table3'
 import { Command } from 'commander'
 import { measureArchive } from './archive.ts'
-import { measureAvailability, type Availability } from './availability.ts'
+import { startBalsa } from './clusters/balsa.ts'
 import { measureKeyMemory } from './key-memory.ts'
 import type { KeyDistribution } from './keys.ts'
 import { measureLeases } from './leases.ts'
-import { startDistantCluster } from './distant-cluster.ts'
-import { startLocalCluster, type LocalCluster } from './local-cluster.ts'
 import { measure, type MeasuredCluster, type MeasureOptions, type Row } from './measure.ts'
 import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
@@ -25,7 +23,6 @@ interface Options extends MeasureOptions {
   readonly json?: boolean
   readonly report?: string
   readonly plot?: string
-  readonly availability?: boolean
   readonly console?: boolean
   readonly archive?: boolean
   readonly leases?: number
@@ -87,10 +84,6 @@ const program = new Command('npm run bench --')
   .option('--json', 'print one JSON object per line')
   .option('--report <file>', 'also write an HTML report with plots to this file')
   .option('--plot <file>', 'also write a plot of the median latencies to this file (SVG)')
-  .option(
-    '--availability',
-    'instead, measure puts per second while the leader is killed and restarted; runs for three times --seconds at the first --in-flight',
-  )
   .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
   .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
   .option('--console', 'instead, measure the cost of ten console tabs, and how quickly they show a dead node')
@@ -101,7 +94,6 @@ await program.parseAsync()
 
 async function bench(options: Options): Promise<void> {
   const settings = { ...options, valueBytes: options.valueBytes[0]! }
-  if (options.availability) return availability(options)
   if (options.leases !== undefined)
     return printResults(options, await measureLeases({ leases: options.leases }, log))
   if (options.archive) return printResults(options, await measureArchive(settings, log))
@@ -110,16 +102,11 @@ async function bench(options: Options): Promise<void> {
     return printResults(options, await (await import('./console.ts')).measureConsole(options))
   if (options.tls) return tls(options)
   if (options.endpoints !== undefined) return load(options, { endpoints: options.endpoints, nodes: [] })
-  await using cluster = await startCluster(options)
+  const { nodes, basePort, delay: delayMs, ops } = options
+  // Fast writes are enabled only if a measured operation uses them.
+  const flags = ['--write-mode', ops.some(isFast) ? 'nilext' : 'raft']
+  await using cluster = await startBalsa({ nodes, basePort, delayMs, flags })
   await load(options, cluster)
-}
-
-/** Enables fast writes on the nodes only if a measured operation uses them. */
-function startCluster({ nodes, basePort, delay, ops }: Options): Promise<LocalCluster> {
-  const writeMode = ops.some(isFast) ? 'nilext' : 'raft'
-  return delay > 0
-    ? startDistantCluster(nodes, { delayMs: delay, basePort, flags: ['--write-mode', writeMode] })
-    : startLocalCluster(nodes, { basePort, env: { BALSA_WRITE_MODE: writeMode } })
 }
 
 async function tls(options: Options): Promise<void> {
@@ -143,39 +130,24 @@ async function load(options: Options, cluster: MeasuredCluster): Promise<void> {
   await report(options, medians)
 }
 
-async function availability(options: Options): Promise<void> {
-  const result = await measureAvailability(options, log)
-  if (options.json) {
-    console.log(JSON.stringify(result))
-  } else {
-    const table = newTable(['second', 'puts', 'errors', 'event'], ['right', 'right', 'right', 'left'])
-    for (const { second, acknowledged, errors, event } of result.seconds) {
-      table.push([second, acknowledged, errors, event ?? ''])
-    }
-    console.log(table.toString())
-    console.log(`downtime: ${result.withoutServiceMs} ms`)
-  }
-  await report(options, [], result)
-}
-
-async function report(options: Options, rows: readonly Row[], result?: Availability): Promise<void> {
+async function report(options: Options, rows: readonly Row[]): Promise<void> {
   if (options.report === undefined) return
   const description =
     `${options.nodes} nodes, Node ${process.version}, ${options.clients} client processes, ` +
     `${options.keysDistribution} keys, ${options.seconds} s each.`
-  await writeFile(options.report, htmlReport(description, rows, result))
+  await writeFile(options.report, htmlReport(description, rows))
   log(`wrote the report to ${options.report}`)
 }
 
 function printResults(options: Options, results: object): void {
   if (options.json) return console.log(JSON.stringify(results))
-  const table = newTable(['metric', 'value'], ['left', 'right'])
+  const table = new Table({
+    head: ['metric', 'value'],
+    colAligns: ['left', 'right'],
+    style: { head: [], border: [] },
+  })
   table.push(...Object.entries(results))
   console.log(table.toString())
-}
-
-function newTable(head: string[], colAligns: ('left' | 'right')[]): Table.Table {
-  return new Table({ head, colAligns, style: { head: [], border: [] } })
 }
 
 function log(text: string): void {

@@ -3,7 +3,8 @@ import { BalsaClient } from '../src/index.ts'
 import { Clients } from './clients.ts'
 import type { KeyDistribution } from './keys.ts'
 import type { LoadResult } from './load.ts'
-import type { ClientCertificates, LocalNode } from './local-cluster.ts'
+import type { ClientCertificates } from './clusters/balsa.ts'
+import type { NodeProcess } from './clusters/node.ts'
 import { machineCpuMs, usageOf, type Usage } from './processes.ts'
 import { hasPercent, type Op } from './workload.ts'
 
@@ -60,7 +61,7 @@ const MAX_FILL_BYTES = 256 * 2 ** 20
 export interface MeasuredCluster {
   readonly endpoints: readonly string[]
   /** The nodes that run on this machine, whose resource usage is measured. */
-  readonly nodes: readonly LocalNode[]
+  readonly nodes: readonly NodeProcess[]
   readonly tls?: ClientCertificates | undefined
 }
 
@@ -100,7 +101,7 @@ type RowOptions = Omit<MeasureOptions, 'valueBytes' | 'inFlight'> & {
 async function measureRow(
   options: RowOptions,
   { client, clients, scanners }: { client: BalsaClient; clients: Clients; scanners: Clients },
-  nodes: readonly LocalNode[],
+  nodes: readonly NodeProcess[],
 ): Promise<Row> {
   const { op, inFlight, endpoints, tls, keys, valueBytes, percent, keysDistribution } = options
   const before = await revisionOf(client)
@@ -139,12 +140,12 @@ async function measureRow(
 
 /** Measures the processes' resource usage over an interval. */
 class UsageMeter {
-  readonly #nodes: readonly LocalNode[]
+  readonly #nodes: readonly NodeProcess[]
   readonly #clients: readonly number[]
   #before = new Map<number, Usage>()
   #machine: { readonly at: number; readonly cpuMs: number } | undefined
 
-  constructor(nodes: readonly LocalNode[], clients: readonly number[]) {
+  constructor(nodes: readonly NodeProcess[], clients: readonly number[]) {
     this.#nodes = nodes
     this.#clients = clients
   }

@@ -14,8 +14,6 @@ export interface PlotOptions {
   readonly y: string
   /** Uses a base-2 logarithmic x axis. Every x must be positive. */
   readonly logarithmicX?: boolean
-  /** Labeled markers on the x axis. */
-  readonly marks?: readonly { readonly x: number; readonly text: string }[]
 }
 
 const WIDTH = 720
@@ -64,10 +62,6 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
     ...xTicks.map((tick) =>
       text(x(tick), HEIGHT - BOTTOM + 18, tick.toLocaleString('en-US'), 'text-anchor="middle"'),
     ),
-    ...(options.marks ?? []).flatMap((mark) => [
-      rule(x(mark.x), TOP, x(mark.x), HEIGHT - BOTTOM, '#888'),
-      text(x(mark.x) + 4, TOP + 10, mark.text, 'fill="#666"'),
-    ]),
     ...lines.flatMap(({ name, points }, i) => {
       const color = COLORS[i % COLORS.length]!
       // Once the colors run out, reuse them with dashed lines.

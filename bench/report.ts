@@ -1,4 +1,3 @@
-import type { Availability } from './availability.ts'
 import { escapeHtml, linePlot, type Line, type PlotOptions } from './plot.ts'
 import type { Row } from './measure.ts'
 import { formatNumber } from './statistics.ts'
@@ -10,7 +9,7 @@ const STYLE =
   'td,th{padding:.2em .7em;text-align:right;border-bottom:1px solid #ddd}td:first-child{text-align:left}'
 
 /** Renders a self-contained HTML file with SVG plots and a table of the results. */
-export function htmlReport(description: string, rows: readonly Row[], availability?: Availability): string {
+export function htmlReport(description: string, rows: readonly Row[]): string {
   const parts = [`<h1>Balsa: load on one machine</h1><p>${escapeHtml(description)}</p>`]
   if (rows.length > 0) {
     const plot = (title: string, y: string, pick: (row: Row) => number | undefined): void => {
@@ -24,7 +23,6 @@ export function htmlReport(description: string, rows: readonly Row[], availabili
     plot('Leader CPU time', 'µs per operation', leaderMetric('cpuUsPerOp'))
     parts.push(htmlTable(rows))
   }
-  if (availability) parts.push(availabilitySection(availability))
   return (
     `<!doctype html><html lang="en"><meta charset="utf-8"><title>Balsa: load</title><style>${STYLE}</style>` +
     `<body>${parts.join('\n')}</body></html>\n`
@@ -63,18 +61,4 @@ function htmlTable(rows: readonly Row[]): string {
         .join('')}</tr>`,
   )
   return `<table><tr>${head.map((name) => `<th>${name}</th>`).join('')}</tr>${lines.join('')}</table>`
-}
-
-function availabilitySection({ seconds, inFlight, withoutServiceMs }: Availability): string {
-  const line = (name: string, pick: 'acknowledged' | 'errors'): Line => ({
-    name,
-    points: seconds.map((second) => [second.second, second[pick]]),
-  })
-  const plot = linePlot([line('acknowledged', 'acknowledged'), line('errors', 'errors')], {
-    title: `Puts while the leader is killed and restarted, ${inFlight} in flight`,
-    x: 'seconds',
-    y: 'puts per second',
-    marks: seconds.flatMap(({ second, event }) => (event === undefined ? [] : [{ x: second, text: event }])),
-  })
-  return `${plot}<p>Downtime: ${withoutServiceMs} ms.</p>`
 }

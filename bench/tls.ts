@@ -1,5 +1,5 @@
 import Table from 'cli-table3'
-import { startLocalCluster } from './local-cluster.ts'
+import { startBalsa } from './clusters/balsa.ts'
 import { measure, type MeasureOptions, type Row } from './measure.ts'
 import { mediansOf } from './rounds.ts'
 import { nameOf } from './table.ts'
@@ -26,9 +26,9 @@ export async function compareTls(
   log: (text: string) => void,
 ): Promise<TlsResult[]> {
   const { nodes, basePort, ops } = options
-  const settings = { basePort, env: { BALSA_WRITE_MODE: ops.some(isFast) ? 'nilext' : 'raft' } }
-  await using plain = await startLocalCluster(nodes, settings)
-  await using encrypted = await startLocalCluster(nodes, { ...settings, tls: true })
+  const settings = { nodes, basePort, flags: ['--write-mode', ops.some(isFast) ? 'nilext' : 'raft'] }
+  await using plain = await startBalsa(settings)
+  await using encrypted = await startBalsa({ ...settings, tls: true })
   const rows: { plain: Row[]; tls: Row[] } = { plain: [], tls: [] }
   for (let round = 0; round < options.rounds; round++) {
     for (const [name, cluster] of [

@@ -5,7 +5,7 @@ import { Reader, Writer } from '../src/wire/protobuf.ts'
 import { prefixEnd } from '../src/wire/range.ts'
 import { watchMethod } from '../src/wire/services.ts'
 import { watchRequest, watchResponse } from '../src/wire/watch.ts'
-import type { Api } from './etcd/system.ts'
+import type { Api } from './clusters/cluster.ts'
 
 export interface WatchListener {
   opened(): void

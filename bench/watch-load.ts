@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DialedConnection } from '../src/rpc/dialed-connection.ts'
-import type { Api, System } from './etcd/system.ts'
+import type { Api, Cluster } from './clusters/cluster.ts'
 import { usageOf } from './processes.ts'
 import { percentileOf } from './statistics.ts'
 import { put, WATCH_CLIENTS, type WatchListener } from './watch-clients.ts'
@@ -55,13 +55,13 @@ const UNWATCHED_KEY = Buffer.from('unwatched')
 
 /** Puts at the leader, and watches on a follower if there is one. */
 export async function measureWatchOf(
-  system: System,
+  system: Cluster,
   load: WatchLoad,
   log: (text: string) => void,
 ): Promise<WatchBenchResult> {
   const { watches, matches, rate, valueBytes, warmUp, seconds, burst = 0 } = load
   const leader = await system.leader()
-  const node = system.members().find(({ id }) => id !== leader.id) ?? leader
+  const node = system.nodes.find(({ id }) => id !== leader.id) ?? leader
   const usage = () => usageOf(node.pid) ?? { cpuMs: NaN, rssBytes: NaN }
   const report = (text: string): void => log(`${system.name}, ${system.api} API: ${text}`)
   const [firstMeasured, firstOfBurst] = [warmUp * rate, (warmUp + seconds) * rate]
@@ -71,9 +71,9 @@ export async function measureWatchOf(
   const putNumber = (number: number): Promise<void> => {
     const value = Buffer.alloc(valueBytes, 'x')
     value.writeUInt32BE(number)
-    return put(writer, system.put.path, keyOf(watchers.groupOfPut(number)), value)
+    return put(writer, system.kv.put.path, keyOf(watchers.groupOfPut(number)), value)
   }
-  const probe = (): Promise<void> => put(writer, system.put.path, UNWATCHED_KEY, UNWATCHED_KEY)
+  const probe = (): Promise<void> => put(writer, system.kv.put.path, UNWATCHED_KEY, UNWATCHED_KEY)
 
   await probe()
   report(`opening ${watches} watches on ${load.connections} connections`)

@@ -1,13 +1,10 @@
-import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { Command } from 'commander'
-import { BalsaCluster } from './etcd/balsa-cluster.ts'
-import { startEtcd } from './etcd/etcd-cluster.ts'
+import { startBalsa } from './clusters/balsa.ts'
+import { startEtcd } from './clusters/etcd.ts'
 import { checkPrerequisites } from './etcd/preconditions.ts'
 import { watchTable } from './etcd/report.ts'
-import type { Api } from './etcd/system.ts'
-import { startLocalCluster } from './local-cluster.ts'
+import type { Api } from './clusters/cluster.ts'
 import { listOf, oneOf, wholeNumber } from './option-parsers.ts'
 import { measureWatchOf, type WatchBenchResult, type WatchLoad } from './watch-load.ts'
 
@@ -57,7 +54,7 @@ async function bench(options: Options): Promise<void> {
 
   const results: WatchBenchResult[] = []
   for (const api of options.api) {
-    await using balsa = new BalsaCluster(await startLocalCluster(nodes, { basePort }), api)
+    await using balsa = await startBalsa({ nodes, basePort, api })
     results.push(await measureWatchOf(balsa, options, log))
   }
   const misses = results.filter(({ p99, missing, unexpected }) => p99 > goal || missing + unexpected > 0)
@@ -72,13 +69,8 @@ async function bench(options: Options): Promise<void> {
 }
 
 async function measureEtcd(options: Options): Promise<WatchBenchResult> {
-  const dir = await mkdtemp(join(tmpdir(), 'balsa-bench-'))
-  try {
-    await using etcd = await startEtcd(dir, options.basePort, options.nodes)
-    return await measureWatchOf(etcd, options, log)
-  } finally {
-    await rm(dir, { recursive: true, force: true })
-  }
+  await using etcd = await startEtcd({ nodes: options.nodes, basePort: options.basePort })
+  return await measureWatchOf(etcd, options, log)
 }
 
 function log(text: string): void {

@@ -1,61 +1,55 @@
-import { BalsaError, type BalsaClient } from '../../src/index.ts'
+import { eventually } from '../clusters/cluster.ts'
 
-/** The delay between puts in each loop, in milliseconds. Throughput is not measured here. */
-const PUT_DELAY_MS = 4
+const PUT_INTERVAL_MS = 5
+const KEYS = 1000
 
-/** Sends puts continuously, regardless of faults, and records when each is acknowledged. */
+/** Starts a put at regular intervals, whether or not earlier ones have finished, and records the acknowledgments. */
 export class Prober {
-  readonly #client: BalsaClient
   readonly #times: number[] = []
-  readonly #loops: Promise<void>[]
+  readonly #pending = new Set<Promise<unknown>>()
+  readonly #timer: NodeJS.Timeout
   #failed = 0
-  #stopping = false
 
-  /** Starts immediately. The client's timeout should be longer than any fault. */
-  constructor(client: BalsaClient, inFlight: number) {
-    this.#client = client
-    this.#loops = Array.from({ length: inFlight }, (_, i) => this.#put(`availability/${i}`))
+  constructor(put: (key: string) => Promise<unknown>) {
+    let count = 0
+    this.#timer = setInterval(() => {
+      const pending = put(`availability/${count++ % KEYS}`)
+        .then(
+          () => this.#times.push(performance.now()),
+          () => this.#failed++,
+        )
+        .finally(() => this.#pending.delete(pending))
+      this.#pending.add(pending)
+    }, PUT_INTERVAL_MS)
   }
 
-  /** The number of puts that failed even though the client retried until its deadline. */
   get failed(): number {
     return this.#failed
   }
 
   /** Returns the longest time without an acknowledgment after `since`, in milliseconds. */
   longestGap(since: number): number {
-    let [longest, previous] = [0, since]
-    for (const time of this.#times.filter((time) => time > since)) {
-      longest = Math.max(longest, time - previous)
-      previous = time
-    }
-    return longest
+    return longestGap(this.#times, since)
   }
 
   /** Resolves once `count` more puts have been acknowledged. */
-  async waitForAcks(count: number, timeoutMs = 60_000): Promise<void> {
-    const [target, deadline] = [this.#times.length + count, performance.now() + timeoutMs]
-    while (this.#times.length < target) {
-      if (performance.now() > deadline) throw new Error(`the cluster did not recover within ${timeoutMs} ms`)
-      await new Promise((resolve) => setTimeout(resolve, 5))
-    }
+  async waitForAcks(count: number): Promise<void> {
+    const target = this.#times.length + count
+    await eventually(async () => this.#times.length >= target || undefined)
   }
 
   async stop(): Promise<void> {
-    this.#stopping = true
-    await Promise.all(this.#loops)
+    clearInterval(this.#timer)
+    await Promise.all(this.#pending)
   }
+}
 
-  async #put(key: string): Promise<void> {
-    while (!this.#stopping) {
-      try {
-        await this.#client.put(key, String(this.#times.length))
-        this.#times.push(performance.now())
-      } catch (error) {
-        if (!(error instanceof BalsaError)) throw error
-        this.#failed++
-      }
-      await new Promise((resolve) => setTimeout(resolve, PUT_DELAY_MS))
-    }
+/** Responses that were in flight at the fault do not count as a recovery, because only the longest gap does. */
+export function longestGap(times: readonly number[], since: number): number {
+  let [longest, previous] = [0, since]
+  for (const time of times.filter((time) => time > since)) {
+    longest = Math.max(longest, time - previous)
+    previous = time
   }
+  return longest
 }

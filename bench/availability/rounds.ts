@@ -1,6 +1,9 @@
-import type { ChaosTarget, FaultKind } from '../../src/tools/chaos/target.ts'
-import { BalsaClient } from '../../src/index.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { FaultKind } from '../../src/tools/chaos/target.ts'
 import { Prober } from './prober.ts'
+import type { Subject } from './subjects.ts'
+
+type Target = Subject['target']
 
 /** A fault that is injected repeatedly to measure the downtime it causes. */
 export interface Round {
@@ -9,23 +12,23 @@ export interface Round {
   readonly needs?: FaultKind
   /** The role of the `node` that is passed to `inject` and `recover`. */
   readonly of: 'leader' | 'follower'
-  inject(target: ChaosTarget, node: string, client: BalsaClient): Promise<unknown>
+  inject(target: Target, node: string, subject: Subject): Promise<unknown>
   /** Omitted if there is nothing to undo. */
-  recover?(target: ChaosTarget, node: string): Promise<unknown>
+  recover?(target: Target, node: string): Promise<unknown>
   /** True if the cluster is unavailable until `recover`, which is then called immediately. */
   readonly causesOutage?: boolean
 }
 
-const onAllNodes = (target: ChaosTarget, action: (id: string) => Promise<unknown>) =>
+const onAllNodes = (target: Target, action: (id: string) => Promise<unknown>) =>
   Promise.all(target.nodes.map(action))
-const others = (target: ChaosTarget, node: string) => target.nodes.filter((id) => id !== node)
+const others = (target: Target, node: string) => target.nodes.filter((id) => id !== node)
 
 /** The rounds, in the order in which they run. */
 export const ROUNDS: readonly Round[] = Object.freeze([
   {
     name: 'transfer leadership',
     of: 'leader',
-    inject: (_target, _id, client) => client.transferLeader(),
+    inject: (t, id, subject) => subject.transferTo(others(t, id)[0]!),
   },
   {
     name: 'kill the leader',
@@ -54,11 +57,11 @@ export const ROUNDS: readonly Round[] = Object.freeze([
     of: 'leader',
     inject: async (t, id) => {
       for (const other of others(t, id)) {
-        await t.cut(id, other)
-        await t.cut(other, id)
+        await t.cut!(id, other)
+        await t.cut!(other, id)
       }
     },
-    recover: (t) => t.heal(),
+    recover: (t) => t.heal!(),
   },
   {
     name: 'kill a follower',
@@ -71,9 +74,9 @@ export const ROUNDS: readonly Round[] = Object.freeze([
     name: 'fill the disk of the leader',
     needs: 'disk',
     of: 'leader',
-    inject: (t, id) => t.fillDisk(id),
+    inject: (t, id) => t.fillDisk!(id),
     recover: async (t, id) => {
-      await t.heal()
+      await t.heal!()
       await t.start(id)
     },
   },
@@ -92,7 +95,7 @@ export interface Outcome {
   readonly round: string
   /** The downtime of each run in milliseconds, in ascending order. */
   readonly gaps: readonly number[]
-  /** The number of puts that failed despite retries. */
+  /** The number of puts that failed. */
   readonly failed: number
 }
 
@@ -100,56 +103,36 @@ export interface Outcome {
 const FAULT_HOLD_MS = 1000
 const FAULT_PAUSE_MS = 1000
 
-const sleep = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds))
-
 /** Injects a fault `times` times under light load, and waits for every node to recover each time. */
 export async function measureRound(
-  target: ChaosTarget,
+  subject: Subject,
   round: Round,
   times: number,
   onGap: (gapMs: number) => void,
 ): Promise<Outcome> {
-  const endpoints = [...target.endpoints.values()]
-  await using client = new BalsaClient({ endpoints, timeoutMs: 60_000 })
-  await using adminClient = new BalsaClient({ endpoints, timeoutMs: 2000 })
-  const prober = new Prober(client, 8)
+  const { target, label } = subject
+  const prober = new Prober((key) => subject.put(key))
   const gaps: number[] = []
   try {
     for (let i = 0; i < times; i++) {
-      const leader = await waitForRecovery(adminClient)
+      const leader = await subject.recovered()
       await sleep(FAULT_PAUSE_MS)
       const node = round.of === 'leader' ? leader : others(target, leader)[i % (target.nodes.length - 1)]!
       const startedAt = performance.now()
-      await round.inject(target, node, adminClient)
+      await round.inject(target, node, subject)
       if (!round.causesOutage) {
         await prober.waitForAcks(50)
         await sleep(FAULT_HOLD_MS)
       }
       await round.recover?.(target, node)
       await prober.waitForAcks(50)
-      await waitForRecovery(adminClient)
-      const gap = prober.longestGap(startedAt)
-      gaps.push(gap)
-      onGap(gap)
+      await subject.recovered()
+      gaps.push(prober.longestGap(startedAt))
+      onGap(gaps.at(-1)!)
     }
   } finally {
     await prober.stop()
   }
-  return { round: round.name, gaps: gaps.sort((a, b) => a - b), failed: prober.failed }
-}
-
-/** Returns the leader's id once every node is reachable and has applied what the leader had committed. */
-async function waitForRecovery(client: BalsaClient): Promise<string> {
-  const deadline = performance.now() + 120_000
-  let targetIndex: number | undefined
-  for (;;) {
-    const { leader, nodes } = await client.status().catch(() => ({ leader: null, nodes: [] }))
-    targetIndex ??= nodes.find(({ id }) => id === leader)?.commitIndex ?? undefined
-    const caughtUp = nodes.every(
-      ({ reachable, lastApplied }) => reachable && (lastApplied ?? 0) >= (targetIndex ?? Infinity),
-    )
-    if (leader !== null && nodes.length > 0 && caughtUp) return leader
-    if (performance.now() > deadline) throw new Error(`not all nodes recovered: ${JSON.stringify(nodes)}`)
-    await sleep(50)
-  }
+  const name = label === undefined ? round.name : `${round.name}: ${label}`
+  return { round: name, gaps: gaps.sort((a, b) => a - b), failed: prober.failed }
 }

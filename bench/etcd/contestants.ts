@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
-import type { Build } from '../local-cluster.ts'
+import type { Build } from '../clusters/balsa.ts'
 
 /** A build of Balsa in the duel. */
 export interface Contestant extends Build {

@@ -4,12 +4,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Etcd3 } from 'etcd3'
 import { usageOf } from '../processes.ts'
 import { RANGE_KEYS } from '../workload.ts'
-import { startBalsa } from './balsa-cluster.ts'
+import { startBalsa } from '../clusters/balsa.ts'
 import { BASELINE, type Contestant } from './contestants.ts'
-import { startEtcd } from './etcd-cluster.ts'
+import { startEtcd } from '../clusters/etcd.ts'
 import { settle, unaryRun, type Op } from './pairs.ts'
 import type { Scoreboard } from './scoreboard.ts'
-import { fill, type System } from './system.ts'
+import { fill, type Cluster } from '../clusters/cluster.ts'
 import { Target, type Role } from './target.ts'
 
 /** The parts of the duel, in the order in which they run. */
@@ -73,7 +73,7 @@ export async function duel(
   const progress = (text: string): void =>
     log(`[${Math.round((performance.now() - start) / 1000)} s] ${text}`)
   const context: Context = { ...options, dir, scores, signal, log: progress }
-  const systems: System[] = []
+  const systems: Cluster[] = []
   try {
     await measure(context, await startAll(context, systems))
   } finally {
@@ -89,7 +89,7 @@ export function rotated<T>(items: readonly T[], round: number): T[] {
 }
 
 /** Starts one cluster at a time, because a node's warm-up is time-limited and gets less done on a busy machine. */
-async function startAll(context: Context, systems: System[]): Promise<Target[]> {
+async function startAll(context: Context, systems: Cluster[]): Promise<Target[]> {
   const targets: Target[] = []
   for (const [round, role] of context.roles.entries()) {
     for (const contestant of rotated([undefined, ...context.contestants], round)) {
@@ -99,10 +99,9 @@ async function startAll(context: Context, systems: System[]): Promise<Target[]> 
       const dir = join(context.dir, `${systems.length}`)
       const start = performance.now()
       const system = contestant
-        ? await startBalsa(dir, context.basePort, 'etcd', contestant)
-        : await startEtcd(dir, context.etcdBasePort)
+        ? await startBalsa({ ...contestant, dir, basePort: context.basePort, api: 'etcd' })
+        : await startEtcd({ dir, basePort: context.etcdBasePort })
       systems.push(system)
-      await system.leader()
       context.scores.add('Start of three nodes, with the election (ms)', label, performance.now() - start)
       targets.push(await Target.of(label, role, system))
     }
@@ -166,8 +165,8 @@ interface NodeUsage {
 }
 
 /** The values are NaN if /proc is unavailable. */
-function meanUsageOf(system: System): NodeUsage {
-  const usages = system.members().map(({ pid }) => usageOf(pid))
+function meanUsageOf(system: Cluster): NodeUsage {
+  const usages = system.nodes.map(({ pid }) => usageOf(pid))
   const mean = (values: number[]): number => values.reduce((sum, each) => sum + each) / values.length
   return {
     at: performance.now(),

@@ -4,29 +4,20 @@ import { join } from 'node:path'
 import { Command } from 'commander'
 import { RANGE_KEYS } from '../workload.ts'
 import { listOf, oneOf, wholeNumber } from '../option-parsers.ts'
-import { startBalsa, type BalsaCluster } from './balsa-cluster.ts'
+import { startBalsa, type BalsaCluster } from '../clusters/balsa.ts'
 import { addContestant, BASELINE, THIS_CHECKOUT, type Contestant } from './contestants.ts'
 import { duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
-import { startEtcd } from './etcd-cluster.ts'
-import { LEADER_FAULTS, measureDowntime, type LeaderFault } from './downtime.ts'
+import { startEtcd } from '../clusters/etcd.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
 import { measureWatchOf, type WatchBenchResult, type WatchLoad } from '../watch-load.ts'
 import { checkPrerequisites } from './preconditions.ts'
 import { leaderBytesOf, measureQuiet, type QuietResult } from './quiet.ts'
-import {
-  quietTable,
-  ratiosOf,
-  ratioTable,
-  runTable,
-  downtimeTable,
-  throughputPlot,
-  watchTable,
-} from './report.ts'
+import { quietTable, ratiosOf, ratioTable, runTable, throughputPlot, watchTable } from './report.ts'
 import { Scoreboard } from './scoreboard.ts'
-import { fill, type Api, type System } from './system.ts'
+import { fill, type Api, type Cluster } from '../clusters/cluster.ts'
 import { ROLES, type Role } from './target.ts'
 
-const PARTS = ['a', 'b', 'c', 'd', 'e'] as const
+const PARTS = ['a', 'b', 'd', 'e'] as const
 
 type Part = (typeof PARTS)[number]
 
@@ -45,9 +36,7 @@ interface Options {
   readonly valueBytes: number
   readonly warmUp: number
   readonly seconds: number
-  readonly harm: LeaderFault
   readonly api: Api
-  readonly times: number
   readonly watchers: number
   readonly processes: number
   readonly basePort: number
@@ -61,9 +50,10 @@ const program = new Command('npm run bench -- etcd')
   .description(
     'Compare Balsa with etcd on this machine, alternating between two three-node clusters. Parts: ' +
       "(a) unary calls from h2load; (b) Balsa's client library, which batches calls, against etcd's best " +
-      'unbatched result in (a); (c) downtime after kill -9 of the leader or a leadership transfer; ' +
+      'unbatched result in (a); ' +
       '(d) watchers of one key on one node; (e) transactions, locks, ranges, and events on a quiet ' +
-      'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table.',
+      'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table. ' +
+      'For failover, see `npm run bench -- availability --etcd`.',
   )
   .option('--parts <list>', `parts to run: ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
   .option(
@@ -89,13 +79,6 @@ const program = new Command('npm run bench -- etcd')
     oneOf<Api>(['balsa', 'etcd']),
     'balsa',
   )
-  .option(
-    '--harm <kind>',
-    'fault to inject at the leader in (c): kill or transfer',
-    oneOf<LeaderFault>(LEADER_FAULTS),
-    'kill',
-  )
-  .option('--times <n>', 'number of times to inject the fault', wholeNumber, 20)
   .option('--watchers <n>', 'number of watchers', wholeNumber, 1000)
   .option(
     '--processes <n>',
@@ -163,7 +146,7 @@ async function main(options: Options, duelOptions: DuelOptions | undefined): Pro
   }
   const interruption = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => interruption.abort())
-  const results: Results = { runs: [], silences: { etcd: [], balsa: [] }, watches: [], quiet: [] }
+  const results: Results = { runs: [], watches: [], quiet: [] }
   const scores =
     duelOptions && new Scoreboard([BASELINE, ...duelOptions.contestants.map(({ label }) => label)])
   try {
@@ -181,7 +164,6 @@ async function main(options: Options, duelOptions: DuelOptions | undefined): Pro
 
 interface Results {
   readonly runs: Run[]
-  readonly silences: { readonly etcd: number[]; readonly balsa: number[] }
   readonly watches: WatchBenchResult[]
   readonly quiet: QuietResult[]
 }
@@ -216,31 +198,21 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
       }
     })
   }
-  if (!options.parts.includes('c')) return
-  const { silences } = results
-  await withBoth(options, async (etcd, balsa) => {
-    for (let attempt = 1; attempt <= options.times; attempt++) {
-      for (const [system, downtimes] of [[etcd, silences.etcd] as const, [balsa, silences.balsa] as const]) {
-        await settle([etcd, balsa])
-        signal.throwIfAborted()
-        downtimes.push(Math.round(await measureDowntime(options.harm, system, options.valueBytes)))
-        log(
-          `${options.harm} ${attempt} of ${options.times}: ${system.name} ${downtimes.at(-1)!} ms of downtime`,
-        )
-      }
-    }
-  })
 }
 
 /** Runs `use` with a fresh cluster of each system, filled identically and on the same file system. */
 async function withBoth(
   options: Options,
-  use: (etcd: System, balsa: BalsaCluster, dir: string) => Promise<void>,
+  use: (etcd: Cluster, balsa: BalsaCluster, dir: string) => Promise<void>,
 ): Promise<void> {
   const dir = await mkdtemp(join(options.dir, 'balsa-etcd-'))
   try {
-    await using etcd = await startEtcd(join(dir, 'etcd'), options.etcdBasePort)
-    await using balsa = await startBalsa(join(dir, 'balsa'), options.basePort, options.api)
+    await using etcd = await startEtcd({ dir: join(dir, 'etcd'), basePort: options.etcdBasePort })
+    await using balsa = await startBalsa({
+      dir: join(dir, 'balsa'),
+      basePort: options.basePort,
+      api: options.api,
+    })
     await fill(etcd, options.keys, options.valueBytes)
     await fill(balsa, options.keys, options.valueBytes)
     await use(etcd, balsa, dir)
@@ -250,7 +222,7 @@ async function withBoth(
 }
 
 interface PairContext {
-  readonly etcd: System
+  readonly etcd: Cluster
   readonly balsa: BalsaCluster
   readonly dir: string
   readonly pair: number
@@ -284,7 +256,7 @@ async function measurePair(
 
 async function print(
   options: Options,
-  { runs, silences, watches, quiet }: Results,
+  { runs, watches, quiet }: Results,
   scores: Scoreboard | undefined,
 ): Promise<void> {
   if (options.plot !== undefined && runs.length > 0) await writeFile(options.plot, throughputPlot(runs))
@@ -293,7 +265,7 @@ async function print(
     const node = process.version
     const { seconds, warmUp, keys, valueBytes, processes } = options
     const settings = { node, seconds, warmUp, keys, valueBytes, processes }
-    console.log(JSON.stringify({ ratios, silences, watches, quiet, runs, settings, duel: scores }))
+    console.log(JSON.stringify({ ratios, watches, quiet, runs, settings, duel: scores }))
     return
   }
   if (scores) console.log(scores.toMarkdown())
@@ -307,7 +279,6 @@ async function print(
   }
   if (watches.length > 0) console.log(watchTable(watches))
   if (quiet.length > 0) console.log(quietTable(quiet))
-  if (silences.etcd.length > 0) console.log(downtimeTable(options.harm, silences))
 }
 
 /** Every put matches all watches. The burst produces at most five million events. */

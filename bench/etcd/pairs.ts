@@ -2,10 +2,11 @@ import { randomBytes, randomInt } from 'node:crypto'
 import { BalsaClient } from '../../src/index.ts'
 import { closedLoop } from '../load.ts'
 import { waitUntilIdle, usageOf } from '../processes.ts'
-import type { BalsaCluster } from './balsa-cluster.ts'
+import type { BalsaCluster } from '../clusters/balsa.ts'
 import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
-import { keyName, type Member, type System } from './system.ts'
+import { keyName, type Cluster } from '../clusters/cluster.ts'
+import type { NodeProcess } from '../clusters/node.ts'
 
 /** One system's results at one concurrency level, including its leader's resource usage. */
 export interface Run {
@@ -39,7 +40,7 @@ export interface RunOptions {
   /** Connections per h2load process. Defaults to 1. */
   readonly connections?: number
   /** The node that h2load calls. Defaults to the leader. */
-  readonly member?: Member
+  readonly member?: NodeProcess
 }
 
 export type Op = 'put' | 'get' | 'range'
@@ -51,13 +52,13 @@ type Measurement = Omit<UnaryResult, 'p999' | 'dataBytes'>
  * @throws Error if the responses are inconsistent
  */
 export async function unaryRun(
-  system: System,
+  system: Cluster,
   op: Op,
   inFlight: number,
   pair: number,
   options: RunOptions,
 ): Promise<Run> {
-  const method = system[op]
+  const method = system.kv[op]
   const messages = Array.from({ length: Math.min(options.processes, inFlight) }, () =>
     method.requestSerialize(requestOf(system, op, options)),
   )
@@ -82,7 +83,7 @@ export async function unaryRun(
   })
 }
 
-function requestOf(system: System, op: Op, { keys, valueBytes }: RunOptions): object {
+function requestOf(system: Cluster, op: Op, { keys, valueBytes }: RunOptions): object {
   if (op === 'range') {
     const { from, to } = randomRange(keys)
     return system.rangeOf(from, to, RANGE_KEYS)
@@ -139,7 +140,7 @@ export async function libraryRun(
 }
 
 async function observeRun(
-  system: System,
+  system: Cluster,
   params: Pick<Run, 'pair' | 'inFlight' | 'load'> & { op: Op },
   measure: () => Promise<Measurement>,
 ): Promise<Run> {
@@ -169,7 +170,7 @@ async function observeRun(
 }
 
 /** Returns the revision once it stops changing. Puts from the warm-up may still be applied after it ends. */
-async function settledRevision(system: System): Promise<number> {
+async function settledRevision(system: Cluster): Promise<number> {
   for (let before = await system.revision(); ;) {
     await new Promise((resolve) => setTimeout(resolve, 200))
     const now = await system.revision()
@@ -179,9 +180,9 @@ async function settledRevision(system: System): Promise<number> {
 }
 
 /** Waits for background work to finish, so that it does not affect the next system's run. */
-export async function settle(systems: readonly System[]): Promise<void> {
+export async function settle(systems: readonly Cluster[]): Promise<void> {
   await waitUntilIdle(
-    systems.flatMap((system) => system.members().map(({ pid }) => pid)),
+    systems.flatMap((system) => system.nodes.map(({ pid }) => pid)),
     10_000,
   )
 }

@@ -3,8 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
 import { usageOf } from '../processes.ts'
 import { percentileOf } from '../statistics.ts'
-import { keyName, type Member, type System } from './system.ts'
-import { methodsOf, UnaryClient } from './unary.ts'
+import { keyName, type Cluster } from '../clusters/cluster.ts'
+import type { NodeProcess } from '../clusters/node.ts'
+import { methodsOf, UnaryClient } from '../clusters/unary.ts'
 
 /** The latencies of individual calls on an otherwise idle cluster, and its memory usage. */
 export interface QuietResult {
@@ -27,7 +28,7 @@ const { Watch } = methodsOf('etcd/rpc.proto', 'etcdserverpb.Watch')
 const locks = methodsOf('etcd/lock.proto', 'v3lockpb.Lock')
 
 /** Returns the leader's current memory usage, excluding the executable and mapped files. */
-export async function leaderBytesOf(system: System): Promise<number> {
+export async function leaderBytesOf(system: Cluster): Promise<number> {
   const usage = usageOf((await system.leader()).pid)
   return usage === undefined ? 0 : usage.rssBytes - usage.fileBytes
 }
@@ -36,10 +37,10 @@ export async function leaderBytesOf(system: System): Promise<number> {
  * Times one call at a time through etcd's API, each after a pause: at each member in turn, then at a newly elected
  * leader.
  */
-export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'leaderBytes'>> {
+export async function measureQuiet(system: Cluster): Promise<Omit<QuietResult, 'leaderBytes'>> {
   const times = new Map<string, number[]>()
-  const members = system.members()
-  const callAs = (role: string, member: Member): Promise<void> => {
+  const members = system.nodes
+  const callAs = (role: string, member: NodeProcess): Promise<void> => {
     const next = members[(members.findIndex(({ id }) => id === member.id) + 1) % members.length]!
     // The duel times plain puts and gets at the other roles.
     return callMember(member, next, role === 'new leader', (call, milliseconds) => {
@@ -51,7 +52,7 @@ export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'l
   const followers = members.filter(({ id }) => id !== leader.id)
   await callAs('leader', leader)
   for (const follower of followers) await callAs('follower', follower)
-  await system.transfer(leader, followers[0]!)
+  await system.transferTo(followers[0]!)
   await callAs('new leader', followers[0]!)
   const calls = [...times].map(([name, all]) => {
     const sorted = all.toSorted((a, b) => a - b)
@@ -61,8 +62,8 @@ export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'l
 }
 
 async function callMember(
-  member: Member,
-  other: Member,
+  member: NodeProcess,
+  other: NodeProcess,
   withPutAndGet: boolean,
   record: (name: string, milliseconds: number) => void,
 ): Promise<void> {

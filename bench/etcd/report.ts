@@ -1,8 +1,7 @@
 import Table from 'cli-table3'
 import { linePlot, stackPlots } from '../plot.ts'
-import { percentileOf, formatNumber, spreadOf, type Spread } from '../statistics.ts'
+import { formatNumber, spreadOf, type Spread } from '../statistics.ts'
 import type { WatchBenchResult } from '../watch-load.ts'
-import type { LeaderFault } from './downtime.ts'
 import type { Run } from './pairs.ts'
 import type { QuietResult } from './quiet.ts'
 
@@ -12,9 +11,6 @@ export interface Ratio extends Spread {
   readonly op: string
   readonly inFlight: number
 }
-
-/** Each system's downtimes in milliseconds, in the order they were measured. */
-export type Downtimes = Readonly<Record<string, readonly number[]>>
 
 /**
  * For unary load, divides each Balsa run by the etcd run of the same pair. For library load, divides it by etcd's
@@ -108,21 +104,6 @@ export function throughputPlot(runs: readonly Run[]): string {
 
 function nameOf({ system, load }: Run): string {
   return `${system}, ${load}`
-}
-
-/** Formats the downtimes, with one row per system. */
-export function downtimeTable(fault: LeaderFault, downtimes: Downtimes): string {
-  const table = newTable([`downtime: ${fault}`, 'p50 ms', 'p99 ms', 'min', 'max', 'runs'])
-  for (const [system, values] of Object.entries(downtimes)) {
-    if (values.length === 0) continue
-    const { median, min, max, count } = spreadOf(values)
-    const p99 = percentileOf(
-      values.toSorted((a, b) => a - b),
-      99,
-    )
-    table.push([system, formatNumber(median), formatNumber(p99), formatNumber(min), formatNumber(max), count])
-  }
-  return table.toString()
 }
 
 const WATCH_ROWS = Object.freeze([

@@ -1,4 +1,5 @@
-import type { Member, System } from './system.ts'
+import type { Cluster } from '../clusters/cluster.ts'
+import type { NodeProcess } from '../clusters/node.ts'
 
 /** The roles of the nodes that the duel calls. */
 export const ROLES = Object.freeze(['leader', 'follower'] as const)
@@ -10,20 +11,20 @@ export type Role = (typeof ROLES)[number]
 export class Target {
   readonly label: string
   readonly role: Role
-  readonly system: System
+  readonly system: Cluster
   /** When the cluster became ready, as a `performance.now()` timestamp. */
   readonly startedAt = performance.now()
-  #leader: Member
+  #leader: NodeProcess
   #term: number
 
   /** Waits until the cluster has a leader. */
-  static async of(label: string, role: Role, system: System): Promise<Target> {
+  static async of(label: string, role: Role, system: Cluster): Promise<Target> {
     // Read the term first, so that the next refresh detects an election between the two calls.
     const term = await system.term()
     return new Target(label, role, system, term, await system.leader())
   }
 
-  private constructor(label: string, role: Role, system: System, term: number, leader: Member) {
+  private constructor(label: string, role: Role, system: Cluster, term: number, leader: NodeProcess) {
     this.label = label
     this.role = role
     this.system = system
@@ -32,9 +33,9 @@ export class Target {
   }
 
   /** The node that had the role at the last refresh. */
-  get member(): Member {
+  get member(): NodeProcess {
     const leader = this.#leader
-    return this.role === 'leader' ? leader : this.system.members().find(({ id }) => id !== leader.id)!
+    return this.role === 'leader' ? leader : this.system.nodes.find(({ id }) => id !== leader.id)!
   }
 
   /** Returns whether there was an election since the last refresh, even one that the same node won. */

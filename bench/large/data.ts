@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Cluster } from './cluster.ts'
+import type { Cluster } from '../clusters/cluster.ts'
 
 export const KEY_BYTES = 35
 
@@ -12,6 +12,9 @@ export const HALF = Object.freeze({ from: PREFIX, to: `${PREFIX}5` })
 
 /** etcd's default limit is 1.5 MiB per request. */
 const MAX_BATCH_BYTES = 1_000_000
+
+/** etcd keeps thousands of log entries in memory. With its maximum of 128 keys each, a node needs gigabytes. */
+const MAX_BATCH_KEYS = { balsa: 2000, etcd: 48 }
 
 const IN_FLIGHT = 8
 const PROGRESS_INTERVAL_MS = 10_000
@@ -34,7 +37,10 @@ export async function fill(
   from: number,
   onProgress: (text: string, resumeAt: number) => void,
 ): Promise<void> {
-  const batchKeys = Math.max(1, Math.min(cluster.maxBatchKeys, Math.floor(MAX_BATCH_BYTES / valueBytes)))
+  const batchKeys = Math.max(
+    1,
+    Math.min(MAX_BATCH_KEYS[cluster.name], Math.floor(MAX_BATCH_BYTES / valueBytes)),
+  )
   const startedAt = performance.now()
   let reportedAt = startedAt
   let next = from

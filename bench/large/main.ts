@@ -7,13 +7,22 @@ import { Command } from 'commander'
 import { indexBudgetsFor } from '../../src/config/memory.ts'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { listOf, oneOf, wholeNumber } from '../option-parsers.ts'
-import { freeBasePort } from '../ports.ts'
 import { formatNumber } from '../statistics.ts'
-import { BalsaCluster } from './balsa.ts'
-import { type Cluster, Node, PEER_PORT_OFFSET } from './cluster.ts'
+import { BalsaCluster } from '../clusters/balsa.ts'
+import { startEtcd } from '../clusters/etcd.ts'
+import { PEER_PORT_OFFSET } from '../clusters/node.ts'
+import { freeBasePort } from '../clusters/ports.ts'
 import { directoryBytes, fill, KEY_BYTES } from './data.ts'
-import { EtcdCluster } from './etcd.ts'
-import { BALSA_STEPS, COMMON_STEPS, type Figures, observe, type Run, settle } from './steps.ts'
+import {
+  BALSA_STEPS,
+  COMMON_STEPS,
+  type Figures,
+  observe,
+  type Run,
+  settle,
+  TIMEOUT_MS,
+  createBalsa,
+} from './steps.ts'
 
 const MIB = 2 ** 20
 
@@ -28,6 +37,9 @@ const SCRATCH_FACTORS: Readonly<Record<string, number>> = {
   archive: 2.05,
   delete: 0.5,
 }
+
+/** etcd's default of 2 GiB would end the fill early. */
+const ETCD_FLAGS = ['--quota-backend-bytes', `${2 ** 40}`]
 
 const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_STEPS)]
 
@@ -148,11 +160,11 @@ async function measureStore(
   saveState(filledKeys)
 
   log(`${options.keys.toLocaleString('en')} keys: starting the nodes in ${dir}`)
-  const nodes = Array.from({ length: options.nodes }, (_, i) => new Node(dir, basePort, i))
-  await using cluster: Cluster = options.etcd ? new EtcdCluster(nodes) : new BalsaCluster(nodes, memoryMib)
-  for (const node of nodes) cluster.start(node)
-  await Promise.all(nodes.map((node) => node.serving()))
-  const run: Run = { ...options, cluster, scratch, report }
+  const place = { dir, basePort, nodes: options.nodes }
+  await using cluster = options.etcd
+    ? await startEtcd({ ...place, flags: ETCD_FLAGS, timeoutMs: TIMEOUT_MS })
+    : await (await createBalsa('large', memoryMib, place)).startAll()
+  const run: Run = { ...options, cluster, memoryMib, scratch, report }
   const onProgress = (text: string, resumeAt: number): void => {
     log(`  ${text}`)
     saveState(resumeAt)
@@ -174,6 +186,7 @@ async function measureStore(
     await mkdir(run.scratch)
     await start().finally(removeScratch)
   }
+  await cluster.stopAll('SIGTERM')
 }
 
 function storeDirectory(root: string, { etcd, nodes, keys, valueBytes }: Options): string {

@@ -6,13 +6,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { runBalsa } from '../command.ts'
 import { closedLoop, type LoadOptions } from '../load.ts'
-import { freeBasePort } from '../ports.ts'
 import { PeakMemory, usageOf, waitUntilIdle } from '../processes.ts'
 import { spreadOf } from '../statistics.ts'
-import { BalsaCluster, waitForArchive } from './balsa.ts'
-import { type Cluster, followerOf, Node, PEER_PORT_OFFSET, termOf } from './cluster.ts'
+import { BalsaCluster } from '../clusters/balsa.ts'
+import type { Cluster, ClusterOptions } from '../clusters/cluster.ts'
+import type { NodeProcess } from '../clusters/node.ts'
 import { type DataSet, directoryBytes, fill, HALF, keyOf, PREFIX } from './data.ts'
 import { MachinePauses } from './machine-pauses.ts'
+
+/** Long enough for any single request to a very large store. */
+export const TIMEOUT_MS = 30 * 60_000
 
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
@@ -32,6 +35,8 @@ export type Figures = Readonly<Record<string, number | undefined>>
 
 export interface Run<C extends Cluster = Cluster> extends DataSet {
   readonly cluster: C
+  /** The memory limit of Balsa's nodes. */
+  readonly memoryMib: number
   /** The duration of a rate measurement. */
   readonly seconds: number
   readonly idleSeconds: number
@@ -54,6 +59,12 @@ export const BALSA_STEPS = {
   delete: deleteHalf,
 }
 
+/** Balsa with a memory limit. Its nodes are not started yet. */
+export function createBalsa(name: string, memoryMib: number, place: ClusterOptions): Promise<BalsaCluster> {
+  const flags = ['--cluster-name', name, '--memory', `${memoryMib}MiB`]
+  return BalsaCluster.create({ ...place, flags, timeoutMs: TIMEOUT_MS })
+}
+
 /** Reports an operation's own figures, its duration, and what it did to the nodes. */
 export async function observe(
   { cluster, report }: Run,
@@ -61,8 +72,8 @@ export async function observe(
   operation: () => Promise<Figures | void>,
 ): Promise<void> {
   await using machinePauses = new MachinePauses()
-  const term = await termOf(cluster)
-  await cluster.longestPauseMs()
+  const term = await cluster.term()
+  await longestPauseMs(cluster)
   using memory = new PeakMemory(() => pidsOf(cluster))
   const cpuMsOf = (pid: number): number => usageOf(pid)?.cpuMs ?? 0
   const cpuMsBefore = new Map(pidsOf(cluster).map((pid) => [pid, cpuMsOf(pid)]))
@@ -77,10 +88,10 @@ export async function observe(
       Math.max(...pidsOf(cluster).map((pid) => cpuMsOf(pid) - (cpuMsBefore.get(pid) ?? 0))) / 1000,
     nodeAnonymousMb: anonymousMb,
     nodeWithMappedMb: withMappedMb,
-    longestPauseMs: await cluster.longestPauseMs(),
+    longestPauseMs: await longestPauseMs(cluster),
     machinePauseMs: await machinePauses.longestMs(),
     // A single node elects itself at every start.
-    elections: cluster.nodes.length > 1 ? (await termOf(cluster)) - term : undefined,
+    elections: cluster.nodes.length > 1 ? (await cluster.term()) - term : undefined,
   })
 }
 
@@ -116,7 +127,7 @@ async function restart(run: Run): Promise<void> {
       await node.stop(signal)
       const startedAt = performance.now()
       cluster.start(node)
-      await node.serving()
+      await node.serving(TIMEOUT_MS)
       return { seconds: secondsSince(startedAt), cpuSeconds: (usageOf(node.pid)?.cpuMs ?? NaN) / 1000 }
     })
   }
@@ -135,12 +146,8 @@ async function replace(run: Run): Promise<void> {
 
 /** Alternates between this store and a small one, so that the machine's noise affects both alike. */
 async function rates(run: Run<BalsaCluster>): Promise<void> {
-  const { nodes, memoryMib } = run.cluster
-  const basePort = await freeBasePort(run.basePort, nodes.length, PEER_PORT_OFFSET)
-  const smallNodes = nodes.map((_, i) => new Node(run.scratch, basePort, i))
-  await using cluster = new BalsaCluster(smallNodes, memoryMib, 'small')
-  for (const node of smallNodes) cluster.start(node)
-  await Promise.all(smallNodes.map((node) => node.serving()))
+  const place = { dir: run.scratch, basePort: run.basePort, nodes: run.cluster.nodes.length }
+  await using cluster = await (await createBalsa('small', run.memoryMib, place)).startAll()
   const small = { ...run, cluster, keys: SMALL_KEYS }
   await fill(cluster, small, 0, () => {})
 
@@ -217,7 +224,7 @@ async function archive(run: Run<BalsaCluster>): Promise<void> {
     await observe(run, "the archive's base", () =>
       underLoad(run, async () => {
         await cluster.run(['archive', 'start', dir])
-        await waitForArchive(cluster.client)
+        await cluster.waitForArchive()
       }),
     )
   } finally {
@@ -258,16 +265,17 @@ function save(run: Run<BalsaCluster>, name: string, args: readonly string[], fil
 
 /** Restores one node and starts it. Throws unless it has as many keys as the store, and the same sample of them. */
 async function restore(run: Run<BalsaCluster>, name: string, source: string): Promise<void> {
-  const node = new Node(run.scratch, await freeBasePort(run.basePort, 1, PEER_PORT_OFFSET), 0)
+  const place = { dir: run.scratch, basePort: run.basePort, nodes: 1 }
+  await using restored = await createBalsa('restored', run.memoryMib, place)
+  const node = restored.nodes[0]!
   const target = ['--node', node.id, '--members', node.id, '--data', node.dataDir]
   run.report(name, { ...(await runBalsa(['restore', source, ...target, '--cluster-name', 'restored'])) })
   await rm(source, { recursive: true })
 
-  await using restored = new BalsaCluster([node], run.cluster.memoryMib, 'restored')
   using memory = new PeakMemory(() => [node.pid])
   const startedAt = performance.now()
   restored.start(node)
-  await node.serving()
+  await node.serving(TIMEOUT_MS)
   const seconds = secondsSince(startedAt)
   // The hot keys have changed since.
   const hotKeys = new Set(hotKeysOf(run).map(String))
@@ -317,6 +325,23 @@ async function underLoad(
 /** Spread over the whole store. */
 function hotKeysOf({ keys }: DataSet): Buffer[] {
   return Array.from({ length: HOT_KEYS }, (_, i) => keyOf(Math.floor((i * keys) / HOT_KEYS)))
+}
+
+/** Returns a follower, or the only node. */
+async function followerOf(cluster: Cluster): Promise<NodeProcess> {
+  const leader = await cluster.leader()
+  return cluster.nodes.find((node) => node !== leader) ?? leader
+}
+
+/** The longest pause of any node's event loop since the last call. Only Balsa reports it. */
+async function longestPauseMs({ name, nodes }: Cluster): Promise<number | undefined> {
+  if (name !== 'balsa') return undefined
+  const values = nodes.map(async ({ address }) => {
+    // A connection that is kept alive may be closed just as it is reused.
+    const response = await fetch(`http://${address}/metrics`, { headers: { connection: 'close' } })
+    return Number(/^nodejs_eventloop_lag_max_seconds (\S+)$/m.exec(await response.text())?.[1] ?? 0)
+  })
+  return 1000 * Math.max(...(await Promise.all(values)))
 }
 
 function pidsOf({ nodes }: Cluster): number[] {

@@ -5,10 +5,10 @@ import { dirname, join } from 'node:path'
 import Table from 'cli-table3'
 import { Command } from 'commander'
 import { Clients } from '../clients.ts'
-import { startBalsa, type BalsaCluster } from '../etcd/balsa-cluster.ts'
+import { startBalsa, type BalsaCluster } from '../clusters/balsa.ts'
 import { unaryRun, type Op } from '../etcd/pairs.ts'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
-import { eventually, fill } from '../etcd/system.ts'
+import { eventually, fill } from '../clusters/cluster.ts'
 import { oneOf, wholeNumber } from '../option-parsers.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { selfTimes, shareOf, type CpuProfile } from './top.ts'
@@ -59,16 +59,12 @@ async function profile(options: Options): Promise<void> {
   }
   const dir = await mkdtemp(join(tmpdir(), 'balsa-profile-'))
   try {
-    // Set only while the cluster starts, so that the nodes inherit it but the clients do not.
-    const savedNodeOptions = process.env.NODE_OPTIONS
-    process.env.NODE_OPTIONS = [savedNodeOptions, `--import ${new URL('preload.mjs', import.meta.url).href}`]
-      .join(' ')
-      .trim()
-    process.env.PROFILES_OF_BENCH = dir
-    await using cluster = await startBalsa(join(dir, 'cluster'), options.basePort)
-    if (savedNodeOptions === undefined) delete process.env.NODE_OPTIONS
-    else process.env.NODE_OPTIONS = savedNodeOptions
-    delete process.env.PROFILES_OF_BENCH
+    const nodeFlags = ['--import', new URL('preload.mjs', import.meta.url).href]
+    await using cluster = await startBalsa({
+      basePort: options.basePort,
+      nodeFlags,
+      env: { PROFILES_OF_BENCH: dir },
+    })
 
     await fill(cluster, options.keys, options.valueBytes)
     const leader = await cluster.leader()

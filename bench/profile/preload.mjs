@@ -1,4 +1,4 @@
-// Loaded with --import into every cluster process by `npm run bench -- profile`. SIGUSR2 starts the CPU profiler, and the
+// Loaded with --import into every node by `npm run bench -- profile`. SIGUSR2 starts the CPU profiler, and the
 // next SIGUSR2 writes the profile to the directory in PROFILES_OF_BENCH. This keeps startup out of the profile, and
 // needs no inspector port.
 import { renameSync, writeFileSync } from 'node:fs'

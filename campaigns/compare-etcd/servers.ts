@@ -1,8 +1,6 @@
-import { rm } from 'node:fs/promises'
-import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
-import type { System } from '../../bench/etcd/system.ts'
+import { startEtcd } from '../../bench/clusters/etcd.ts'
+import type { Cluster } from '../../bench/clusters/cluster.ts'
 import { allFeatures, startLiveNode, type LiveNode } from '../../test/support/live-cluster.ts'
-import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 
 /** Fast elections; durability is not needed. */
 const FLAGS = [
@@ -12,30 +10,29 @@ const FLAGS = [
 
 /** A fresh etcd, and a fresh Balsa node in this process. */
 export class Servers implements AsyncDisposable {
-  readonly #etcd: System
+  readonly #etcd: Cluster
   readonly #balsa: LiveNode
-  readonly #dir: string
 
-  private constructor(etcd: System, balsa: LiveNode, dir: string) {
+  private constructor(etcd: Cluster, balsa: LiveNode) {
     this.#etcd = etcd
     this.#balsa = balsa
-    this.#dir = dir
   }
 
   /** @param port the port for etcd, which may also use those just above it */
   static async start(port: number): Promise<Servers> {
-    const dir = temporaryDirectory()
-    const [etcd, balsa] = await Promise.all([startEtcd(dir, port, 1, FLAGS), startLiveNode()])
+    const [etcd, balsa] = await Promise.all([
+      startEtcd({ nodes: 1, basePort: port, flags: FLAGS }),
+      startLiveNode(),
+    ])
     await allFeatures([balsa])
-    return new Servers(etcd, balsa, dir)
+    return new Servers(etcd, balsa)
   }
 
   get addresses(): readonly [etcd: string, balsa: string] {
-    return [this.#etcd.members()[0]!.address, this.#balsa.clientAddress]
+    return [this.#etcd.nodes[0]!.address, this.#balsa.clientAddress]
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all([this.#etcd[Symbol.asyncDispose](), this.#balsa[Symbol.asyncDispose]()])
-    await rm(this.#dir, { recursive: true, force: true })
   }
 }

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { Command } from 'commander'
-import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
+import { startEtcd } from '../../bench/clusters/etcd.ts'
 import { PROGRAMS } from '../../bench/etcd/preconditions.ts'
 import { integerParser } from '../../src/cli/option-values.ts'
 import { balsa } from '../../test/cli/support/balsa.ts'
@@ -80,8 +80,8 @@ async function roundTrip(history: History, dir: string): Promise<void> {
     for (const [what, value] of expected) assert.deepEqual({ [what]: found.get(what) }, { [what]: value })
   }
 
-  await using old = await startEtcd(join(dir, 'old'), port!, 1, FLAGS)
-  const { address } = old.members()[0]!
+  await using old = await startEtcd({ dir: join(dir, 'old'), nodes: 1, basePort: port!, flags: FLAGS })
+  const { address } = old.nodes[0]!
   await history.extend(address, steps >> 1)
   await using standby = await startLiveNode({ clusterName: 'standby' })
   await allFeatures([standby])
@@ -107,10 +107,10 @@ async function roundTrip(history: History, dir: string): Promise<void> {
 
   await run(ETCDCTL, '--endpoints', node.clientAddress, 'snapshot', 'save', back)
   const peer = 'http://127.0.0.1:2380'
-  const alone = ['--name', 'e1', '--initial-cluster', `e1=${peer}`, '--initial-advertise-peer-urls', peer]
-  await run(ETCDUTL, 'snapshot', 'restore', back, '--data-dir', join(dir, 'new', 'e1'), ...alone)
-  await using again = await startEtcd(join(dir, 'new'), port!, 1, FLAGS)
-  await assertSame(again.members()[0]!.address, node.clientAddress)
+  const alone = ['--name', 'n1', '--initial-cluster', `n1=${peer}`, '--initial-advertise-peer-urls', peer]
+  await run(ETCDUTL, 'snapshot', 'restore', back, '--data-dir', join(dir, 'new', 'n1'), ...alone)
+  await using again = await startEtcd({ dir: join(dir, 'new'), nodes: 1, basePort: port!, flags: FLAGS })
+  await assertSame(again.nodes[0]!.address, node.clientAddress)
 }
 
 /** A standby has the keys and their leases, but neither users nor old history. */

@@ -1,8 +1,8 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import type { System } from '../../bench/etcd/system.ts'
-import { stopProcess } from '../../bench/local-cluster.ts'
+import type { Cluster } from '../../bench/clusters/cluster.ts'
+import { stopProcess } from '../../bench/processes.ts'
 import { waitUntilIdle } from '../../bench/processes.ts'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { type ClusterOptions, LimitedCluster } from './cluster.ts'
@@ -37,7 +37,7 @@ export class Campaign implements AsyncDisposable {
   /** The first revision of each set that the cluster holds. */
   readonly #loaded = new Map<DataSet, number>()
   readonly #children: ChildProcess[] = []
-  #system: System | undefined
+  #system: Cluster | undefined
 
   constructor(options: CampaignOptions, signal: AbortSignal, print: (text: string) => void) {
     this.#options = options
@@ -83,12 +83,12 @@ export class Campaign implements AsyncDisposable {
     await this.#cluster[Symbol.asyncDispose]()
   }
 
-  async #measure(system: System, { name, data }: Scenario): Promise<Omit<Result, 'peakMiB' | 'deaths'>> {
+  async #measure(system: Cluster, { name, data }: Scenario): Promise<Omit<Result, 'peakMiB' | 'deaths'>> {
     const { etcd, follower, scale, seconds } = this.#options
     await settle(system)
     const leader = await system.leader()
     const term = await system.term()
-    const { address } = follower ? system.members().find(({ id }) => id !== leader.id)! : leader
+    const { address } = follower ? system.nodes.find(({ id }) => id !== leader.id)! : leader
     const firstRevision = (data && this.#loaded.get(data)) ?? 0
     const heavyClient = this.#fork('heavy-client.ts', { name, address, scale, seconds, firstRevision })
     const goodClients = (etcd ? (['etcd'] as const) : (['balsa', 'etcd'] as const)).map((api) =>
@@ -135,9 +135,9 @@ export class Campaign implements AsyncDisposable {
   }
 }
 
-function settle(system: System): Promise<void> {
+function settle(system: Cluster): Promise<void> {
   return waitUntilIdle(
-    system.members().map(({ pid }) => pid),
+    system.nodes.map(({ pid }) => pid),
     MAX_SETTLE_MS,
   )
 }

@@ -1,10 +1,7 @@
 import { readFileSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { startBalsa } from '../../bench/etcd/balsa-cluster.ts'
-import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
-import type { Launcher, System } from '../../bench/etcd/system.ts'
+import { startBalsa } from '../../bench/clusters/balsa.ts'
+import type { Cluster } from '../../bench/clusters/cluster.ts'
+import { startEtcd } from '../../bench/clusters/etcd.ts'
 import { NodeCgroups } from './cgroups.ts'
 
 /** Which system runs, and how each node is limited. */
@@ -22,8 +19,7 @@ const ETCD_BASE_PORT = 29_001
 export class LimitedCluster implements AsyncDisposable {
   readonly #options: ClusterOptions
   readonly #cgroups: NodeCgroups | undefined
-  #dir: string | undefined
-  #system: System | undefined
+  #system: Cluster | undefined
 
   constructor(options: ClusterOptions) {
     this.#options = options
@@ -31,44 +27,33 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   /** The cluster must be disposed even if this fails. */
-  async start(): Promise<System> {
+  async start(): Promise<Cluster> {
     const { etcd, memory } = this.#options
-    const launcher: Launcher = (id, command) =>
-      this.#cgroups?.confine(id, command) ?? (etcd ? command : [...command, '--memory', `${memory}MiB`])
-    this.#dir = await mkdtemp(join(tmpdir(), 'balsa-overload-'))
-    if (etcd) return (this.#system = await startEtcd(this.#dir, ETCD_BASE_PORT, 3, [], launcher))
-    const balsa = (this.#system = await startBalsa(join(this.#dir, 'cluster'), BASE_PORT))
-    // `cluster start` cannot give each node its own cgroup. Restarting the leader last costs only one election.
-    const leader = await balsa.leader()
-    for (const member of [...balsa.members().filter(({ id }) => id !== leader.id), leader]) {
-      await balsa.kill(member)
-      await balsa.restart(member, launcher)
-    }
-    return balsa
+    const launcher = (id: string, command: readonly string[]) =>
+      this.#cgroups?.confine(id, command) ?? command
+    const flags = this.#cgroups ? [] : ['--memory', `${memory}MiB`]
+    return (this.#system = await (etcd
+      ? startEtcd({ basePort: ETCD_BASE_PORT, launcher })
+      : startBalsa({ basePort: BASE_PORT, launcher, flags })))
   }
 
   /** Describes each node that has exited. */
   deaths(): string[] {
-    return (this.#system?.members() ?? [])
+    return (this.#system?.nodes ?? [])
       .filter(({ pid }) => anonymousMiB(pid) === undefined)
       .map(({ id }) => `${id} ${this.#cgroups?.wasOomKilled(id) ? 'was OOM-killed' : 'died'}`)
   }
 
   /** The anonymous resident memory of the largest node. */
   largestMiB(): number {
-    return Math.max(0, ...(this.#system?.members() ?? []).map(({ pid }) => anonymousMiB(pid) ?? 0))
+    return Math.max(0, ...(this.#system?.nodes ?? []).map(({ pid }) => anonymousMiB(pid) ?? 0))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     const system = this.#system
     this.#system = undefined
-    if (system) {
-      // An overloaded node may take a long time to shut down gracefully.
-      await Promise.allSettled(system.members().map((member) => system.kill(member)))
-      await system[Symbol.asyncDispose]()
-    }
+    await system?.[Symbol.asyncDispose]()
     this.#cgroups?.[Symbol.dispose]()
-    if (this.#dir) await rm(this.#dir, { recursive: true, force: true })
   }
 }
 

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import type { System } from '../../bench/etcd/system.ts'
+import type { Cluster } from '../../bench/clusters/cluster.ts'
 
 /** The keys that scenarios need, at full scale. Each set is stored under its name. */
 export const DATA = Object.freeze({
@@ -27,7 +27,7 @@ export function firstKeys(prefix: string, count: number): { key: Buffer; rangeEn
 }
 
 /** Writes a set with incompressible values, and returns a revision at or before its first change. */
-export async function load(system: System, set: DataSet, scale: number): Promise<number> {
+export async function load(system: Cluster, set: DataSet, scale: number): Promise<number> {
   const { valueBytes } = DATA[set]
   const keys = scaled(DATA[set].keys, scale)
   // etcd allows 128 operations per transaction.

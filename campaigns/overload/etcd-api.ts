@@ -1,7 +1,7 @@
 import { connect, constants, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
 import { grpcFrame } from '../../bench/etcd/h2load.ts'
-import { methodsOf, type UnaryMethod } from '../../bench/etcd/unary.ts'
+import { methodsOf, type UnaryMethod } from '../../bench/clusters/unary.ts'
 
 /** The methods of etcd's API. Lease ids need all 64 bits, so they are strings. */
 export const ETCD = Object.freeze({

@@ -1,8 +1,8 @@
 // A process with a well-behaved client. It measures between two messages, and sends back what it observed.
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Api } from '../../bench/etcd/system.ts'
-import { UnaryClient } from '../../bench/etcd/unary.ts'
+import type { Api } from '../../bench/clusters/cluster.ts'
+import { UnaryClient } from '../../bench/clusters/unary.ts'
 import { ETCD, openStream, type WatchResponse } from './etcd-api.ts'
 import type { Observations } from './verdict.ts'
 

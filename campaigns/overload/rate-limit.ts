@@ -4,8 +4,8 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { unaryLoad } from '../../bench/etcd/h2load.ts'
-import { startLocalCluster, stopProcess } from '../../bench/local-cluster.ts'
-import { waitUntilIdle } from '../../bench/processes.ts'
+import { startBalsa } from '../../bench/clusters/balsa.ts'
+import { stopProcess, waitUntilIdle } from '../../bench/processes.ts'
 import { percentileOf } from '../../bench/statistics.ts'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { setLimit } from '../../src/client/operator-call.ts'
@@ -40,7 +40,7 @@ const FLOODS: Readonly<Record<string, Load>> = Object.freeze({
 
 /** Prints a Markdown table, and resolves to the problems. */
 export async function measureRateLimit(checksLatency: boolean): Promise<string[]> {
-  await using cluster = await startLocalCluster(3)
+  await using cluster = await startBalsa()
   const { endpoints } = cluster
   // Users tell the clients apart, since all have the same address.
   await using setup = new BalsaClient({ endpoints, timeoutMs: 20_000 })
@@ -52,7 +52,7 @@ export async function measureRateLimit(checksLatency: boolean): Promise<string[]
   const operator = { endpoints, timeoutMs: 5000, login: loginOf('root') }
   await using neighbor = new BalsaClient(operator)
   const { leader } = await neighbor.status()
-  const address = cluster.nodes.find(({ id }) => id === leader)!.clientAddress
+  const address = cluster.nodes.find(({ id }) => id === leader)!.address
   const pids = cluster.nodes.map(({ pid }) => pid)
 
   const setFloodLimit = (action: 'setRateLimit' | 'removeRateLimit'): Promise<unknown> => {

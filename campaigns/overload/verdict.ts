@@ -1,4 +1,4 @@
-import type { Api } from '../../bench/etcd/system.ts'
+import type { Api } from '../../bench/clusters/cluster.ts'
 import { percentileOf } from '../../bench/statistics.ts'
 
 /** What a well-behaved client saw. */

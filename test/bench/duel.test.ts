@@ -6,7 +6,8 @@ import { after, describe, it } from 'node:test'
 import { addContestant } from '../../bench/etcd/contestants.ts'
 import { rotated } from '../../bench/etcd/duel.ts'
 import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
-import type { System } from '../../bench/etcd/system.ts'
+import type { Cluster } from '../../bench/clusters/cluster.ts'
+import type { NodeProcess } from '../../bench/clusters/node.ts'
 import { Target } from '../../bench/etcd/target.ts'
 
 describe('duel contestants', () => {
@@ -38,13 +39,13 @@ describe('duel contestants', () => {
 
 describe('a duel target', () => {
   it('detects every election and keeps its role', async () => {
-    const members = ['a', 'b', 'c'].map((id) => ({ id, address: id, pid: 0 }))
+    const members = ['a', 'b', 'c'].map((id) => ({ id }) as NodeProcess)
     const state = { term: 1, leader: 0 }
     const system = {
-      members: () => members,
+      nodes: members,
       leader: () => Promise.resolve(members[state.leader]!),
       term: () => Promise.resolve(state.term),
-    } satisfies Partial<System> as unknown as System
+    } satisfies Partial<Cluster> as unknown as Cluster
     const targets = [await Target.of('x', 'leader', system), await Target.of('x', 'follower', system)]
     const refresh = (): Promise<string[]> =>
       Promise.all(targets.map(async (target) => `${await target.refresh()} ${target.member.id}`))

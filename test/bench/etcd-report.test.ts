@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { longestGap } from '../../bench/longest-gap.ts'
 import type { Run } from '../../bench/etcd/pairs.ts'
-import { ratiosOf, ratioTable, runTable, downtimeTable, throughputPlot } from '../../bench/etcd/report.ts'
+import { ratiosOf, ratioTable, runTable, throughputPlot } from '../../bench/etcd/report.ts'
 
 function run(pair: number, system: string, load: Run['load'], opsPerSecond: number): Run {
   return {
@@ -59,33 +58,5 @@ describe('the plot', () => {
     assert.equal(svg.match(/<circle /g)!.length, 12)
     for (const text of ['puts per second', 'gets per second', 'etcd, unary', 'balsa, library'])
       assert.ok(svg.includes(`>${text}</text>`), text)
-  })
-})
-
-describe('downtime', () => {
-  const ack = (ended: number) => ({ began: ended - 1, ended })
-
-  it('is the longest gap in responses that ended after the kill', () => {
-    assert.equal(longestGap([ack(10), ack(400), ack(420), ack(1700), ack(1710)], 425), 1280)
-  })
-
-  it('is not shortened by responses in flight at the kill', () => {
-    assert.equal(longestGap([ack(420), ack(426), ack(1700)], 425), 1274)
-  })
-
-  it('does not depend on the order in which responses are recorded', () => {
-    assert.equal(longestGap([ack(1700), ack(420)], 425), 1280)
-  })
-
-  it('requires responses before and after the kill', () => {
-    assert.throws(() => longestGap([], 425), RangeError)
-    assert.throws(() => longestGap([ack(500)], 425), RangeError)
-    assert.throws(() => longestGap([ack(400)], 425), RangeError)
-  })
-
-  it('is printed for each system that was measured', () => {
-    const table = downtimeTable('kill', { etcd: [], balsa: [1500, 1600, 1400] })
-    assert.match(table, /balsa.*1,500.*1,600.*1,400.*1,600.*3/)
-    assert.doesNotMatch(table, /etcd/)
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Timeline } from '../../bench/availability.ts'
+import { longestGap } from '../../bench/availability/prober.ts'
 import { count, resultOf, type CallTimer } from '../../bench/load.ts'
 
 /** A clock that advances by one millisecond on every read. */
@@ -42,17 +42,12 @@ describe('a closed loop', () => {
   })
 })
 
-describe('the timeline', () => {
-  it('counts per second and records events', () => {
-    const timeline = new Timeline(2)
-    timeline.count(0, true)
-    timeline.count(999.9, true)
-    timeline.count(1000, false)
-    timeline.count(2000, true)
-    timeline.addEvent(1500, 'leader killed')
-    assert.deepEqual(timeline.rows(), [
-      { second: 1, acknowledged: 2, errors: 0 },
-      { second: 2, acknowledged: 0, errors: 1, event: 'leader killed' },
-    ])
+describe('downtime', () => {
+  it('is the longest gap between acknowledgments after the fault', () => {
+    assert.equal(longestGap([10, 400, 420, 1700, 1710], 425), 1275)
+  })
+
+  it('is not shortened by responses in flight at the fault', () => {
+    assert.equal(longestGap([420, 426, 1700], 425), 1274)
   })
 })

@@ -81,14 +81,6 @@ describe('a plot', () => {
     assert.match(svg, />1,024<\/text>/)
   })
 
-  it('marks events', () => {
-    const marks = [{ x: 16, text: 'killed' }]
-    assert.match(
-      linePlot([{ name: 'put', points }], { title: 'T', x: 'X', y: 'Y', marks }),
-      />killed<\/text>/,
-    )
-  })
-
   it('has no NaN for a single point or all zeros', () => {
     const options = { title: 'T', x: 'X', y: 'Y' }
     assert.doesNotMatch(linePlot([{ name: 'a', points: [[3, 0]] }], options), /NaN|Infinity/)
@@ -105,21 +97,9 @@ describe('a plot', () => {
 })
 
 describe('the report', () => {
-  const seconds = [
-    { second: 1, acknowledged: 10, errors: 0 },
-    { second: 2, acknowledged: 0, errors: 3, event: 'leader killed' },
-  ]
-
   it('has a plot for each figure, and the rows', () => {
     const html = htmlReport('3 nodes', [row(16, 12_345), row(64, 20_000)])
     assert.equal(html.match(/<svg /g)?.length, 4)
     assert.match(html, /<td>mixed 30 %<\/td><td>256<\/td><td>16<\/td><td>12,345<\/td>/)
-  })
-
-  it('includes the timeline', () => {
-    const html = htmlReport('3 nodes', [], { inFlight: 64, seconds, withoutServiceMs: 1234 })
-    assert.equal(html.match(/<svg /g)?.length, 1)
-    assert.match(html, /leader killed/)
-    assert.match(html, /1234 ms/)
   })
 })

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { startDistantCluster } from '../../../bench/distant-cluster.ts'
+import { startBalsa } from '../../../bench/clusters/balsa.ts'
 import { BalsaClient } from '../../../src/index.ts'
 
 /** Catches nodes that advertise their real listen address, which would let clients bypass the relays. */
 it('a distant cluster has the requested latency to its clients', async () => {
-  await using cluster = await startDistantCluster(2, { delayMs: 30, basePort: 25_001, flags: [] })
+  await using cluster = await startBalsa({ nodes: 2, delayMs: 30, basePort: 25_001 })
   await using client = new BalsaClient({ endpoints: [...cluster.endpoints] })
   const { nodes } = await client.status()
   assert.deepEqual(

@@ -5,9 +5,7 @@ import { loadSync, type MethodDefinition } from '@grpc/proto-loader'
 /** A method from a .proto file, with its request serializer and response deserializer. */
 export type UnaryMethod = MethodDefinition<object, object>
 
-const INCLUDE_DIRS = [new URL('.', import.meta.url), new URL('../../protos', import.meta.url)].map((dir) =>
-  fileURLToPath(dir),
-)
+const INCLUDE_DIRS = [fileURLToPath(new URL('../../protos', import.meta.url))]
 
 /**
  * Returns a service's methods by name.
