@@ -1,6 +1,20 @@
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { AbortedError, BalsaError, type BalsaClient } from '../../../src/index.ts'
 import { until } from '../../support/until.ts'
+
+/** Few enough that large values fit in one response. */
+const BATCH_KEYS = 50
+
+interface WriterOptions {
+  readonly prefix: string
+  readonly inFlight: number
+  /** How long each concurrent caller pauses between writes. Default: no pause. */
+  readonly pauseMs?: number
+  /** The size of random values. Default: the value is the key. */
+  readonly valueBytes?: number
+  readonly fast?: boolean
+}
 
 /**
  * A stream of writes, each to its own key, that continues whatever happens to the cluster. Every acknowledged write
@@ -8,8 +22,7 @@ import { until } from '../../support/until.ts'
  */
 export class Writer {
   readonly #client: BalsaClient
-  readonly #prefix: string
-  readonly #pauseMs: number
+  readonly #options: WriterOptions
   readonly acknowledged: string[] = []
   /** Failed, but may still have been applied. */
   readonly unknown: string[] = []
@@ -19,11 +32,9 @@ export class Writer {
   #stopping = false
   #next = 0
 
-  /** @param options.pauseMs how long each concurrent caller pauses between writes; default: no pause */
-  constructor(client: BalsaClient, options: { prefix: string; inFlight: number; pauseMs?: number }) {
+  constructor(client: BalsaClient, options: WriterOptions) {
     this.#client = client
-    this.#prefix = options.prefix
-    this.#pauseMs = options.pauseMs ?? 0
+    this.#options = options
     this.#callers = Array.from({ length: options.inFlight }, () => this.#write())
   }
 
@@ -56,8 +67,8 @@ export class Writer {
   async verdict(client: BalsaClient): Promise<{ lost: string[]; twice: string[]; undead: string[] }> {
     const versions = new Map<string, number>()
     const all = [...this.acknowledged, ...this.unknown, ...this.failed]
-    for (let from = 0; from < all.length; from += 500) {
-      const keys = all.slice(from, from + 500)
+    for (let from = 0; from < all.length; from += BATCH_KEYS) {
+      const keys = all.slice(from, from + BATCH_KEYS)
       const entries = await client.getMany(keys)
       for (const [i, key] of keys.entries()) versions.set(key, entries[i]?.version ?? 0)
     }
@@ -69,10 +80,12 @@ export class Writer {
   }
 
   async #write(): Promise<void> {
+    const { prefix, pauseMs = 0, valueBytes, fast } = this.#options
     while (!this.#stopping) {
-      const key = `${this.#prefix}/${this.#next++}`
+      const key = `${prefix}/${this.#next++}`
+      const value = valueBytes === undefined ? key : randomBytes(valueBytes)
       try {
-        await this.#client.put(key, key)
+        await (fast ? this.#client.put(key, value, { fast }) : this.#client.put(key, value))
         this.acknowledged.push(key)
       } catch (error) {
         // The client is closed, so a failed test left this writer running. It would spin and hide the real failure.
@@ -80,7 +93,7 @@ export class Writer {
         assert.ok(error instanceof BalsaError, String(error))
         ;(error.outcomeUnknown ? this.unknown : this.failed).push(key)
       }
-      if (this.#pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, this.#pauseMs))
+      if (pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs))
     }
   }
 }
