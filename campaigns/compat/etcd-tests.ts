@@ -3,7 +3,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { runGoTests } from './go-tests.ts'
-import { edit, ETCD, etcdPrograms, go, sourceOf } from './go.ts'
+import { ETCD_RELEASE } from '../../scripts/checks/needs.mjs'
+import { edit, etcdPrograms, go, sourceOf } from './go.ts'
 import type { Checks, Suite } from './suite.ts'
 
 const EARLY = "Balsa allows membership changes in a cluster's first five seconds"
@@ -35,8 +36,8 @@ const TESTS = {
 }
 
 async function runEtcdTests(checks: Checks): Promise<void> {
-  const programs = await etcdPrograms()
-  const source = await sourceOf(`go.etcd.io/etcd/tests/v3@${ETCD}`)
+  const programs = etcdPrograms()
+  const source = await sourceOf(`go.etcd.io/etcd/tests/v3@${ETCD_RELEASE}`)
   // Fetch its sibling modules in etcd's repository like any other dependency.
   edit(join(source, 'go.mod'), /^replace \([^)]*\)/m, '')
   edit(join(source, 'go.mod'), /^toolchain .*/m, '')

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { reservePorts } from '../../test/support/ports.ts'
+import { startEtcd } from '../../bench/clusters/etcd.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
 import { etcdPrograms } from './go.ts'
@@ -20,11 +20,11 @@ export const etcdctl: Suite = {
 }
 
 async function compareSessions(checks: Checks): Promise<void> {
-  const programs = await etcdPrograms()
+  const programs = etcdPrograms()
   const program = join(programs, 'etcdctl')
   await using balsa = await startNode()
-  using etcd = await Etcd.start(programs)
-  const sessions = [etcd.address, balsa.nodes[0]!.clientAddress].map(
+  await using etcd = await startEtcd({ nodes: 1, program: join(programs, 'etcd') })
+  const sessions = [etcd.endpoints[0]!, balsa.nodes[0]!.clientAddress].map(
     (address) => new Session(program, address),
   )
   await Promise.all(sessions.map(runCommands))
@@ -239,45 +239,5 @@ class Session {
       .replace(/http:\/\/[^",\]]+/g, 'URL')
       .replace('[l2 l1]', '[l1 l2]')
       .replace('"bDI=","bDE="', '"bDE=","bDI="')
-  }
-}
-
-/** A single-member etcd. */
-class Etcd implements Disposable {
-  readonly address: string
-  readonly #stop: () => void
-
-  private constructor(address: string, end: () => void) {
-    this.address = address
-    this.#stop = end
-  }
-
-  static async start(programs: string): Promise<Etcd> {
-    const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
-    const urls = {
-      'listen-client-urls': `http://${client}`,
-      'advertise-client-urls': `http://${client}`,
-      'listen-peer-urls': `http://${peer}`,
-      'initial-advertise-peer-urls': `http://${peer}`,
-      'initial-cluster': `n1=http://${peer}`,
-    }
-    const flags = Object.entries({ name: 'n1', 'data-dir': temporaryDirectory(), ...urls }).map(
-      ([name, value]) => `--${name}=${value}`,
-    )
-    const child = spawn(join(programs, 'etcd'), flags, { stdio: 'ignore' })
-    const end = (): void => void child.kill('SIGKILL')
-    process.once('exit', end)
-    await until('etcd', () =>
-      fetch(`http://${client}/health`).then(
-        ({ ok }) => ok,
-        () => false,
-      ),
-    )
-    return new Etcd(client!, end)
-  }
-
-  [Symbol.dispose](): void {
-    process.off('exit', this.#stop)
-    this.#stop()
   }
 }

@@ -1,11 +1,9 @@
-import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { etcdDirectory } from '../../scripts/checks/needs.mjs'
 import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { MissingDependencyError } from './suite.ts'
-
-/** The etcd release that Balsa is compatible with. */
-export const ETCD = 'v3.7.4'
 
 /** A Kubernetes API server consists of a thousand packages. */
 const BUILD_TIMEOUT_MS = 30 * 60_000
@@ -17,28 +15,10 @@ export async function go(dir: string, ...args: readonly string[]): Promise<strin
   return run('go', args, { cwd: dir, env: { GOFLAGS: flags, GOBIN: dir }, timeoutMs: BUILD_TIMEOUT_MS })
 }
 
-/**
- * The directory with `etcd`, `etcdctl` and `etcdutl`: that of $ETCD if it has the right release, or else a fresh
- * build.
- */
-export async function etcdPrograms(): Promise<string> {
-  const given = process.env.ETCD === undefined ? undefined : dirname(resolve(process.env.ETCD))
-  return given !== undefined && (await hasEtcd(given)) ? given : buildEtcd()
-}
-
-async function hasEtcd(dir: string): Promise<boolean> {
-  const asked = Object.entries({ etcd: '--version', etcdctl: 'version', etcdutl: 'version' })
-  const told = await Promise.all(asked.map(([name, flag]) => run(join(dir, name), [flag]).catch(() => '')))
-  return told.every((text) => text.includes(`: ${ETCD.slice(1)}\n`))
-}
-
-async function buildEtcd(): Promise<string> {
-  const dir = temporaryDirectory()
-  await go(dir, 'mod', 'init', 'balsa.invalid/etcd')
-  const packages = ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3@${ETCD}`)
-  await fetched('etcd', go(dir, 'get', '-tool', ...packages))
-  await go(dir, 'install', 'tool')
-  renameSync(join(dir, 'server'), join(dir, 'etcd'))
+/** The directory with `etcd`, `etcdctl` and `etcdutl`. */
+export function etcdPrograms(): string {
+  const dir = etcdDirectory(process.env)
+  if (dir === undefined) throw new MissingDependencyError('Go cannot build etcd')
   return dir
 }
 

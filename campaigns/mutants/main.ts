@@ -8,7 +8,6 @@ import { MutantRunner } from './runner.ts'
 
 interface Options {
   readonly only: readonly string[]
-  readonly third?: number
   readonly jobs: number
   readonly list?: boolean
 }
@@ -18,7 +17,6 @@ const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 await new Command('npm run campaign -- mutants')
   .description('Injects known bugs into copies of the source, and checks that each one is caught.')
   .option('--only <name…>', 'run only mutants whose name contains one of these', split, [])
-  .option('--third <n>', 'run only one third of the table: 1, 2 or 3', third)
   .option('--jobs <n>', 'number of mutants to run in parallel', wholeNumber, availableParallelism())
   .option('--list', 'list the mutants')
   .action(main)
@@ -26,9 +24,7 @@ await new Command('npm run campaign -- mutants')
 
 async function main(options: Options): Promise<void> {
   const mutants = MUTANTS.filter(
-    ({ name }, position) =>
-      (options.only.length === 0 || options.only.some((part) => name.includes(part))) &&
-      (options.third === undefined || position % 3 === options.third - 1),
+    ({ name }) => options.only.length === 0 || options.only.some((part) => name.includes(part)),
   )
   if (options.list) {
     for (const { name, mistake } of mutants) console.log(`${name}: ${mistake}`)
@@ -60,7 +56,7 @@ async function main(options: Options): Promise<void> {
   console.log(`seeds until caught: median ${medianSeeds(verdicts) ?? 'none'}`)
   console.log(`${((performance.now() - startedAt) / 1000).toFixed(0)} s with ${options.jobs} jobs`)
   console.log(`mutants: ${verdicts.length}, caught: ${caught.length}`)
-  // Use the format that .ci/run repeats in its summary.
+  // Use the format that the gate repeats in its summary.
   for (const problem of problems) console.log(`failed: the unchanged source: ${problem}`)
   for (const { mutant, caught } of verdicts)
     if (caught === undefined) console.log(`failed: not caught: ${mutant.name}`)
@@ -76,9 +72,4 @@ function wholeNumber(text: string): number {
   if (!Number.isSafeInteger(number) || number < 1)
     throw new InvalidArgumentError('Must be a positive integer.')
   return number
-}
-
-function third(text: string): number {
-  if (!['1', '2', '3'].includes(text)) throw new InvalidArgumentError('Must be 1, 2 or 3.')
-  return Number(text)
 }

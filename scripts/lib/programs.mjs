@@ -1,3 +1,5 @@
+import { CHECKS } from '../checks/table.mjs'
+
 /** @typedef {Record<string, [file: string, summary: string]>} Group */
 
 /** @type {Group} */
@@ -13,30 +15,20 @@ export const BENCHMARKS = {
 }
 
 /** @type {Group} */
-export const CAMPAIGNS = {
-  sim: ['campaigns/sim/main.ts', 'simulate clusters under faults'],
-  mutants: ['campaigns/mutants/main.ts', 'check that the tests catch deliberate bugs'],
-  soak: ['campaigns/soak/main.ts', 'kill, replace and restart nodes under load'],
-  coordination: ['campaigns/coordination/main.ts', 'test watches, locks and job queues under faults'],
-  overload: ['campaigns/overload/main.ts', 'run a well-behaved client next to heavy ones'],
-  damage: ['campaigns/damage/main.ts', 'corrupt files and check that nodes notice'],
-  'disk-faults': ['campaigns/disk-faults/main.ts', 'inject write errors with strace'],
-  'disk-space': ['campaigns/disk-space/main.ts', 'check that disk space is reclaimed'],
-  http2: ['campaigns/http2/main.ts', 'fuzz the HTTP/2 implementation'],
-  fuzz: ['campaigns/fuzz/main.ts', 'fuzz the parsers with coverage guidance'],
-  interop: ['campaigns/interop/main.ts', 'test gRPC clients in Go, Python and JavaScript'],
-  compat: ['campaigns/compat/main.ts', 'run other software against Balsa'],
-  'move-etcd': ['campaigns/move-etcd/main.ts', 'migrate data from and to etcd'],
-  'compare-etcd': ['campaigns/compare-etcd/main.ts', "compare responses with etcd's"],
-  robustness: ['campaigns/robustness/main.ts', "have etcd's own validators judge the etcd API under faults"],
-  maelstrom: ['campaigns/maelstrom/main.ts', 'run workloads on a Maelstrom-style network'],
-  kubernetes: ['campaigns/kubernetes/main.ts', 'run the Helm chart on a real Kubernetes cluster'],
-}
+export const CAMPAIGNS = Object.fromEntries(
+  CHECKS.filter(({ isCampaign }) => isCampaign).map(({ name, summary, needs }) => [
+    name,
+    [`campaigns/${name}/main.ts`, `find ${summary}${needs.length > 0 ? ` (needs ${needs.join(', ')})` : ''}`],
+  ]),
+)
+
+/** @type {Group} */
+const ALL = { all: ['scripts/checks/all.mjs', 'run every check with a fresh seed, and write a report'] }
 
 /** @type {Record<string, { group: Group, noun: string, example: string }>} */
 const GROUPS = {
   bench: { group: BENCHMARKS, noun: 'benchmark', example: 'load --ops put,get --in-flight 256' },
-  campaign: { group: CAMPAIGNS, noun: 'campaign', example: 'sim --seeds 1000' },
+  campaign: { group: { ...ALL, ...CAMPAIGNS }, noun: 'campaign', example: 'sim --seeds 1000' },
 }
 
 /** @type {Record<string, string>} */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Command } from 'commander'
@@ -61,16 +61,6 @@ describe('the commands in the documentation', () => {
     assert.deepEqual(
       named.filter((name) => scripts[name] === undefined),
       [],
-    )
-  })
-
-  it('include every campaign, in docs/testing.md', () => {
-    const table = readFileSync(join(ROOT, 'docs/testing.md'), 'utf8').matchAll(
-      /^\| `npm run campaign -- ([\w-]+)`/gm,
-    )
-    assert.deepEqual(
-      Array.from(table, ([, name]) => name).sort(),
-      readdirSync(join(ROOT, 'campaigns')).sort(),
     )
   })
 

@@ -130,7 +130,9 @@ describe('bytes from the network and from files', () => {
     assert.deepEqual(missing, [])
   })
 
-  it('use little time and memory', { skip: GIVEN === undefined && 'only in a long search' }, () => {
+  if (GIVEN === undefined) return
+
+  it('use little time and memory', () => {
     const memory = memoryMeter()
     for (const decoder of DECODERS) {
       for (const valid of decoder.valid) {

@@ -4,7 +4,7 @@ import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { defaultsOf, scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** `.ci/run` runs many more. In seed 926, the archive loses events at the revision of its newest base. */
+/** The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. */
 const SEEDS = [1, 2, 3, 926]
 const OPTIONS = defaultsOf({ recovery: true })
 

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { defaultsOf, scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** `.ci/run` runs many more. In seed 23, a founder is wiped before the cluster has a feature level. */
+/** The campaign runs many more. In seed 23, a founder is wiped before the cluster has a feature level. */
 const SEEDS = [1, 2, 23]
 
 it('simulated clusters repair wiped and damaged disks', async () => {

@@ -5,7 +5,7 @@ import { ALL_FAULTS, DEFAULT_PLAN } from '../../../campaigns/sim/plan.ts'
 import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** `npm run campaign -- sim` has more of them, and `.ci/run` runs 460. */
+/** `npm run campaign -- sim` has more of them. */
 const SEEDS = 32
 
 /** The `SEEDS` seeds starting here cover every kind of fault. */

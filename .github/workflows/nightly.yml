@@ -1,0 +1,38 @@
+name: Full run
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        node: ['24', '20.19.0']
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Some checks build earlier releases.
+          fetch-depth: 0
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
+      # Root installs packages and mounts disk images. The Kubernetes lab needs Debian 12 and cgroup v1, and the
+      # other two checks read test data that is not in this repository.
+      - run: >-
+          sudo --preserve-env env "PATH=$PATH" npm run campaign -- all --node ${{ matrix.node }}
+          --skip kubernetes,rollouts,restores --allow-skips test,compat
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: report-${{ matrix.node }}
+          path: .cache/checks
+          include-hidden-files: true

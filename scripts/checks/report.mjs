@@ -1,0 +1,90 @@
+// The record of a full run, from which it is also resumed.
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { countsOf } from './step.mjs'
+
+/**
+ * @typedef {object} Entry one check on one version of Node.js
+ * @property {string} name
+ * @property {string} node the version that was asked for, such as `24`
+ * @property {string} command with its seed
+ * @property {Result} [result] missing until it has run
+ */
+
+/** @typedef {import('./step.mjs').Outcome & { commit: string, nodeVersion: string, isSkipAllowed: boolean }} Result */
+
+/** @typedef {{ startedAt: string, seed: number, entries: Entry[] }} Report */
+
+/**
+ * @param {Entry} entry
+ * @returns {'passed' | 'failed' | 'skipped' | 'skipped on request' | 'not run'}
+ */
+export function statusOf({ result }) {
+  if (result === undefined) return 'not run'
+  if (result.failed > 0) return 'failed'
+  if (result.skipped === 0) return 'passed'
+  return result.isSkipAllowed ? 'skipped on request' : 'skipped'
+}
+
+/** @param {Report} report */
+export function hasPassed({ entries }) {
+  return entries.every((entry) => ['passed', 'skipped on request'].includes(statusOf(entry)))
+}
+
+/**
+ * @param {string} dir
+ * @returns {Report | undefined}
+ */
+export function readReport(dir) {
+  const file = join(dir, 'report.json')
+  return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : undefined
+}
+
+/**
+ * @param {string} dir
+ * @param {Report} report
+ */
+export function writeReport(dir, report) {
+  for (const [name, text] of Object.entries({
+    'report.json': JSON.stringify(report, null, 2),
+    'report.md': toMarkdown(report),
+  })) {
+    writeFileSync(join(dir, `${name}.tmp`), `${text}\n`)
+    renameSync(join(dir, `${name}.tmp`), join(dir, name))
+  }
+}
+
+/** @param {Report} report */
+export function toMarkdown(report) {
+  const { entries, seed, startedAt } = report
+  const rows = entries.map((entry) => {
+    const { name, node, command, result } = entry
+    const ran = [
+      result?.nodeVersion || node,
+      result?.commit,
+      statusOf(entry),
+      result && countsOf([result]),
+      result?.seconds,
+    ]
+    return `| ${[name, ...ran, `\`${command}\``].join(' | ')} |`
+  })
+  /** @type {(title: string, kind: 'failures' | 'skips') => string[]} */
+  const section = (title, kind) => {
+    const lines = entries.flatMap(
+      ({ name, node, result }) => result?.[kind].map((line) => `    ${name}, Node.js ${node}: ${line}`) ?? [],
+    )
+    return lines.length === 0 ? [] : ['', `## ${title}`, '', ...lines]
+  }
+  const minutes = Math.round(entries.reduce((sum, { result }) => sum + (result?.seconds ?? 0), 0) / 60)
+  return [
+    `# Full run: ${hasPassed(report) ? 'passed' : 'not passed'}`,
+    '',
+    `Started ${startedAt} with seed ${seed}. The checks took ${minutes} minutes.`,
+    '',
+    '| Check | Node.js | Commit | Result | Tests | Seconds | Command |',
+    '| --- | --- | --- | --- | --- | --: | --- |',
+    ...rows,
+    ...section('Failed', 'failures'),
+    ...section('Skipped', 'skips'),
+  ].join('\n')
+}

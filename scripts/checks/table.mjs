@@ -1,0 +1,101 @@
+// Every check of the project. `.ci/run`, `npm run campaign` and the table in docs/testing.md all come from here.
+
+/**
+ * @typedef {object} Check
+ * @property {string} name
+ * @property {number} seconds its typical duration on two cores, not counting what it installs
+ * @property {string} summary what it looks for
+ * @property {string} command a shell command, in which SEED stands for a number
+ * @property {import('./needs.mjs').Need[]} needs
+ * @property {'always' | 'share' | 'never'} gate whether every gate runs it, one share does, or only the full run
+ * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
+ * @property {boolean} isCampaign whether `campaigns` has a program of this name
+ */
+
+/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode'>>} Traits */
+
+/** @type {(name: string, seconds: number, summary: string, command: string, traits?: Traits) => Check} */
+function check(name, seconds, summary, command, { needs = [], gate = 'share', usesOwnNode = false } = {}) {
+  const isCampaign = `${command} `.startsWith(campaign(`${name} `))
+  return { name, seconds, summary, command, needs, gate, usesOwnNode, isCampaign }
+}
+
+/** @param {string} args */
+function campaign(args) {
+  return `npm run --silent campaign -- ${args}`
+}
+
+/** @type {Traits} */
+const KUBERNETES = { usesOwnNode: true }
+
+/** @type {readonly Check[]} */
+// prettier-ignore
+export const CHECKS = [
+  check('test', 220, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'] }),
+  check('slow', 310, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
+  check('releases', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
+  check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
+  check('sim', 180, 'Raft and linearizability bugs in simulated clusters', campaign('sim --from SEED --seeds 400 --rate 8'), { gate: 'always' }),
+  check('self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
+  check('quotas', 85, 'the same with quotas', campaign('sim --quotas --from SEED --seeds 100 --rate 10 --lease-holders 1')),
+  check('leases', 80, 'the same with leases and locks', campaign('sim --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
+  check('recovery', 120, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
+  check('successors', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
+  check('clusters', 450, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
+  check('soak', 90, 'lost or duplicated writes under kill -9', campaign('soak --seed SEED --kills 100')),
+  check('members', 40, 'the same while nodes are replaced', campaign('soak --seed SEED --kills 12 --replace')),
+  check('rolling', 40, 'the same during rolling restarts', campaign('soak --seed SEED --rolling 3 --move')),
+  check('coordination', 70, 'missed changes, doubly held locks and lost jobs', campaign('coordination --seed SEED')),
+  check('maelstrom', 50, 'wrong results on a Maelstrom-style network', campaign('maelstrom --seed SEED --nemesis partition --time-limit 40')),
+  check('lists', 50, 'the same for transactions', campaign('maelstrom --seed SEED -w txn-list-append --nemesis partition --time-limit 40')),
+  check('power-cuts', 200, 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
+  check('xfs', 200, 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
+  check('disk-faults', 230, 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
+  check('disk-space', 80, 'space that is never reclaimed', campaign('disk-space --seed SEED')),
+  check('damage', 25, 'undetected file corruption', campaign('damage --seed SEED')),
+  check('large-damage', 45, 'the same in a store that starts from summaries', campaign('damage --seed SEED --large --count 100')),
+  check('overload', 240, 'heavy clients that stall or kill a node', campaign('overload --no-latency-check'), { needs: ['h2load'] }),
+  check('rate-limits', 60, 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
+  check('http2', 35, 'HTTP/2 protocol errors', campaign('http2 --seed SEED --seconds 30')),
+  check('fuzz', 60, 'input that crashes or hangs a parser', campaign('fuzz --short')),
+  check('decoders', 60, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
+  check('robustness', 155, "responses and events that etcd's validators reject", campaign('robustness --seed SEED --short'), { needs: ['go'] }),
+  check('compare-etcd', 90, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
+  check('move-etcd', 90, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
+  check('interop', 60, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
+  check('compat', 500, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'] }),
+  check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'never', needs: ['go', 'etcd'] }),
+  check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
+  check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
+  check('docker', 520, 'bugs in the image and the Compose files', 'bash .ci/docker', { usesOwnNode: true }),
+  check('kubernetes', 720, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
+  check('rollouts', 600, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
+  check('restores', 900, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
+  check('mutants', 900, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
+]
+
+/** The time for one share, in seconds. With the checks that always run and the installations, a gate has 45 minutes. */
+export const SHARE_SECONDS = 1150
+
+/**
+ * Divides the rotating checks into as few shares as fit, of about equal duration.
+ *
+ * @param {readonly Check[]} checks
+ * @returns {Check[][]}
+ */
+export function sharesOf(checks) {
+  const rotating = checks.filter(({ gate }) => gate === 'share')
+  for (let count = 1; ; count++) {
+    /** @type {Check[][]} */
+    const shares = Array.from({ length: count }, () => [])
+    for (const each of rotating.toSorted((a, b) => b.seconds - a.seconds))
+      shares.reduce((best, share) => (secondsOf(share) < secondsOf(best) ? share : best)).push(each)
+    if (shares.every((share) => secondsOf(share) <= SHARE_SECONDS || share.length === 1))
+      return shares.map((share) => rotating.filter((each) => share.includes(each)))
+  }
+}
+
+/** @param {readonly Pick<Check, 'seconds'>[]} checks */
+export function secondsOf(checks) {
+  return checks.reduce((sum, { seconds }) => sum + seconds, 0)
+}

@@ -1,0 +1,136 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { STEPS } from '../../campaigns/kubernetes/steps.ts'
+import { nodeVersions, ROOT } from '../../scripts/checks/needs.mjs'
+import { type Entry, hasPassed, toMarkdown } from '../../scripts/checks/report.mjs'
+import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
+import { CHECKS, secondsOf, SHARE_SECONDS, sharesOf } from '../../scripts/checks/table.mjs'
+import { SUITES } from '../../scripts/test.mjs'
+
+const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
+
+describe('the table of checks', () => {
+  const commands = CHECKS.map(({ command }) => command).join('\n')
+
+  it('has every suite of tests and every Kubernetes step', () => {
+    for (const suite of SUITES) assert.ok((commands + read('.ci/docker')).includes(suite.slice(0, -1)), suite)
+    const steps = [...commands.matchAll(/kubernetes --only (\S+)/g)].flatMap(([, names]) => names!.split(','))
+    assert.deepEqual(['install', ...steps].sort(), STEPS.map(({ name }) => name).sort())
+  })
+
+  it('puts each rotating check into one share, and leaves a gate a fifth of its 45 minutes to spare', () => {
+    const shares = sharesOf(CHECKS)
+    const names = (checks: typeof CHECKS): string[] => checks.map(({ name }) => name).sort()
+    assert.deepEqual(names(shares.flat()), names(CHECKS.filter(({ gate }) => gate === 'share')))
+    for (const share of shares) assert.ok(secondsOf(share) <= SHARE_SECONDS)
+    assert.ok(secondsOf(CHECKS.filter(({ gate }) => gate === 'always')) + SHARE_SECONDS <= 0.8 * 45 * 60)
+  })
+
+  // UPDATE_GOLDEN=1 npm test -- test/scripts/checks writes the table; `npm run fix` aligns it.
+  it('is in docs/testing.md', () => {
+    const page = read('docs/testing.md')
+    const [table] = /(?<=^\| Check .*\n.*\n)(\|.*\n)+/m.exec(page)!
+    const rows = CHECKS.map(({ name, summary, seconds, needs, gate }) => {
+      const cells = [`\`${name}\``, summary, Math.ceil(seconds / 60), gate, needs.join(', ')]
+      return `| ${cells.join(' | ')} |\n`
+    }).join('')
+    if (process.env.UPDATE_GOLDEN === '1')
+      writeFileSync(join(ROOT, 'docs/testing.md'), page.replace(table, rows))
+    else assert.equal(table.replaceAll(/ +/g, ' '), rows.replaceAll(/ +/g, ' '))
+  })
+
+  it('runs on the versions of Node.js that the nightly workflow names', () => {
+    const { image, oldest } = nodeVersions()
+    assert.ok(read('.github/workflows/nightly.yml').includes(`node: ['${image}', '${oldest}']`))
+  })
+})
+
+describe('the gate', () => {
+  const gate = (...args: string[]) =>
+    spawnSync('bash', [join(ROOT, '.ci/run'), ...args], { encoding: 'utf8' })
+
+  it("prints the commit's share, and how to repeat it", () => {
+    const { stdout } = gate('--list')
+    const [, share] = /^to repeat: bash \.ci\/run --share (\d+)$/m.exec(stdout)!
+    assert.equal(gate('--list', '--share', share!).stdout, stdout)
+    for (const { name } of CHECKS) assert.match(stdout, new RegExp(` ${name}(,|$)`, 'm'))
+  })
+
+  it('refuses a share that does not exist', () => {
+    const { status, stderr } = gate('--share', '99')
+    assert.equal(status, 2)
+    assert.match(stderr, /^--share must be a number from 1 to \d/)
+  })
+})
+
+describe('a step', () => {
+  const run = (command: string, limitSeconds = 60) =>
+    runStep(command, { env: process.env, limitSeconds, onLine() {} })
+
+  it('has the last counts that it prints, with its failures and skips', () => {
+    const lines = [
+      ...['1 passed, 0 failed, 0 skipped', 'failed: a', '######## SKIPPED: b: no Go ########', 'SKIP  c'],
+      ...['    skipped: d', '5 passed, 1 failed, 3 skipped', 'npm notice'],
+    ]
+    const expected = {
+      passed: 5,
+      failed: 1,
+      skipped: 3,
+      failures: ['failed: a'],
+      skips: ['b: no Go', 'c', 'd'],
+    }
+    assert.deepEqual(outcomeOf(lines, false), expected)
+  })
+
+  it('counts as one test if it prints no counts', async () => {
+    assert.equal((await run('true')).passed, 1)
+    const { passed, failed, failures } = await run('echo why >&2; exit 3')
+    assert.deepEqual([passed, failed, failures], [0, 1, ['why']])
+  })
+
+  it('fails by its exit code, whatever it prints', async () => {
+    assert.equal((await run('echo "2 passed, 0 failed, 0 skipped"; exit 1')).failed, 1)
+  })
+
+  it('is stopped at its time limit, with what it has started', async () => {
+    const { failed, failures, seconds } = await run('trap "exit 0" TERM; sleep 50 & wait', 0.2)
+    assert.deepEqual([failed, failures], [1, ['failed: timed out after 0.2 s']])
+    assert.ok(seconds < 50)
+  })
+})
+
+describe('the report of a full run', () => {
+  const reportOf = (result?: Partial<NonNullable<Entry['result']>>) => {
+    const passed = {
+      ...outcomeOf([], true),
+      seconds: 61,
+      commit: 'abcd1234',
+      nodeVersion: 'v24.1.0',
+      isSkipAllowed: false,
+    }
+    const entry = {
+      name: 'sim',
+      node: '24',
+      command: 'sim --from 7',
+      result: result && { ...passed, ...result },
+    }
+    return { startedAt: 'today', seed: 7, entries: [entry] }
+  }
+
+  it('passes only if every check ran and passed, or was skipped on request', () => {
+    const skip = skippedOutcome('no Go')
+    const allowed = { isSkipAllowed: true }
+    const results = [{}, { ...skip, ...allowed }, undefined, skip, { failed: 1, ...allowed }]
+    assert.deepEqual(results.map(reportOf).map(hasPassed), [true, true, false, false, false])
+  })
+
+  it('has the commit, the seed, the duration and the reason for a skip', () => {
+    const text = toMarkdown(reportOf({ skipped: 1, skips: ['no Go'] }))
+    assert.match(text, /^# Full run: not passed/)
+    assert.match(text, /\| sim \| v24\.1\.0 \| abcd1234 \| skipped \| .* \| 61 \| `sim --from 7` \|/)
+    assert.match(text, /## Skipped\n\n +sim, Node\.js 24: no Go/)
+  })
+})
