@@ -84,9 +84,14 @@ export class ClientAccount {
     this.name = nameIn(headers)
   }
 
+  /** The time that its rates cover. It is shorter if the account has only just become active. */
+  windowSeconds(now: number): number {
+    return Math.max(now - (this.#marks[0]?.at ?? now), MARK_INTERVAL_MS) / 1000
+  }
+
   /** The usage per second over the last few seconds. */
   rates(now: number): Usage {
-    const seconds = Math.max(now - (this.#marks[0]?.at ?? now), MARK_INTERVAL_MS) / 1000
+    const seconds = this.windowSeconds(now)
     const { requests, bytesIn, bytesOut, costMs } = this.#recent()
     return {
       requests: requests / seconds,

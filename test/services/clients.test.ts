@@ -130,6 +130,19 @@ describe('hot keys', () => {
     assert.deepEqual(named(node.report().hotPrefixes[0]!), ['orders/', 'lister'])
   })
 
+  it('give a client that has just started the rate that it has in total', () => {
+    const node = new Node()
+    node.get(node.connect('app'), 'a/b')
+    node.clock.pass(3000)
+    const hammer = node.connect('hammer')
+    for (let i = 0; i < 8; i++) node.get(hammer, 'flag')
+    hammer.requests = 8
+    node.clock.pass(1000)
+    const { clients, hotKeys } = node.report()
+    assert.equal(clients.find(({ name }) => name === 'hammer')!.requestsPerSecond, 8)
+    assert.deepEqual([hotKeys[0]!.readsPerSecond, hotKeys[0]!.clients[0]!.requestsPerSecond], [2, 8])
+  })
+
   it('are forgotten after a few seconds', () => {
     const node = new Node()
     node.get(node.connect('app'), 'a/b')

@@ -63,13 +63,18 @@ export function nodeReport({ node, now, accounts, activity, watches }: NodeClien
       writesPerSecond: writes / seconds,
       listsPerSecond: lists / seconds,
       bytesPerSecond: bytes / seconds,
-      clients: users.map((client) => ({
-        ...identityOf(client.account.group ?? client.account),
-        requestsPerSecond: client.requests / seconds,
-        writesPerSecond: client.writes / seconds,
-        listsPerSecond: client.lists / seconds,
-        bytesPerSecond: client.bytes / seconds,
-      })),
+      clients: users.map((client) => {
+        const account = client.account.group ?? client.account
+        // These are compared with the client's total rate, so they must not cover the time before it started either.
+        const activeSeconds = Math.min(seconds, account.windowSeconds(now))
+        return {
+          ...identityOf(account),
+          requestsPerSecond: client.requests / activeSeconds,
+          writesPerSecond: client.writes / activeSeconds,
+          listsPerSecond: client.lists / activeSeconds,
+          bytesPerSecond: client.bytes / activeSeconds,
+        }
+      }),
     }))
   }
   return {
