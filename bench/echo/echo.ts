@@ -5,8 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { kvMethods } from '../../src/wire/services.ts'
 import { unaryLoad } from '../etcd/h2load.ts'
-import { stopProcess } from '../processes.ts'
-import { usageOf } from '../processes.ts'
+import { stopProcess, usageOf } from '../processes.ts'
 
 const SERVER = fileURLToPath(new URL('server.ts', import.meta.url))
 

@@ -109,7 +109,7 @@ export function nodeVersions() {
   const [, image = ''] =
     /^ARG NODE_IMAGE=node:(\d+)/m.exec(readFileSync(join(ROOT, 'Dockerfile'), 'utf8')) ?? []
   const { engines } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
-  return { image, oldest: `${engines.node.replace('>=', '')}.0` }
+  return { image, oldest: `${String(engines.node).replace('>=', '')}.0` }
 }
 
 /**
