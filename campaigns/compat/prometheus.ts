@@ -137,7 +137,8 @@ export const etcdAlerts: Suite = {
   async run(checks) {
     if (!existsSync(ETCD_MIXIN))
       throw new MissingDependencyError(
-        `etcd's rules are not in ${ETCD_MIXIN} (BALSA_SHARED names their place)`,
+        `etcd's rules are not in ${ETCD_MIXIN} (BALSA_SHARED names their place). Copy alerts.yaml, and ` +
+          'dashboards/etcd.json as dashboard.json, from assets/etcd of github.com/monitoring-mixins/website',
       )
     const obstacle = injectionObstacle()
     if (obstacle !== undefined) throw new MissingDependencyError(obstacle)

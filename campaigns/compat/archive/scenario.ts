@@ -70,7 +70,13 @@ export async function checkArchive(checks: Checks, server: S3Server, scenario: S
   const store = await openStore(url, { env: server.env })
   const archive = await cluster.until('the first base', async () => (await findArchives(store))[0])
   const startedAt = Date.now()
-  const caughtUp = (): Promise<number> => lagOf(client, archive)
+  // The leader merges segments too, after each full minute, and may leave none for the check below.
+  let maxSegments = 0
+  const caughtUp = async (): Promise<number> => {
+    const lagMs = await lagOf(client, archive)
+    maxSegments = Math.max(maxSegments, (await archive.catalog()).segments.length)
+    return lagMs
+  }
 
   await checks.check('names its endpoint and the source of its credentials', () => {
     assert.ok(started.includes((keys ?? server).url), started)
@@ -140,9 +146,8 @@ export async function checkArchive(checks: Checks, server: S3Server, scenario: S
     // Like a node, `archive` has no private key.
     if (isMerged)
       await checks.check('merges its segments', async () => {
-        const before = (await archive.catalog()).segments.length
         await mergeSegments(archive, Infinity)
-        assert.ok((await archive.catalog()).segments.length < before)
+        assert.ok((await archive.catalog()).segments.length < maxSegments)
       })
     const [revision, timeMs] = [randomInt(first, last + 1), randomInt(startedAt, ended)]
     const time = new Date(timeMs).toISOString()
