@@ -107,7 +107,7 @@ export const SESSIONS: readonly Mutant[] = [
           `    const session = this.#sessions.get(command.session)!\n`,
       },
     ],
-    caughtBy: simulation(3),
+    caughtBy: tests('kv/sessions'),
   },
   {
     name: 'activity-dated-back',
