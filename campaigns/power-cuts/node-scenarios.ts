@@ -21,8 +21,10 @@ async function repeat(rack: Rack, run: ScenarioRun, nextCut: () => Promise<Cut>,
     await rack.cut(machines)
     run.counted(call)
     rack.powerOn()
+    // The writes in flight are retried until they succeed. More would keep a lagging node from catching up.
+    await rack.stopWriting()
     await rack.untilReady()
-    await rack.moreWrites()
+    await rack.startWriting(valueBytes)
   }
   await rack.verify()
   run.verified(rack.acknowledged)
