@@ -1,4 +1,4 @@
-import { recovery, type Mutant } from '../mutant.ts'
+import { recovery, tests, type Mutant } from '../mutant.ts'
 
 /** Bugs in archives, standbys and restores. Each loses data or reuses an id while the cluster appears healthy. */
 export const RECOVERY: readonly Mutant[] = [
@@ -120,7 +120,7 @@ export const RECOVERY: readonly Mutant[] = [
         replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
       },
     ],
-    caughtBy: recovery(),
+    caughtBy: tests('archive/encryption'),
   },
   {
     name: 'encrypted-lag-clears-keys',
