@@ -69,11 +69,12 @@ async function runCheck({ name, command: template, needs, gate, seconds }, nodeE
   const command = template.replace('SEED', SEED)
   const secondsLeft = () => Math.round(LIMIT_SECONDS - process.uptime())
   console.log(`\n==== ${name}: ${command}`)
+  // Installing can take minutes, so it comes before the decision.
+  const env = provide(needs, nodeEnv)
   if (gate === 'share' && secondsLeft() < 1.25 * seconds)
     return skippedOutcome(
       `it takes about ${seconds} s, but only ${secondsLeft()} s were left. Run: ${command}`,
     )
-  const env = provide(needs, nodeEnv)
   const limitSeconds = gate === 'always' ? 1800 : secondsLeft()
   return runStep(command, { env, limitSeconds, onLine: (line) => console.log(line) })
 }
