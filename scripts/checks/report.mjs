@@ -75,9 +75,11 @@ export function toMarkdown(report) {
     )
     return lines.length === 0 ? [] : ['', `## ${title}`, '', ...lines]
   }
+  const omitted = entries.filter((entry) => statusOf(entry) === 'skipped on request').length
+  const note = omitted === 0 ? '' : `, with ${omitted} of ${entries.length} checks skipped on request`
   const minutes = Math.round(entries.reduce((sum, { result }) => sum + (result?.seconds ?? 0), 0) / 60)
   return [
-    `# Full run: ${hasPassed(report) ? 'passed' : 'not passed'}`,
+    `# Full run: ${hasPassed(report) ? 'passed' : 'not passed'}${note}`,
     '',
     `Started ${startedAt} with seed ${seed}. The checks took ${minutes} minutes.`,
     '',

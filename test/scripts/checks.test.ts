@@ -127,6 +127,11 @@ describe('the report of a full run', () => {
     assert.deepEqual(results.map(reportOf).map(hasPassed), [true, true, false, false, false])
   })
 
+  it('says in its title that checks were left out', () => {
+    const text = toMarkdown(reportOf({ ...skippedOutcome('it was not chosen'), isSkipAllowed: true }))
+    assert.match(text, /^# Full run: passed, with 1 of 1 checks skipped on request\n/)
+  })
+
   it('has the commit, the seed, the duration and the reason for a skip', () => {
     const text = toMarkdown(reportOf({ skipped: 1, skips: ['no Go'] }))
     assert.match(text, /^# Full run: not passed/)
