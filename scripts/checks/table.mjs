@@ -31,7 +31,7 @@ const KUBERNETES = { usesOwnNode: true }
 /** @type {readonly Check[]} */
 // prettier-ignore
 export const CHECKS = [
-  check('test', 220, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'] }),
+  check('test', 310, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'] }),
   check('slow', 310, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
   check('releases', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
@@ -75,7 +75,7 @@ export const CHECKS = [
 ]
 
 /** The time for one share, in seconds. With the checks that always run and the installations, a gate has 45 minutes. */
-export const SHARE_SECONDS = 1150
+export const SHARE_SECONDS = 1075
 
 /**
  * Divides the rotating checks into as few shares as fit, of about equal duration.
