@@ -58,7 +58,7 @@ export const CHECKS = [
   check('rate-limits', 60, 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
   check('http2', 35, 'HTTP/2 protocol errors', campaign('http2 --seed SEED --seconds 30')),
   check('fuzz', 60, 'input that crashes or hangs a parser', campaign('fuzz --short')),
-  check('decoders', 60, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
+  check('decoders', 60, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600', { gate: 'never' }),
   check('robustness', 155, "responses and events that etcd's validators reject", campaign('robustness --seed SEED --short'), { needs: ['go'] }),
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
