@@ -2,8 +2,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants } from 'node:os'
 import { dirname, join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
-import { bundleTests } from './lib/bundled-tests.mjs'
-import { runTestFile } from './lib/test-file.mjs'
+import { runTestFiles } from './lib/test-file.mjs'
 
 /** Suites that need more than Node.js, or several minutes. Each runs only when a path on the command line names it. */
 export const SUITES = [
@@ -22,8 +21,8 @@ const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campai
 
 const TIMEOUT_S = 120
 
-/** Bundling pays off from this many test files. */
-const MIN_FILES_TO_BUNDLE = 16
+/** The maximum number of files that share a process. */
+const BATCH_FILES = 16
 
 const USAGE = `Usage: npm test -- [options] [PATH...]
 
@@ -61,14 +60,7 @@ export async function main(root, argv) {
     })
   }
   const startedAt = performance.now()
-  const bundle =
-    files.length >= MIN_FILES_TO_BUNDLE && !options.slow ? await bundleTests(root, files) : undefined
-  const results = await runAll(root, files, {
-    ...options,
-    signal: abort.signal,
-    bundle,
-  })
-  bundle?.remove()
+  const results = await runAll(root, files, { ...options, signal: abort.signal })
   if (receivedSignal !== undefined) {
     console.log(`interrupted by ${receivedSignal}`)
     process.exitCode = 128 + constants.signals[receivedSignal]
@@ -148,38 +140,67 @@ function isSelected(file, { paths, slow }) {
 }
 
 /** @param {string} file */
-function isHeavy(file) {
-  return HEAVY.some((dir) => file.startsWith(dir))
+function isInSuite(file) {
+  return SUITES.some((directory) => file.startsWith(directory))
+}
+
+/** @param {string[]} batch */
+function isHeavy(batch) {
+  return batch.some((file) => HEAVY.some((dir) => file.startsWith(dir)))
 }
 
 /**
- * Runs the files, at most one per CPU at a time. Heavy ones go first, because they take longest.
+ * Groups the files that share a process: quick ones from the same directory of `test`. The groups depend only on the
+ * files, so `npm test -- test/DIRECTORY/` repeats them. The largest come first, so that all CPUs stay busy to the end.
+ *
+ * @param {string[]} files
+ * @param {Options} options
+ * @returns {string[][]}
+ */
+function batchesOf(files, { grep }) {
+  /** @type {Map<string, string[]>} */
+  const groups = new Map()
+  for (const file of files) {
+    const isAlone = grep !== undefined || file.endsWith(SLOW_SUFFIX) || isInSuite(file)
+    const key = isAlone ? file : file.split('/', 2).join('/')
+    groups.set(key, [...(groups.get(key) ?? []), file])
+  }
+  return [...groups.values()]
+    .flatMap((group) => {
+      const size = Math.ceil(group.length / Math.ceil(group.length / BATCH_FILES))
+      return group.flatMap((_, i) => (i % size === 0 ? [group.slice(i, i + size)] : []))
+    })
+    .sort((a, b) => b.length - a.length)
+}
+
+/**
+ * Runs the files, in at most one process per CPU at a time. Heavy ones go first, because they take longest.
  *
  * @param {string} root
  * @param {string[]} files
- * @param {Options & { signal: AbortSignal, bundle?: import('./lib/bundled-tests.mjs').TestBundle }} options
+ * @param {Options & { signal: AbortSignal }} options
  */
 async function runAll(root, files, options) {
   /** @type {Map<string, import('./lib/test-file.mjs').FileResult>} */
   const results = new Map()
-  const heavy = files.filter(isHeavy)
-  const light = files.filter((file) => !isHeavy(file))
+  const batches = batchesOf(files, options)
+  const heavy = batches.filter(isHeavy)
+  const light = batches.filter((batch) => !isHeavy(batch))
   const workers = Math.min(Math.max(2, availableParallelism()), 8)
   const heavyWorkers = Math.floor(workers / 2)
   const work = async (/** @type {boolean} */ takesHeavy) => {
+    /** @type {string[] | undefined} */
+    let batch
     while (!options.signal.aborted) {
-      const file = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
-      if (file === undefined) return
-      const startedAt = performance.now()
-      const result = await runTestFile(root, file, {
-        ...options,
-        program: options.bundle?.programOf(file),
-        offline: !SUITES.some((directory) => file.startsWith(directory)),
-      })
+      if (!batch?.length) batch = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
+      if (batch === undefined) return
+      const finished = await runTestFiles(root, batch, { ...options, offline: !batch.some(isInSuite) })
       if (options.signal.aborted) return
-      results.set(file, result)
-      const text = reportOf(file, result, performance.now() - startedAt)
-      console.log(options.bundle?.withSourcePositions(text) ?? text)
+      for (const result of finished) {
+        const file = /** @type {string} */ (batch.shift())
+        results.set(file, result)
+        console.log(reportOf(file, result))
+      }
     }
   }
   await Promise.all(Array.from({ length: workers }, (_, worker) => work(worker < heavyWorkers)))
@@ -191,15 +212,14 @@ async function runAll(root, files, options) {
  *
  * @param {string} file
  * @param {import('./lib/test-file.mjs').FileResult} result
- * @param {number} elapsedMs
  */
-function reportOf(file, result, elapsedMs) {
+function reportOf(file, result) {
   const failed = result.failures.length
   const counts = [`${result.passed} passed`]
   if (failed > 0) counts.push(`${failed} failed`)
   if (result.skipped > 0) counts.push(`${result.skipped} skipped`)
   const lines = [
-    `${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(elapsedMs / 1000).toFixed(1)} s)`,
+    `${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(result.elapsedMs / 1000).toFixed(1)} s)`,
     ...result.skips.map((skip) => `    skipped: ${skip}`),
     ...result.failures.map(({ name, error }) => `\n  ✖ ${name}\n${indent(error)}\n`),
   ]

@@ -1,4 +1,4 @@
-import { runTestFile } from '../../scripts/lib/test-file.mjs'
+import { runTestFiles } from '../../scripts/lib/test-file.mjs'
 import type { Catcher } from './mutant.ts'
 import { StartupError, runSeeds } from './seeds.ts'
 
@@ -36,7 +36,7 @@ async function runTests(
 ): Promise<Caught | undefined> {
   const options = { timeoutMs: TEST_FILE_MS, signal, stopAtFailure: true }
   for (const file of files) {
-    const { passed, failures, output } = await runTestFile(root, file, options)
+    const [{ passed, failures, output }] = await runTestFiles(root, [file], options)
     const [failure] = failures.filter(({ name }) => name !== '(the file)')
     if (failure !== undefined) {
       return { broke: files.length > 1 ? `${file}: ${failure.name}` : failure.name, seeds: undefined }

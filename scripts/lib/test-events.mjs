@@ -6,9 +6,10 @@ import { inspect } from 'node:util'
  * Writes are synchronous, so they survive a crash. With `BALSA_TEST_STOP=at failure`, it exits at the first failure.
  *
  * @typedef {object} TestEvent
- * @property {'begin' | 'start' | 'pass' | 'fail' | 'warning' | 'end'} type `begin` is emitted immediately, `start` only
- *   when the test is reported
+ * @property {'file' | 'begin' | 'start' | 'pass' | 'fail' | 'warning' | 'end'} type `file` starts each file of a batch;
+ *   `begin` is emitted immediately, `start` only when the test is reported
  * @property {string} [name]
+ * @property {number} [at] when the file started, in Unix milliseconds
  * @property {number} [nesting] 0 for a top-level test
  * @property {boolean} [suite]
  * @property {string} [skip] the reason, if the test was skipped
@@ -16,12 +17,16 @@ import { inspect } from 'node:util'
  * @property {string} [error] the text of a failure or warning
  */
 
+/** Whether the last top-level test or suite has passed. */
+export const progress = { hasPassed: false }
+
 /** @param {AsyncIterable<{ type: string, data: any }>} source */
 export default async function* testEvents(source) {
   for await (const { type, data } of source) {
     if (type === 'test:dequeue') write({ type: 'begin', name: data.name })
     if (type === 'test:start') write({ type: 'start', name: data.name, nesting: data.nesting })
     if (type === 'test:pass') write({ type: 'pass', ...describe(data) })
+    if (type === 'test:pass' && data.nesting === 0) progress.hasPassed = true
     if (type === 'test:fail') {
       const error = data.details.error
       write({
@@ -67,7 +72,7 @@ function withoutInternals(text) {
 }
 
 /** @param {TestEvent} event */
-function write(event) {
+export function write(event) {
   const file = process.env['BALSA_TEST_EVENTS']
   if (file !== undefined) appendFileSync(file, `${JSON.stringify(event)}\n`)
 }

@@ -2,11 +2,21 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import './no-cloud.mjs'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
 
 const REPORTER = new URL('./test-events.mjs', import.meta.url).href
+const BATCH = fileURLToPath(new URL('./test-batch.mjs', import.meta.url))
 const MAX_OUTPUT_LENGTH = 64 * 1024
+
+/** Stands for a test's name in a failure that belongs to no test. */
+const WHOLE_FILE = '(the file)'
+
+/** @type {ProcessExit} */
+const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
+
+/** @typedef {import('./test-events.mjs').TestEvent} TestEvent */
 
 /**
  * @typedef {object} Failure
@@ -21,37 +31,70 @@ const MAX_OUTPUT_LENGTH = 64 * 1024
  * @property {Failure[]} failures
  * @property {string[]} skips the skipped tests and why
  * @property {string} output the tests' own output (only the tail, if it is long)
+ * @property {number} elapsedMs
  */
 
 /**
- * Runs one test file in its own process, and kills any processes that it leaves behind.
+ * Runs test files in one process, and kills any processes that they leave behind. The process ends with the first file
+ * that fails, so there may be fewer results than files.
  *
  * @param {string} root
- * @param {string} file relative to `root`
- * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, program?: string, offline?: boolean }} options
+ * @param {readonly string[]} files relative to `root`
+ * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, offline?: boolean }} options
+ *   timeoutMs: for each file
  *   stopAtFailure: stop after the first failing test
- *   program: the bundled JavaScript for the file, if any
- *   offline: the test connects to no other machine
- * @returns {Promise<FileResult>}
+ *   offline: the tests connect to no other machine
+ * @returns {Promise<[FileResult, ...FileResult[]]>}
  */
-export async function runTestFile(root, file, options) {
+export async function runTestFiles(root, files, options) {
   const tempDir = mkdtempSync(join(tmpdir(), 'balsa-test-'))
   const events = join(tempDir, 'events')
   try {
-    const start = options.program === undefined ? RUN_TYPESCRIPT : []
-    const args = [...start, `--test-reporter=${REPORTER}`, '--test-reporter-destination=stdout']
+    const args = [...RUN_TYPESCRIPT, `--test-reporter=${REPORTER}`, '--test-reporter-destination=stdout']
     if (options.grep !== undefined) args.push(`--test-name-pattern=${options.grep}`)
+    if (files.length > 1) args.push(BATCH)
     const stop = options.stopAtFailure ? 'at failure' : 'never'
     // Hundreds of nodes start in the tests, and none of them needs to warm up.
     const { BALSA_WARM_UP = 'off' } = process.env
     // Node reads all extra CAs at startup, which takes 100 ms for a full system bundle.
     const NODE_EXTRA_CA_CERTS = options.offline ? undefined : process.env.NODE_EXTRA_CA_CERTS
     const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, BALSA_WARM_UP, NODE_EXTRA_CA_CERTS }
-    const exit = await runProcess(root, [...args, options.program ?? file], { ...options, env })
-    return toFileResult(readEvents(events), exit, options)
+    const startedAt = Date.now()
+    const runs = () => splitByFile(readEvents(events), startedAt)
+    const deadline = () => (runs().at(-1)?.startedAt ?? startedAt) + options.timeoutMs
+    const exit = await runProcess(root, [...args, ...files], { signal: options.signal, deadline, env })
+    const results = runs().map((run, i, all) => {
+      const next = all[i + 1]
+      const result = next
+        ? toFileResult([...run.events, { type: 'end' }], CLEAN_EXIT, options)
+        : toFileResult(run.events, exit, options)
+      return { ...result, elapsedMs: (next?.startedAt ?? Date.now()) - run.startedAt }
+    })
+    return /** @type {[FileResult, ...FileResult[]]} */ (results)
   } finally {
     rmSync(tempDir, { recursive: true, force: true })
   }
+}
+
+/**
+ * Divides the events of a process among its files, and removes the suite that a batch puts around each.
+ *
+ * @param {TestEvent[]} events
+ * @param {number} startedAt
+ * @returns {{ startedAt: number, events: TestEvent[] }[]} at least one
+ */
+function splitByFile(events, startedAt) {
+  if (events[0]?.type !== 'file') return [{ startedAt, events }]
+  /** @type {{ startedAt: number, events: TestEvent[] }[]} */
+  const runs = []
+  for (const event of events) {
+    const { type, nesting, at = startedAt } = event
+    if (type === 'file') runs.push({ startedAt: at, events: [] })
+    else if (nesting === undefined) runs.at(-1)?.events.push(event)
+    else if (nesting > 0) runs.at(-1)?.events.push({ ...event, nesting: nesting - 1 })
+    else if (type === 'fail') runs.at(-1)?.events.push({ ...event, name: WHOLE_FILE })
+  }
+  return runs
 }
 
 /**
@@ -65,7 +108,8 @@ export async function runTestFile(root, file, options) {
 /**
  * @param {string} root
  * @param {string[]} args
- * @param {{ timeoutMs: number, signal: AbortSignal, env: NodeJS.ProcessEnv }} options
+ * @param {{ deadline: () => number, signal: AbortSignal, env: NodeJS.ProcessEnv }} options
+ *   deadline: in Unix milliseconds; it may move forward
  * @returns {Promise<ProcessExit>}
  */
 function runProcess(root, args, options) {
@@ -83,10 +127,15 @@ function runProcess(root, args, options) {
     child.stdout.setEncoding('utf8').on('data', append)
     child.stderr.setEncoding('utf8').on('data', append)
     const kill = () => killGroup(child.pid)
-    const timer = setTimeout(() => {
-      timedOut = true
-      kill()
-    }, options.timeoutMs)
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer
+    const checkDeadline = () => {
+      const leftMs = options.deadline() - Date.now()
+      timedOut = leftMs <= 0
+      if (timedOut) kill()
+      else timer = setTimeout(checkDeadline, leftMs)
+    }
+    checkDeadline()
     options.signal.addEventListener('abort', kill)
     child.on('error', reject)
     // Do not wait for 'close': leftover processes would keep the pipes open.
@@ -111,7 +160,7 @@ function killGroup(leader) {
 
 /**
  * @param {string} file
- * @returns {import('./test-events.mjs').TestEvent[]}
+ * @returns {TestEvent[]}
  */
 function readEvents(file) {
   if (!existsSync(file)) return []
@@ -123,13 +172,12 @@ function readEvents(file) {
  * Computes a file's result from its events and exit status. The file fails if it exits before its tests finish, or
  * exits with an error although they all passed.
  *
- * @param {import('./test-events.mjs').TestEvent[]} events
+ * @param {TestEvent[]} events
  * @param {ProcessExit} exit
  * @param {{ timeoutMs: number }} options
- * @returns {FileResult}
  */
 function toFileResult(events, exit, options) {
-  /** @type {FileResult} */
+  /** @type {Omit<FileResult, 'elapsedMs'>} */
   const result = { passed: 0, skipped: 0, failures: [], skips: [], output: exit.output }
   /** @type {string[]} the names of the suites and tests that are open */
   const path = []
@@ -158,7 +206,7 @@ function toFileResult(events, exit, options) {
   const finished = events.at(-1)?.type === 'end'
   const running = last === undefined ? '' : `; last test started: ${last}`
   const fail = (/** @type {string} */ error) =>
-    result.failures.push({ name: '(the file)', error: error + warnings })
+    result.failures.push({ name: WHOLE_FILE, error: error + warnings })
   if (exit.timedOut) fail(`timed out after ${options.timeoutMs / 1000} s${running}`)
   else if (exit.signal !== null) fail(`killed by ${exit.signal}${running}`)
   else if (!finished) fail(`exited with code ${exit.code} before its tests finished${running}`)
