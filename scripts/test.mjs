@@ -21,8 +21,8 @@ const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campai
 
 const TIMEOUT_S = 120
 
-/** The maximum number of files that share a process. */
-const BATCH_FILES = 16
+/** The number of files that share a process. Each process takes about two seconds to load the source. */
+const BATCH_FILES = { min: 6, max: 36 }
 
 const USAGE = `Usage: npm test -- [options] [PATH...]
 
@@ -144,33 +144,26 @@ function isInSuite(file) {
   return SUITES.some((directory) => file.startsWith(directory))
 }
 
-/** @param {string[]} batch */
-function isHeavy(batch) {
-  return batch.some((file) => HEAVY.some((dir) => file.startsWith(dir)))
+/** @param {string} file */
+function isHeavy(file) {
+  return HEAVY.some((dir) => file.startsWith(dir))
 }
 
 /**
- * Groups the files that share a process: quick ones from the same directory of `test`. The groups depend only on the
- * files, so `npm test -- test/DIRECTORY/` repeats them. The largest come first, so that all CPUs stay busy to the end.
+ * Groups the files that share a process. Batches get smaller toward the end, so that all workers finish together.
  *
  * @param {string[]} files
- * @param {Options} options
+ * @param {number} workers
  * @returns {string[][]}
  */
-function batchesOf(files, { grep }) {
-  /** @type {Map<string, string[]>} */
-  const groups = new Map()
-  for (const file of files) {
-    const isAlone = grep !== undefined || file.endsWith(SLOW_SUFFIX) || isInSuite(file)
-    const key = isAlone ? file : file.split('/', 2).join('/')
-    groups.set(key, [...(groups.get(key) ?? []), file])
+function batchesOf(files, workers) {
+  const isAlone = (/** @type {string} */ file) => file.endsWith(SLOW_SUFFIX) || isInSuite(file)
+  const batches = files.filter(isAlone).map((file) => [file])
+  for (const rest = files.filter((file) => !isAlone(file)); rest.length > 0;) {
+    const size = Math.min(Math.max(Math.ceil(rest.length / (2 * workers)), BATCH_FILES.min), BATCH_FILES.max)
+    batches.push(rest.splice(0, size))
   }
-  return [...groups.values()]
-    .flatMap((group) => {
-      const size = Math.ceil(group.length / Math.ceil(group.length / BATCH_FILES))
-      return group.flatMap((_, i) => (i % size === 0 ? [group.slice(i, i + size)] : []))
-    })
-    .sort((a, b) => b.length - a.length)
+  return batches
 }
 
 /**
@@ -183,24 +176,24 @@ function batchesOf(files, { grep }) {
 async function runAll(root, files, options) {
   /** @type {Map<string, import('./lib/test-file.mjs').FileResult>} */
   const results = new Map()
-  const batches = batchesOf(files, options)
-  const heavy = batches.filter(isHeavy)
-  const light = batches.filter((batch) => !isHeavy(batch))
   const workers = Math.min(Math.max(2, availableParallelism()), 8)
   const heavyWorkers = Math.floor(workers / 2)
+  const heavy = files.filter(isHeavy).map((file) => [file])
+  const others = files.filter((file) => !isHeavy(file))
+  // A pattern would also match the suite that a batch puts around each file.
+  const light = options.grep === undefined ? batchesOf(others, workers) : others.map((file) => [file])
   const work = async (/** @type {boolean} */ takesHeavy) => {
     /** @type {string[] | undefined} */
     let batch
     while (!options.signal.aborted) {
       if (!batch?.length) batch = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
       if (batch === undefined) return
-      const finished = await runTestFiles(root, batch, { ...options, offline: !batch.some(isInSuite) })
-      if (options.signal.aborted) return
-      for (const result of finished) {
-        const file = /** @type {string} */ (batch.shift())
-        results.set(file, result)
-        console.log(reportOf(file, result))
+      for await (const result of runTestFiles(root, batch, { ...options, offline: !batch.some(isInSuite) })) {
+        if (options.signal.aborted) return
+        results.set(result.file, result)
+        console.log(reportOf(result))
       }
+      batch = batch.filter((file) => !results.has(file))
     }
   }
   await Promise.all(Array.from({ length: workers }, (_, worker) => work(worker < heavyWorkers)))
@@ -210,20 +203,21 @@ async function runAll(root, files, options) {
 /**
  * A summary line for a file, and the details of its failures.
  *
- * @param {string} file
  * @param {import('./lib/test-file.mjs').FileResult} result
  */
-function reportOf(file, result) {
+function reportOf(result) {
   const failed = result.failures.length
   const counts = [`${result.passed} passed`]
   if (failed > 0) counts.push(`${failed} failed`)
   if (result.skipped > 0) counts.push(`${result.skipped} skipped`)
   const lines = [
-    `${failed > 0 ? '✖' : '✔'} ${file}  ${counts.join(', ')}  (${(result.elapsedMs / 1000).toFixed(1)} s)`,
+    `${failed > 0 ? '✖' : '✔'} ${result.file}  ${counts.join(', ')}  (${(result.elapsedMs / 1000).toFixed(1)} s)`,
     ...result.skips.map((skip) => `    skipped: ${skip}`),
     ...result.failures.map(({ name, error }) => `\n  ✖ ${name}\n${indent(error)}\n`),
   ]
   if (failed > 0 && result.output.trim() !== '') lines.push(`  output:\n${indent(result.output.trimEnd())}\n`)
+  if (failed > 0 && result.earlier.length > 0)
+    lines.push(`  earlier files in the same process: ${result.earlier.join(' ')}\n`)
   return lines.join('\n')
 }
 

@@ -1,4 +1,4 @@
-import { runTestFiles } from '../../scripts/lib/test-file.mjs'
+import { runTestFiles, WHOLE_FILE } from '../../scripts/lib/test-file.mjs'
 import type { Catcher } from './mutant.ts'
 import { StartupError, runSeeds } from './seeds.ts'
 
@@ -36,16 +36,17 @@ async function runTests(
 ): Promise<Caught | undefined> {
   const options = { timeoutMs: TEST_FILE_MS, signal, stopAtFailure: true }
   for (const file of files) {
-    const [{ passed, failures, output }] = await runTestFiles(root, [file], options)
-    const [failure] = failures.filter(({ name }) => name !== '(the file)')
-    if (failure !== undefined) {
-      return { broke: files.length > 1 ? `${file}: ${failure.name}` : failure.name, seeds: undefined }
+    for await (const { passed, failures, output, timedOut } of runTestFiles(root, [file], options)) {
+      const [failure] = failures.filter(({ name }) => name !== WHOLE_FILE)
+      if (failure !== undefined) {
+        return { broke: files.length > 1 ? `${file}: ${failure.name}` : failure.name, seeds: undefined }
+      }
+      const [whole] = failures
+      // It failed outside its tests, either on its own or by timing out. A timeout proves nothing.
+      if (whole === undefined || timedOut) continue
+      if (passed === 0) throw new StartupError(`${whole.error}\n${output}`.slice(-2000))
+      return { broke: whole.error, seeds: undefined }
     }
-    const [whole] = failures
-    // It failed outside its tests, either on its own or by timing out. A timeout proves nothing.
-    if (whole === undefined || whole.error.startsWith('did not end')) continue
-    if (passed === 0) throw new StartupError(`${whole.error}\n${output}`.slice(-2000))
-    return { broke: whole.error, seeds: undefined }
   }
   return undefined
 }

@@ -165,7 +165,7 @@ async function install(root) {
   }
   replaceDirectory(root, join(tempDir, 'node_modules'), 'node_modules')
   // Nothing else limits the growth of the caches.
-  removeEntries(join(root, '.cache'), /^(erased$|tests-)/)
+  removeEntries(join(root, '.cache'), /^erased$/)
   return true
 }
 

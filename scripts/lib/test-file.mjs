@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import './no-cloud.mjs'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
@@ -10,8 +11,11 @@ const REPORTER = new URL('./test-events.mjs', import.meta.url).href
 const BATCH = fileURLToPath(new URL('./test-batch.mjs', import.meta.url))
 const MAX_OUTPUT_LENGTH = 64 * 1024
 
+/** How often to look for files that have finished. */
+const POLL_MS = 1000
+
 /** Stands for a test's name in a failure that belongs to no test. */
-const WHOLE_FILE = '(the file)'
+export const WHOLE_FILE = '(the file)'
 
 /** @type {ProcessExit} */
 const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
@@ -26,11 +30,14 @@ const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
 
 /**
  * @typedef {object} FileResult
+ * @property {string} file
+ * @property {string[]} earlier the files that ran before it in the same process
  * @property {number} passed
  * @property {number} skipped
  * @property {Failure[]} failures
  * @property {string[]} skips the skipped tests and why
  * @property {string} output the tests' own output (only the tail, if it is long)
+ * @property {boolean} timedOut
  * @property {number} elapsedMs
  */
 
@@ -44,9 +51,9 @@ const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
  *   timeoutMs: for each file
  *   stopAtFailure: stop after the first failing test
  *   offline: the tests connect to no other machine
- * @returns {Promise<[FileResult, ...FileResult[]]>}
+ * @returns {AsyncGenerator<FileResult>}
  */
-export async function runTestFiles(root, files, options) {
+export async function* runTestFiles(root, files, options) {
   const tempDir = mkdtempSync(join(tmpdir(), 'balsa-test-'))
   const events = join(tempDir, 'events')
   try {
@@ -62,15 +69,22 @@ export async function runTestFiles(root, files, options) {
     const startedAt = Date.now()
     const runs = () => splitByFile(readEvents(events), startedAt)
     const deadline = () => (runs().at(-1)?.startedAt ?? startedAt) + options.timeoutMs
-    const exit = await runProcess(root, [...args, ...files], { signal: options.signal, deadline, env })
-    const results = runs().map((run, i, all) => {
-      const next = all[i + 1]
-      const result = next
-        ? toFileResult([...run.events, { type: 'end' }], CLEAN_EXIT, options)
-        : toFileResult(run.events, exit, options)
-      return { ...result, elapsedMs: (next?.startedAt ?? Date.now()) - run.startedAt }
-    })
-    return /** @type {[FileResult, ...FileResult[]]} */ (results)
+    const exited = runProcess(root, [...args, ...files], { signal: options.signal, deadline, env })
+    for (let reported = 0, exit; exit === undefined;) {
+      exit = await Promise.race([exited, sleep(POLL_MS, undefined, { ref: false })])
+      const all = runs()
+      for (const [i, run] of all.entries()) {
+        const next = all[i + 1]
+        const end = next === undefined ? exit : CLEAN_EXIT
+        if (i < reported || end === undefined) continue
+        yield {
+          ...toFileResult(next === undefined ? run.events : [...run.events, { type: 'end' }], end, options),
+          file: /** @type {string} */ (files[reported++]),
+          earlier: files.slice(0, i),
+          elapsedMs: (next?.startedAt ?? Date.now()) - run.startedAt,
+        }
+      }
+    }
   } finally {
     rmSync(tempDir, { recursive: true, force: true })
   }
@@ -177,8 +191,15 @@ function readEvents(file) {
  * @param {{ timeoutMs: number }} options
  */
 function toFileResult(events, exit, options) {
-  /** @type {Omit<FileResult, 'elapsedMs'>} */
-  const result = { passed: 0, skipped: 0, failures: [], skips: [], output: exit.output }
+  /** @type {Omit<FileResult, 'earlier' | 'elapsedMs' | 'file'>} */
+  const result = {
+    passed: 0,
+    skipped: 0,
+    failures: [],
+    skips: [],
+    output: exit.output,
+    timedOut: exit.timedOut,
+  }
   /** @type {string[]} the names of the suites and tests that are open */
   const path = []
   /** @type {string | undefined} */

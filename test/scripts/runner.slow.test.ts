@@ -6,7 +6,7 @@ import { describe, it } from 'node:test'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const RUNNER = new URL('../../scripts/test.mjs', import.meta.url).href
-const IMPORT = "import { before, describe, it } from 'node:test'\n"
+const IMPORT = "import { before, beforeEach, describe, it } from 'node:test'\n"
 
 /** Gives the reporter time to see that the test has started. */
 const TURNS = 'for (let i = 0; i < 100; i++) await new Promise(setImmediate);'
@@ -28,6 +28,10 @@ async function run(
   const code = await new Promise<number | null>((resolve) => child.on('close', resolve))
   const lines = output.trimEnd().split('\n')
   return { code, lines, last: lines.at(-1) ?? '' }
+}
+
+function verdictsOf(lines: readonly string[]): string[] {
+  return lines.flatMap((line) => /^[✔✖] \S+/.exec(line) ?? [])
 }
 
 describe('the test runner', { concurrency: 2 }, () => {
@@ -57,7 +61,7 @@ describe('the test runner', { concurrency: 2 }, () => {
   const broken: [string, string, RegExp][] = [
     ['exits immediately', 'process.exit(0)', /before its tests finished/],
     ['exits in a test', "it('a', () => process.exit(0))", /before its tests finished/],
-    ['is not valid TypeScript', 'not typescript {', /before its tests finished/],
+    ['is not valid TypeScript', 'not typescript {', /SyntaxError/],
     ['sets a nonzero exit code', "it('a', () => {}); process.exitCode = 3", /exited with code 3/],
     [
       'throws after its tests',
@@ -77,15 +81,41 @@ describe('the test runner', { concurrency: 2 }, () => {
   ]
   for (const [name, text, message] of broken) {
     it(`fails a file that ${name}`, async () => {
-      const { code, lines, last } = await run({
-        'test/a.test.ts': text,
-        'test/b.test.ts': "it('b', () => {})",
-      })
-      assert.equal(code, 1)
-      assert.match(last, /^[12] passed, [12] failed, 0 skipped$/)
-      assert.match(lines.join('\n'), message)
+      const good = "it('good', () => {})"
+      const files = { 'test/a.test.ts': good, 'test/b.test.ts': text, 'test/c.test.ts': good }
+      const alone = await run(files, 'test/b')
+      const shared = await run(files)
+      for (const { code, lines } of [alone, shared]) {
+        assert.equal(code, 1)
+        assert.match(lines.join('\n'), message)
+      }
+      assert.match(alone.last, /^[01] passed, [12] failed, 0 skipped$/)
+      assert.deepEqual(verdictsOf(shared.lines), ['✔ test/a.test.ts', '✖ test/b.test.ts', '✔ test/c.test.ts'])
+      assert.ok(shared.lines.includes('  earlier files in the same process: test/a.test.ts'))
     })
   }
+
+  it('keeps the top-level hooks of files in one process apart', async () => {
+    const { last } = await run({
+      'test/a.test.ts': "globalThis.runs = 0; beforeEach(() => void runs++); it('a', () => {})",
+      'test/b.test.ts': "it('b', () => { if (runs !== 1) throw new Error(`${runs} runs`) })",
+    })
+    assert.equal(last, '2 passed, 0 failed, 0 skipped')
+  })
+
+  it('blames the file that leaves a timer running, and gives each file its own time', async () => {
+    const waits = "it('waits', () => new Promise((resolve) => setTimeout(resolve, 2500)))"
+    const leaks = "it('leaks', () => void setInterval(() => {}, 1000))"
+    const files = { 'test/a.test.ts': waits, 'test/b.test.ts': waits, 'test/c.test.ts': leaks }
+    const { lines } = await run({ ...files, 'test/d.test.ts': "it('d', () => {})" }, '--timeout', '4.5')
+    assert.deepEqual(verdictsOf(lines), [
+      '✔ test/a.test.ts',
+      '✔ test/b.test.ts',
+      '✖ test/c.test.ts',
+      '✔ test/d.test.ts',
+    ])
+    assert.match(lines.join('\n'), /timed out after 4.5 s/)
+  })
 
   it('kills a file that takes too long', async () => {
     const hangs = "it('hangs', () => new Promise(() => setInterval(() => {}, 1000)))"
