@@ -13,6 +13,7 @@ import type { ObjectStore } from '../../src/archive/stores/object-store.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
 import type { S3Options } from '../../src/archive/stores/s3-bucket.ts'
 import { partBytes } from '../../src/archive/stores/s3-store.ts'
+import { listAll } from '../../src/archive/stores/s3-listing.ts'
 import { systemClock, type Clock } from '../../src/clock.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { STORE_CONTRACT } from './store-contract.ts'
@@ -265,10 +266,15 @@ describe('S3 as an object store', () => {
       })
     }
 
-    it('rejects a listing whose tokens change without making progress', async (t) => {
+    it('rejects a listing whose tokens change without making progress', async () => {
       let count = 0
-      const store = await storeAt(t, (_, response) => response.end(page(true, token(`${count++}`), first)))
-      await refused(store.list(''), 'INVALID_ARGUMENT', /does not advance/)
+      const next = () => ({
+        IsTruncated: true,
+        NextContinuationToken: `${count++}`,
+        Contents: [{ Key: 'a', Size: 1 }],
+      })
+      const listing = listAll('s3://b', '', () => Promise.resolve(next()))
+      await refused(listing, 'INVALID_ARGUMENT', /does not advance/)
     })
   })
 

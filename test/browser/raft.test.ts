@@ -4,7 +4,7 @@ import type { Browser } from 'playwright-core'
 import { balsa } from '../cli/support/balsa.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
-import { startLiveNode } from '../support/live-cluster.ts'
+import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
 import { npmStart, type StartedCluster } from '../support/npm-start.ts'
 import { until } from '../support/until.ts'
 
@@ -74,6 +74,7 @@ describe('the Raft page', { skip: NO_BROWSER }, () => {
     assert.match(await answer.text(), /PERMISSION_DENIED.*loopback/)
     const node = await startLiveNode()
     t.after(() => node.stop())
+    await allFeatures([node])
     assert.equal((await callConsole(node.clientAddress, 'raft', {})).mayControl, false)
     await assert.rejects(callConsole(node.clientAddress, 'controlNode', request), {
       code: 'PERMISSION_DENIED',

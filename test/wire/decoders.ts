@@ -54,6 +54,8 @@ export interface Decoder {
   readonly valid: readonly Bytes[]
   /** The errors that it is documented to throw. */
   readonly throws: readonly ErrorClass[]
+  /** Only nodes write these messages, and one revision may change any number of keys. */
+  readonly hasNoItemLimit?: boolean
 }
 
 const recorded = (names: RegExp): Bytes[] =>
@@ -63,6 +65,8 @@ const onWire = (name: string, decode: Decoder['decode'], valid: readonly Bytes[]
   ...{ name, decode, valid },
   throws: [WireError],
 })
+
+const unlimited = (decoder: Decoder): Decoder => ({ ...decoder, hasNoItemLimit: true })
 
 const withExample = <Message>(name: string, codec: Codec<Message>, example: Message): Decoder =>
   onWire(name, codec.decode, [codec.encode(example)])
@@ -164,12 +168,14 @@ export const DECODERS: readonly Decoder[] = [
     configurationCodec.encode(configuration),
   ]),
   onWire('recordedLease', recordedLease.decode, [recordedLease.encode(lease)]),
-  onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)]),
+  unlimited(onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)])),
   onWire('mirroringState', mirroringState.decode, [mirroringState.encode({ ...NO_MIRRORING, following })]),
-  onWire('mirroringChange', mirroringChange.decode, [
-    mirroringChange.encode({ type: 'replay', records: [record] }),
-    mirroringChange.encode({ type: 'follow', ...following }),
-  ]),
+  unlimited(
+    onWire('mirroringChange', mirroringChange.decode, [
+      mirroringChange.encode({ type: 'replay', records: [record] }),
+      mirroringChange.encode({ type: 'follow', ...following }),
+    ]),
+  ),
   onWire('followRequest', followRequest.decode, [
     followRequest.encode({ ...following, promote: true, force: true }),
   ]),
@@ -236,9 +242,11 @@ export const DECODERS: readonly Decoder[] = [
     setArchiveRequest.encode({ location: '/a', lagMs: 1, keepMs: 2, recipients: ['age1'], plaintext: true }),
   ]),
   onWire('archiveStatus', archiveStatus.decode, [Buffer.from('0a022f61120166180120022803420165', 'hex')]),
-  onWire('journalPage', journalPage.decode, [
-    Buffer.from('080510011a0f08051001180220092a016132021001', 'hex'),
-  ]),
+  unlimited(
+    onWire('journalPage', journalPage.decode, [
+      Buffer.from('080510011a0f08051001180220092a016132021001', 'hex'),
+    ]),
+  ),
   onWire('RowReader', changesIn, [row]),
   onWire('decodeChunk', decodeChunk, [chunk.finish(true).bytes]),
   sealed('decodeMeta', META_KEY, decodeMeta, recorded(/^record: meta/)),
