@@ -231,11 +231,11 @@ export function commitOf(root) {
 }
 
 /**
- * A hash of all build inputs.
+ * A hash of all build inputs. Node's version is one, because the build contains V8's bytecode.
  * @param {string} root
  */
 export function hashOfSources(root) {
-  const hash = createHash('sha256')
+  const hash = createHash('sha256').update(process.version)
   for (const source of SOURCES) {
     for (const file of listFiles(join(root, source))) {
       const bytes = readFileSync(join(root, source, file))
