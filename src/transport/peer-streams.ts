@@ -137,8 +137,7 @@ export class PeerStreams {
   /** Closes the stream to a node that is no longer a member, or whose address has changed. */
   disconnect(id: NodeId): void {
     const known = this.options.peers.has(id)
-    const reason = known ? `${id} has a new address` : `${id} is no longer a member of the cluster`
-    this.#open.get(id)?.refuse({ reason, verdict: known ? 'none' : 'notMember' })
+    this.#open.get(id)?.refuse(known ? { reason: `${id} has a new address`, verdict: 'none' } : notMember(id))
     this.#reported.delete(id)
   }
 
@@ -154,6 +153,8 @@ export class PeerStreams {
   /** Both sides have admitted each other. */
   opened(stream: PeerStream, peer: Peer): void {
     this.#removeFrom(this.#admitting, stream)
+    // The peer was removed during the handshake.
+    if (!this.options.peers.has(peer.id)) return stream.refuse(notMember(peer.id))
     this.#open.get(peer.id)?.fail(`${peer.id} reconnected`)
     this.#open.set(peer.id, stream)
     this.#reported.delete(peer.id)
@@ -362,7 +363,7 @@ export class PeerStream implements IncomingListener {
       else this.#onHello(hello)
     } else if (this.#stage === 'confirming') {
       this.#open()
-      this.#deliver(frame)
+      if (this.#isOpen) this.#deliver(frame)
     } else if (this.#stage === 'open') {
       if (frame.messages.length === 0 && frame.logBatch === 0) this.#handler.alive(this.#id!)
       else this.#deliver(frame)
@@ -472,6 +473,10 @@ export class PeerStream implements IncomingListener {
     }
   }
 
+  get #isOpen(): boolean {
+    return this.#stage === 'open'
+  }
+
   #open(): void {
     this.#stage = 'open'
     this.#handshakeTimer.cancel()
@@ -518,6 +523,10 @@ export class PeerStream implements IncomingListener {
 }
 
 /** Describes a status. The UNAVAILABLE code adds no information, so it is omitted. */
+function notMember(id: NodeId): Refusal {
+  return { reason: `${id} is no longer a member of the cluster`, verdict: 'notMember' }
+}
+
 function describe({ code, details }: StreamStatus): string {
   return code === status.UNAVAILABLE ? details : `${details} (${statusName(code)})`
 }

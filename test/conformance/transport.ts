@@ -173,6 +173,25 @@ export function transportConformance(
       })
     }
 
+    for (const [remover, removed] of [
+      ['n1', 'n2'],
+      ['n2', 'n1'],
+    ] as const) {
+      it(`refuses ${removed} if it is removed during the handshake, and connects once it is added again`, async () => {
+        let admit: (refusal: undefined) => void = () => {}
+        const decision = new Promise<undefined>((resolve) => (admit = resolve))
+        const node = await lab.start(remover, { admit: () => decision })
+        const other = await lab.start(removed)
+        await lab.until('it is asked', () => node.heard.admitted.length === 1)
+        node.follow(new Map())
+        admit(undefined)
+        await lab.until('it is refused', () => other.heard.refusal(remover) !== undefined)
+        assert.ok(!node.heard.events.some((event) => event.startsWith('connected')), node.heard.events.join())
+        node.follow(new Map([[removed, removed]]))
+        await connected(node, other)
+      })
+    }
+
     it('refuses another cluster', async () => {
       const [at1, at2] = await refusals({}, { clusterId: Buffer.from('another') })
       const words =
