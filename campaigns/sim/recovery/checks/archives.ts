@@ -27,6 +27,11 @@ interface ArchiveDir {
   mayHaveGap: boolean
   /** True if a segment was damaged. Only the newest base is then certain to lead to the end. */
   isDamaged: boolean
+  /**
+   * The last revision below feature level `Identity`. Events have no numbers there, so if a crash loses some, only the
+   * base that is written afterward has them, and a restore from an older one cannot tell.
+   */
+  unnumberedUpTo: number
 }
 
 /** A restore point in an archive, and what the model expects of it. */
@@ -61,6 +66,7 @@ export class ArchiveChecks {
       firstRevision: state.revision,
       mayHaveGap: false,
       isDamaged: false,
+      unnumberedUpTo: -1,
     }
     if (dir.cluster !== cluster)
       cluster.broken('archives', `it uses the archive directory of ${dir.cluster.label}`)
@@ -85,6 +91,7 @@ export class ArchiveChecks {
     const hasOverflowed = newEvents.count - oldEvents.trimmed > this.#world.plan.limits.maxUnarchivedEvents
     // Below this level, lease and user changes exist only in journals, which a crash or a snapshot can lose.
     dir.mayHaveGap ||= hasOverflowed || after.featureLevel < Level.Identity
+    if (after.featureLevel < Level.Identity) dir.unnumberedUpTo = after.state.revision
     if (after.compactedRevision === before.compactedRevision) return
     const archived = (catalog: Catalog): number =>
       reachOf(catalog, catalog.bases[0]?.revision ?? dir.firstRevision)
@@ -97,7 +104,7 @@ export class ArchiveChecks {
   /** Picks a random restore point, using any base from which it can be reached. */
   async sample(rng: Rng, dirs = [...this.#dirs.values()]): Promise<Sample | undefined> {
     if (dirs.length === 0) return undefined
-    const { name, cluster, isDamaged } = rng.pick(dirs)
+    const { name, cluster, isDamaged, unnumberedUpTo } = rng.pick(dirs)
     const timeline = await this.#timelineOf(name)
     if (timeline === undefined) return undefined
     const { archive, catalog } = timeline
@@ -112,7 +119,10 @@ export class ArchiveChecks {
     return {
       cluster,
       archive,
-      restorePoint: timeline.atRevision(revision, base.revision),
+      restorePoint: timeline.atRevision(
+        revision,
+        base.revision <= unnumberedUpTo ? undefined : base.revision,
+      ),
       mustBeLast: revision < reach,
     }
   }
