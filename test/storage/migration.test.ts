@@ -14,7 +14,7 @@ import { MARK_FILE } from '../../src/storage/log/mark.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { convertState, READ_OPTIONS } from '../../src/storage/migration/conversion.ts'
 import { migrateDirectory } from '../../src/storage/migration/migrate.ts'
-import { OldPrefix, readPack } from '../../src/storage/migration/state-with-packs.ts'
+import { OldPrefix, readPack, pairChecksum } from '../../src/storage/migration/state-with-packs.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { Writer } from '../../src/wire/protobuf.ts'
 import type { DiskImage } from '../../campaigns/sim/engine/disk.ts'
@@ -244,4 +244,9 @@ describe('the conversion of a state with history packs', () => {
     ] as [Uint8Array, Uint8Array][]
     assert.equal(await converted([...rows, ...unfinished]), wanted)
   })
+})
+
+it('an empty value has the same checksum whether or not it has memory behind it', () => {
+  const key = Buffer.from('key')
+  assert.equal(pairChecksum(key, new Uint8Array(new ArrayBuffer(0))), pairChecksum(key, key.subarray(0, 0)))
 })

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -13,6 +12,7 @@ import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { openFailure, writeFailure } from '../../src/storage/disk-failure.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { run } from '../support/programs.ts'
 
 const N1 = { nodeId: 'n1', clusterName: 'balsa', members: ['n1', 'n2', 'n3'], clock: systemClock() }
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
@@ -24,25 +24,24 @@ describe('NodeDisk', () => {
   before(async () => (base = temporaryDirectory()))
   const newPath = () => join(base, String(++count), 'data')
 
-  // This test must run first, before anything starts the second copy's thread.
   it(
     'starts an extra thread for the log, but not for other databases',
     { skip: process.platform !== 'linux' },
     async () => {
-      /** Returns this process's thread count after the database has written and compacted some data. */
-      const threadsWith = async (name: string): Promise<number> => {
-        const disk = await NodeDisk.open(newPath())
-        const database = await disk.openDatabase(name, OPTIONS)
-        const [from, upTo] = [Buffer.from('a'), Buffer.from('z')]
-        await database.batch().put(from, upTo).put(upTo, from).write({ sync: true })
-        await database.compactRange(from, upTo)
-        await database.close()
-        return readdirSync('/proc/self/task').length
-      }
-      const before = await threadsWith('state-1')
-      assert.equal(await threadsWith('state-2'), before)
-      assert.equal(await threadsWith('log'), before + 1)
-      assert.equal(await threadsWith('log'), before + 1)
+      // Threads stay for the life of a process, so this takes a new one.
+      const program = [
+        join(import.meta.dirname, 'count-threads.ts'),
+        newPath(),
+        'state-1',
+        'state-2',
+        'log',
+        'log',
+      ]
+      const counts = JSON.parse(await run(process.execPath, [...RUN_TYPESCRIPT, ...program])) as number[]
+      assert.deepEqual(
+        counts.map((each) => each - counts[0]!),
+        [0, 0, 1, 1],
+      )
     },
   )
 

@@ -158,7 +158,9 @@ export function pairChecksum(key: Uint8Array, value: Uint8Array): number {
   const fieldHeaders = [new Writer(8), new Writer(8)] as const
   fieldHeaders[0].head(5, key.length)
   fieldHeaders[1].head(6, value.length)
-  return crc32(value, crc32(fieldHeaders[1].finish(), crc32(key, crc32(fieldHeaders[0].finish()))))
+  const upToValue = crc32(fieldHeaders[1].finish(), crc32(key, crc32(fieldHeaders[0].finish())))
+  // For an empty buffer without memory behind it, zlib returns 0 instead of the checksum so far.
+  return value.length === 0 ? upToValue : crc32(value, upToValue)
 }
 
 /** Computes the hashes of a format 4 state from its rows, for comparison with its meta record. */
