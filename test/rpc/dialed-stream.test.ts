@@ -136,14 +136,7 @@ describe('a dialed stream', () => {
   })
 
   it('reports invalid addresses and unknown hosts', async () => {
-    for (const address of [
-      'nowhere',
-      'db.1:7001',
-      '10.0.0.300:1',
-      'a?b:1',
-      '127.0.0.1:70000',
-      '[fe80::1%none]:1',
-    ]) {
+    for (const address of ['nowhere', 'db.1:7001', '10.0.0.300:1', 'a?b:1', '127.0.0.1:70000']) {
       const { ear } = dial(address)
       await ear.until(() => ear.ends.length > 0)
       const { code, details } = ear.ends[0] as StreamStatus

@@ -10,6 +10,7 @@ import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { exchangeMethod } from '../../src/wire/services.ts'
 import { CLUSTER, poll, Recorder } from '../conformance/transport-lab.ts'
 import { closeLater, RecordingListener, testServer } from '../rpc/support.ts'
+import { reservePorts } from '../support/ports.ts'
 
 /** Longer than `until` waits, so that no test passes thanks to a timeout or a periodic retry. */
 const NEVER_MS = 60_000
@@ -53,7 +54,9 @@ export class NamedPeers {
       refusalOf: (headers, connection) =>
         headers.get(':path') === exchangeMethod.path ? guard.refusalOf(headers, connection) : undefined,
     })
-    this.#port = await server.listen(ip, this.#port)
+    // An ephemeral port that is free on one address may be in use on the next.
+    this.#port ||= (await reservePorts(1))[0]!
+    await server.listen(ip, this.#port)
     this.#listening.add(ip)
     const hosts = new Hosts({
       clock,
