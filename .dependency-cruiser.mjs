@@ -1,45 +1,33 @@
 // The import rules of `src`, checked by `npm run verify`. docs/architecture.md explains them.
 import { readFileSync } from 'node:fs'
 
+const CORE = ['kv', 'wire', 'raft']
+const REPLICA = ['replica', 'watch', 'config', ...CORE]
+const API = ['telemetry', 'requests', 'rpc', ...REPLICA]
+
 /** The directories that each directory of `src` may import, besides itself. */
 export const LAYERS = {
   raft: [],
   wire: ['raft'],
   rpc: ['wire'],
   kv: ['wire', 'raft'],
-  nilext: ['wire', 'raft'],
   watch: ['kv', 'wire'],
-  config: ['kv', 'wire', 'raft'],
-  storage: ['kv', 'wire', 'raft'],
+  config: CORE,
+  storage: CORE,
   transport: ['rpc', 'wire', 'raft'],
-  replica: ['transport', 'storage', 'config', 'watch', 'nilext', 'kv', 'wire', 'raft'],
-  services: ['replica', 'transport', 'storage', 'config', 'watch', 'kv', 'rpc', 'wire', 'raft'],
-  etcd: ['services', 'replica', 'watch', 'kv', 'rpc', 'wire', 'raft'],
-  console: ['services', 'replica', 'config', 'watch', 'kv', 'rpc', 'wire', 'raft'],
-  archive: ['replica', 'storage', 'kv', 'wire', 'raft'],
-  follow: ['client', 'etcd', 'replica', 'storage', 'config', 'kv', 'rpc', 'wire'],
-  server: [
-    'client',
-    'follow',
-    'archive',
-    'console',
-    'etcd',
-    'services',
-    'replica',
-    'transport',
-    'storage',
-    'config',
-    'kv',
-    'rpc',
-    'wire',
-    'raft',
-  ],
   client: ['rpc', 'wire'],
+  replica: ['transport', 'storage', 'config', 'watch', ...CORE],
+  requests: ['transport', 'rpc', ...REPLICA],
+  backup: ['replica', 'storage', ...CORE],
+  telemetry: ['requests', 'transport', 'rpc', ...REPLICA],
+  api: ['storage', 'transport', ...API],
+  standby: ['client', 'api', 'storage', 'rpc', ...REPLICA],
+  server: ['client', 'standby', 'backup', 'api', 'transport', 'storage', ...API],
   testing: ['client', 'server', 'config', 'kv'],
   'tools/check': [],
   'tools/chaos': ['client', 'tools/check'],
-  'tools/maelstrom': ['replica', 'transport', 'storage', 'config', 'kv', 'wire', 'raft'],
-  cli: ['archive', 'client', 'server', 'config', 'storage', 'tools'],
+  'tools/maelstrom': ['transport', 'storage', ...REPLICA],
+  cli: ['backup', 'client', 'server', 'config', 'storage', 'tools'],
 }
 
 const COMMON = '^src/(errors|clock|churn-map|fair-queue|text|json|overview)\\.ts$'
@@ -51,7 +39,7 @@ const ENTRY_POINTS = [
   ...Object.values(exports).flatMap((entry) => entry.default ?? []),
 ]
   .map((path) => path.replace(/^(\.\/)?dist\/(.*)\.js$/, '^src/$2\\.ts$$'))
-  .concat('^src/console/ui/main\\.tsx$')
+  .concat('^src/api/console/ui/main\\.tsx$')
 
 /** @param {string} from @param {string} to */
 const allow = (from, to) => ({ from: { path: from }, to: { path: to } })
@@ -74,6 +62,7 @@ export default {
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
     allow('^src/json\\.ts$', '^src/text\\.ts$'),
+    allowTypes('^src/requests/router\\.ts$', '^src/telemetry/observer\\.ts$'),
     allow('^src/index\\.ts$', '^src/client/'),
     allow('^src/testing/', '^src/index\\.ts$'),
     allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),

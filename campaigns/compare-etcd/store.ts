@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
-import { byGrpc, omitEmpty, type EtcdCall } from '../../test/etcd/support/etcd-client.ts'
-import { Watching } from '../../test/etcd/support/watching.ts'
+import { byGrpc, omitEmpty, type EtcdCall } from '../../test/api/etcd/support/etcd-client.ts'
+import { Watching } from '../../test/api/etcd/support/watching.ts'
 import { type Fields, type Request, STREAMS } from './requests.ts'
 import { comparable, withBytes } from './messages.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import { type EtcdCall, byGrpc, omitEmpty } from '../../test/etcd/support/etcd-client.ts'
-import { Watching } from '../../test/etcd/support/watching.ts'
+import { type EtcdCall, byGrpc, omitEmpty } from '../../test/api/etcd/support/etcd-client.ts'
+import { Watching } from '../../test/api/etcd/support/watching.ts'
 import type { Rng } from '../sim/engine/rng.ts'
 
 const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64')

@@ -12,7 +12,7 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const DROPPED_REVISION = 20
 
 export const DROP_EVENT: Edit = {
-  file: 'src/etcd/watch.ts',
+  file: 'src/api/etcd/watch.ts',
   find: 'events.push(encoded)',
   replace: `if (encoded.revision !== ${DROPPED_REVISION}) events.push(encoded)`,
 }

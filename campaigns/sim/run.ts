@@ -1,6 +1,6 @@
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import { CHECK_MS } from '../../src/replica/lease-keeper.ts'
+import { CHECK_MS } from '../../src/replica/leases/lease-keeper.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
 import { runUntilRepaired } from './self-repair/faults.ts'

@@ -1,7 +1,7 @@
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { LogEntry, NodeId } from '../../src/raft/types.ts'
-import type { Request } from '../../src/services/request.ts'
+import type { Request } from '../../src/requests/request.ts'
 import { decodePeerFrame } from '../../src/wire/message.ts'
 import { connectMethod } from '../../src/wire/services.ts'
 import { Rng } from './engine/rng.ts'

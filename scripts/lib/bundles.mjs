@@ -6,7 +6,11 @@ import { basename, join } from 'node:path'
  * The modules that import devDependencies, of which they use a small fraction. That fraction is inlined. Other modules
  * must load them with `import()`, and other bundles leave them out.
  */
-const INLINED = ['./server/open-telemetry.js', './archive/stores/aws-sdk.js', './storage/backup/age.js']
+const INLINED = [
+  './telemetry/tracing/open-telemetry.js',
+  './backup/archive/stores/aws-sdk.js',
+  './backup/age.js',
+]
 
 /**
  * Compiles each source file to JavaScript. It only strips the types; `npm run verify` checks them.
@@ -18,7 +22,7 @@ const INLINED = ['./server/open-telemetry.js', './archive/stores/aws-sdk.js', '.
 export async function compile(root, dist, { sourcemap = true } = {}) {
   const esbuild = await import('esbuild')
   const files = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
-    (file) => file.endsWith('.ts') && !file.startsWith(join('console', 'ui')),
+    (file) => file.endsWith('.ts') && !file.startsWith(join('api', 'console', 'ui')),
   )
   /** @param {{ path: string }} file @returns {import('esbuild').OnLoadResult} */
   const withJsImports = ({ path }) => ({
@@ -231,7 +235,7 @@ function saveBytecode(file) {
 async function bundleConsole(dist) {
   const esbuild = await import('esbuild')
   await esbuild.build({
-    absWorkingDir: join(dist, '..', 'src', 'console', 'ui'),
+    absWorkingDir: join(dist, '..', 'src', 'api', 'console', 'ui'),
     entryPoints: ['main.tsx', 'index.html', 'icon.svg'],
     loader: { '.html': 'copy', '.svg': 'copy' },
     outdir: join(dist, 'console', 'ui'),

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaError, OutcomeUnknownError, UnavailableError, InvalidArgumentError } from '../errors.ts'
-import { accessAdvice } from './access-advice.ts'
+import { accessAdvice } from './output/access-advice.ts'
 import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
-import { escapeField } from './escape.ts'
+import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
 

@@ -22,7 +22,7 @@ import { migrateDirectory } from '../storage/migration/migrate.ts'
 import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 import { withAuditLog } from './audit.ts'
-import { Members } from './members.ts'
+import { Members } from './membership/members.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
 export interface LoadedReplica {

@@ -1,5 +1,5 @@
 import type { CommandResult, Operation, PastRead, StateMachine } from '../kv/types.ts'
-import type { FastWrite } from '../nilext/fast-write.ts'
+import type { FastWrite } from './writes/nilext/fast-write.ts'
 import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type ClientOrder, clientsView, hotKeysView, slowRequestsView } from '../../src/cli/client-views.ts'
-import { NO_COLORS } from '../../src/cli/terminal.ts'
+import {
+  type ClientOrder,
+  clientsView,
+  hotKeysView,
+  slowRequestsView,
+} from '../../src/cli/output/client-views.ts'
+import { NO_COLORS } from '../../src/cli/output/terminal.ts'
 import type { ClientInfo, ClientsReport, HotKey } from '../../src/wire/clients.ts'
 
 function client(name: string, fields: Partial<ClientInfo> = {}): ClientInfo {

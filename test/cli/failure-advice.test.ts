@@ -4,7 +4,7 @@ import { explain } from '../../src/cli/failure.ts'
 import { ResourceExhaustedError, TimeoutError, UnavailableError } from '../../src/errors.ts'
 import { upgradeRequired } from '../../src/replica/refusals.ts'
 import { status } from '../../src/rpc/status.ts'
-import { unreachableError } from '../../src/services/peer-channels.ts'
+import { unreachableError } from '../../src/requests/peer-channels.ts'
 
 describe('the advice for a cluster that is reachable', () => {
   it('names the rate limit, also after waiting for it', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { showProgress } from '../../src/cli/progress.ts'
+import { showProgress } from '../../src/cli/output/progress.ts'
 import { Collector } from './support/fake-context.ts'
 
 describe('progress', () => {

@@ -18,7 +18,7 @@ describe('startup of put and get', () => {
     const place = temporaryDirectory()
     const needed = [
       'dist/cli/main.js',
-      'dist/cli/commands/store.js',
+      'dist/cli/commands/keys/store.js',
       BUNDLE,
       'package.json',
       'node_modules/commander',

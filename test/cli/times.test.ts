@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { formatTime, parseTime } from '../../src/cli/times.ts'
+import { formatTime, parseTime } from '../../src/cli/input/times.ts'
 
 describe('human-readable times, in the Berlin time zone', () => {
   const now = Date.parse('2026-12-24T11:00Z')

@@ -30,12 +30,15 @@ function rows(heading: string): string[][] {
 }
 
 describe('docs/architecture.md', () => {
-  it('lists every directory and what it may import', () => {
-    const documented = rows('Directories').map(([directory, , imports]) => [
-      directory,
-      imports!.split(', ').filter(Boolean),
-    ])
-    assert.deepEqual(documented, Object.entries(LAYERS))
+  it('shows every directory above those that it may import', () => {
+    const layers = section('Directories').split('\n')
+    const layerOf = (path: string): number =>
+      layers.findIndex((line) => new RegExp(`^│.* ${path.split('/')[0]}: `).test(line))
+    for (const [directory, imports] of Object.entries(LAYERS)) {
+      assert.ok(layerOf(directory) >= 0, directory)
+      for (const other of imports.filter((each) => !each.startsWith('tools/')))
+        assert.ok(layerOf(other) > layerOf(directory), `${directory} imports ${other}`)
+    }
   })
 
   it('lists every message of the core', async () => {

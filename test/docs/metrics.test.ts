@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { METRICS } from '../../src/server/metrics.ts'
+import { METRICS } from '../../src/telemetry/metrics.ts'
 
 const text = readFileSync(new URL('../../docs/metrics.md', import.meta.url), 'utf8')
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { archiveIn, assertReads, KEYS } from '../archive/support.ts'
+import { archiveIn, assertReads, KEYS } from '../backup/archive/support.ts'
 
 const DIRECTORY = new URL('archive-2/', import.meta.url)
 

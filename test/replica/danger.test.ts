@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import { checkSafety, type MemberProgress } from '../../src/replica/member-changes.ts'
+import { checkSafety, type MemberProgress } from '../../src/replica/membership/member-changes.ts'
 
 /** All members are connected and up to date, except those in `others`. */
 function standing(

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
-import { ArchiveManager } from '../../src/archive/writer/archive-manager.ts'
+import { ArchiveManager } from '../../src/backup/archive/writer/archive-manager.ts'
 import type { LogEntry } from '../../src/raft/types.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import type { Replica } from '../../src/replica/replica.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ReplicaView } from '../../src/replica/replica.ts'
 import { NodeHealth } from '../../src/server/health.ts'
-import { healthClient } from '../services/support/plain-client.ts'
+import { healthClient } from '../requests/support/plain-client.ts'
 import { testServer } from '../rpc/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 

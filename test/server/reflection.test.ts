@@ -10,7 +10,7 @@ import {
   type PackageDefinition,
   type ServiceDefinition,
 } from '@grpc/proto-loader'
-import { PlainClient } from '../services/support/plain-client.ts'
+import { PlainClient } from '../requests/support/plain-client.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
 interface MessageType {

@@ -3,7 +3,7 @@ import files from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
-import { DirectoryStore } from '../../src/archive/stores/directory-store.ts'
+import { DirectoryStore } from '../../src/backup/archive/stores/directory-store.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 

@@ -1,4 +1,4 @@
-import { journalPage } from '../../src/archive/writer/journal-file.ts'
+import { journalPage } from '../../src/backup/archive/writer/journal-file.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../src/errors.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { decodeFeatureLevel, encodeFeatureLevel } from '../../src/kv/feature-level.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import { openStore } from '../../../src/archive/stores/open.ts'
-import { STORE_CONTRACT } from '../../../test/archive/store-contract.ts'
+import { openStore } from '../../../src/backup/archive/stores/open.ts'
+import { STORE_CONTRACT } from '../../../test/backup/archive/store-contract.ts'
 import type { Checks, Suite } from '../suite.ts'
 import { checkArchive } from './scenario.ts'
 import { Minio, type S3Server, SeaweedFs } from './s3-servers.ts'

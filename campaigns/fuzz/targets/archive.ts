@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto'
 import { deflateRawSync, gzipSync } from 'node:zlib'
-import type { Archive } from '../../../src/archive/archive.ts'
-import { readMeta, summarizeBase } from '../../../src/archive/base-format.ts'
-import type { Span } from '../../../src/archive/catalog.ts'
-import { toFrame } from '../../../src/archive/segment.ts'
+import type { Archive } from '../../../src/backup/archive/archive.ts'
+import { readMeta, summarizeBase } from '../../../src/backup/archive/base-format.ts'
+import type { Span } from '../../../src/backup/archive/catalog.ts'
+import { toFrame } from '../../../src/backup/archive/segment.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../../src/errors.ts'
-import type { Cipher } from '../../../src/storage/backup/encryption.ts'
+import type { Cipher } from '../../../src/backup/encryption.ts'
 import { EMPTY_RECORD, revisionRecord, type RevisionRecord } from '../../../src/wire/revision-record.ts'
-import { archiveIn } from '../../../test/archive/support.ts'
+import { archiveIn } from '../../../test/backup/archive/support.ts'
 import { drain, EMPTY, joinParts, splitParts, type Target } from '../target.ts'
 import { backupInputOf, backupOf, recordedBackup } from './backup.ts'
 
@@ -65,7 +65,7 @@ const compress = (block: Buffer): Buffer => toFrame(deflateRawSync(block))
 /** An input is the start of the body as it is stored, followed by blocks to compress. */
 const records: Target = {
   name: 'segment-1',
-  covers: ['archive/', 'wire/codec.ts', 'wire/protobuf.ts'],
+  covers: ['backup/archive/', 'wire/codec.ts', 'wire/protobuf.ts'],
   isAsync: true,
   seeds: () => [joinParts(EMPTY, SEVENTH, EIGHTH), compress(SEVENTH)],
   run(input) {
@@ -105,7 +105,7 @@ const pieces: Target = {
 /** An input is the envelope's first two lines, followed by an input of the `backup` target. */
 const base: Target = {
   name: 'encrypted-base',
-  covers: ['archive/', 'storage/backup/format.ts'],
+  covers: ['backup/archive/', 'backup/format.ts'],
   isAsync: true,
   async seeds() {
     const backup = recordedBackup('release-0a3e9326/backup')

@@ -2,19 +2,19 @@ import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
 import { crc32, gunzipSync, gzipSync } from 'node:zlib'
-import { encodeEncryptedBase, summarizeBase } from '../../../src/archive/base-format.ts'
-import { toFrame } from '../../../src/archive/segment.ts'
-import { unpacked } from '../../../src/cli/decryption.ts'
+import { encodeEncryptedBase, summarizeBase } from '../../../src/backup/archive/base-format.ts'
+import { toFrame } from '../../../src/backup/archive/segment.ts'
+import { unpacked } from '../../../src/cli/backup/decryption.ts'
 import { UsageError } from '../../../src/cli/failure.ts'
 import { DamagedDataError, InvalidArgumentError, WrongDirectoryError } from '../../../src/errors.ts'
 import { EMPTY_META, META_KEY, SEAL_SIZE, sealedRecord } from '../../../src/kv/layout.ts'
-import { readBackup } from '../../../src/storage/backup/content.ts'
-import { AGE } from '../../../src/storage/backup/encryption.ts'
-import { readParts } from '../../../src/storage/backup/format.ts'
+import { readBackup } from '../../../src/backup/content.ts'
+import { AGE } from '../../../src/backup/encryption.ts'
+import { readParts } from '../../../src/backup/format.ts'
 import { nullDestination } from '../../../src/storage/snapshot/builder.ts'
 import { chunkChecksum, decodeChunk } from '../../../src/storage/snapshot/chunk.ts'
 import { WireError } from '../../../src/wire/protobuf.ts'
-import { KEYS } from '../../../test/archive/support.ts'
+import { KEYS } from '../../../test/backup/archive/support.ts'
 import { drain, EMPTY, joinParts, splitParts, type Target } from '../target.ts'
 
 export function recordedBackup(name: string): Buffer {
@@ -86,7 +86,10 @@ function partOf(type: string, content: Buffer): Buffer {
 const content: Target = {
   name: 'backup',
   covers: [
-    'storage/backup/',
+    'backup/content.ts',
+    'backup/format.ts',
+    'backup/replay.ts',
+    'backup/restore.ts',
     'storage/snapshot/',
     'storage/migration/',
     'kv/layout.ts',
@@ -113,10 +116,10 @@ const content: Target = {
 const encrypted: Target = {
   name: 'encrypted-backup',
   covers: [
-    'cli/decryption.ts',
-    'cli/decompression.ts',
-    'storage/backup/age.ts',
-    'archive/base-format.ts',
+    'cli/backup/decryption.ts',
+    'cli/backup/decompression.ts',
+    'backup/age.ts',
+    'backup/archive/base-format.ts',
     'text.ts',
   ],
   isAsync: true,

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { ConfigurationError, DamagedDataError } from '../../../src/errors.ts'
-import { HASH_BYTES, metaChecksum, MetaField } from '../../../src/storage/etcd-snapshot/format.ts'
-import { importAccessControl, importSnapshot } from '../../../src/storage/etcd-snapshot/import.ts'
-import { readEtcdSnapshot } from '../../../src/storage/etcd-snapshot/reader.ts'
+import { HASH_BYTES, metaChecksum, MetaField } from '../../../src/backup/etcd-snapshot/format.ts'
+import { importAccessControl, importSnapshot } from '../../../src/backup/etcd-snapshot/import.ts'
+import { readEtcdSnapshot } from '../../../src/backup/etcd-snapshot/reader.ts'
 import { joinParts, splitParts, type Target } from '../target.ts'
 
 const PAGE_BYTES = 4096
@@ -46,7 +46,7 @@ let scratchFile: Promise<FileHandle> | undefined
 
 export const BBOLT: Target = {
   name: 'bbolt',
-  covers: ['storage/etcd-snapshot/', 'wire/codec.ts', 'wire/protobuf.ts'],
+  covers: ['backup/etcd-snapshot/', 'wire/codec.ts', 'wire/protobuf.ts'],
   isAsync: true,
   seeds: () =>
     ['3.4', '3.7'].map((version) => {

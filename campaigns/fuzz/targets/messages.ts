@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict'
-import { EtcdError } from '../../../src/etcd/errors.ts'
-import { JsonCodec, JsonError } from '../../../src/etcd/json/codec.ts'
-import { planOf } from '../../../src/etcd/kv/ranges.ts'
-import { simpleGetHandler, simplePutHandler } from '../../../src/etcd/kv/transcoding.ts'
-import { checkSizes, transactionOf } from '../../../src/etcd/kv/txn.ts'
-import { loadEtcdProtos, methodsOf, type RangeRequest, type TxnRequest } from '../../../src/etcd/messages.ts'
-import type { EtcdNode } from '../../../src/etcd/node.ts'
+import { EtcdError } from '../../../src/api/etcd/errors.ts'
+import { JsonCodec, JsonError } from '../../../src/api/etcd/json/codec.ts'
+import { planOf } from '../../../src/api/etcd/kv/ranges.ts'
+import { simpleGetHandler, simplePutHandler } from '../../../src/api/etcd/kv/transcoding.ts'
+import { checkSizes, transactionOf } from '../../../src/api/etcd/kv/txn.ts'
+import {
+  loadEtcdProtos,
+  methodsOf,
+  type RangeRequest,
+  type TxnRequest,
+} from '../../../src/api/etcd/messages.ts'
+import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import type { UnaryHandler } from '../../../src/rpc/unary-call.ts'
 import { DECODERS } from '../../../test/wire/decoders.ts'
 import type { Target } from '../target.ts'
@@ -13,7 +18,7 @@ import type { Target } from '../target.ts'
 /** The first byte selects the decoder. */
 const wire: Target = {
   name: 'wire',
-  covers: ['wire/', 'kv/', 'storage/snapshot/', 'archive/writer/journal-file.ts'],
+  covers: ['wire/', 'kv/', 'storage/snapshot/', 'backup/archive/writer/journal-file.ts'],
   isAsync: false,
   seeds: () => DECODERS.flatMap(({ valid }, i) => valid.map((bytes) => Buffer.concat([Buffer.of(i), bytes]))),
   run(input) {
@@ -69,7 +74,7 @@ const codec = new JsonCodec(loadEtcdProtos())
 
 export const JSON_TARGET: Target = {
   name: 'json',
-  covers: ['etcd/json/codec.ts'],
+  covers: ['api/etcd/json/codec.ts'],
   isAsync: false,
   seeds: () =>
     REQUESTS.map(([, , body], i) => Buffer.concat([Buffer.of(i), Buffer.from(JSON.stringify(body))])),
@@ -97,7 +102,7 @@ function fastPathFields(handlerOf: typeof simpleGetHandler, request: Buffer): Ui
 /** The hand-written fast paths must agree with the generic decoder, and whatever that decodes must be translatable. */
 const etcd: Target = {
   name: 'etcd-requests',
-  covers: ['etcd/kv/', 'wire/transaction.ts'],
+  covers: ['api/etcd/kv/', 'wire/transaction.ts'],
   isAsync: false,
   seeds: () =>
     REQUESTS.slice(0, 4).map(([, , body], i) => {

@@ -8,7 +8,7 @@ export const FAST_WRITES: readonly Mutant[] = [
       'A simple majority suffices for a fast write, although a new leader may reach only one of those nodes',
     edits: [
       {
-        file: 'src/nilext/recovery.ts',
+        file: 'src/replica/writes/nilext/recovery.ts',
         find: `  return voters - majorityOf(voters) + recoveryThreshold(voters)\n`,
         replace: `  return Math.max(majorityOf(voters), 0 * recoveryThreshold(voters))\n`,
       },
@@ -20,7 +20,7 @@ export const FAST_WRITES: readonly Mutant[] = [
     mistake: 'A new leader recovers only the writes that all of its voters hold',
     edits: [
       {
-        file: 'src/nilext/recovery.ts',
+        file: 'src/replica/writes/nilext/recovery.ts',
         find: `  const threshold = recoveryThreshold(voters)\n`,
         replace: `  const threshold = recoveryThreshold(voters) + 1\n`,
       },
@@ -32,12 +32,12 @@ export const FAST_WRITES: readonly Mutant[] = [
     mistake: 'A follower drops the writes that it holds before they are applied',
     edits: [
       {
-        file: 'src/nilext/held-writes.ts',
+        file: 'src/replica/writes/nilext/held-writes.ts',
         find: `if (held.term < entry.term) this.#drop(held)`,
         replace: `if (held.term <= entry.term) this.#drop(held)`,
       },
       {
-        file: 'src/nilext/held-writes.ts',
+        file: 'src/replica/writes/nilext/held-writes.ts',
         find: `    if (entry.term <= this.#oldestTerm) return\n`,
         replace: ``,
       },
@@ -62,7 +62,7 @@ export const FAST_WRITES: readonly Mutant[] = [
       'A new leader recovers a session’s writes in arbitrary order, so a later one displaces an earlier one',
     edits: [
       {
-        file: 'src/nilext/recovery.ts',
+        file: 'src/replica/writes/nilext/recovery.ts',
         find: `a.session - b.session || a.sequence - b.sequence`,
         replace: `a.session - b.session || b.sequence - a.sequence`,
       },
@@ -75,7 +75,7 @@ export const FAST_WRITES: readonly Mutant[] = [
       'A leader holds a write although an earlier entry may end its session and cause it to be refused',
     edits: [
       {
-        file: 'src/nilext/appended-writes.ts',
+        file: 'src/replica/writes/nilext/appended-writes.ts',
         find: `if (index <= applied || lastAccessChange > applied || !isSafe(caller)) continue`,
         replace: `if (index <= applied || (lastAccessChange < 0 && !isSafe(caller))) continue`,
       },

@@ -10,7 +10,7 @@ export const LEASES: readonly Mutant[] = [
       'A leader acknowledges a long lease’s renewal without updating its timestamp, so the next leader expires it early',
     edits: [
       {
-        file: 'src/replica/lease-keeper.ts',
+        file: 'src/replica/leases/lease-keeper.ts',
         find: `if (longLeases.length > 0) this.#renew(`,
         replace: `if (longLeases.length < 0) this.#renew(`,
       },
@@ -22,7 +22,7 @@ export const LEASES: readonly Mutant[] = [
     mistake: 'A new leader resets a long lease to its full TTL, so it never expires if leaders change often',
     edits: [
       {
-        file: 'src/replica/lease-keeper.ts',
+        file: 'src/replica/leases/lease-keeper.ts',
         find: `elapsedMs * (1 - MAX_CLOCK_DRIFT)`,
         replace: `elapsedMs * (1 - MAX_CLOCK_DRIFT) * 0`,
       },

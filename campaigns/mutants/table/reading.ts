@@ -104,7 +104,7 @@ export const READING: readonly Mutant[] = [
     mistake: 'The router retries a write without a session whose outcome is unknown',
     edits: [
       {
-        file: 'src/services/router.ts',
+        file: 'src/requests/router.ts',
         find: `!isNoLeaderError(error, method.kind === 'read')`,
         replace: `!isNoLeaderError(error, method.kind !== 'other')`,
       },
@@ -116,7 +116,7 @@ export const READING: readonly Mutant[] = [
     mistake: 'When the stream to the leader breaks, writes that were sent are reported as not executed',
     edits: [
       {
-        file: 'src/services/forwarder.ts',
+        file: 'src/requests/forwarder.ts',
         find: `request.fail(i < sent ? error : { ...error, notExecuted: true })`,
         replace: `request.fail(i > sent ? error : { ...error, notExecuted: true })`,
       },

@@ -7,7 +7,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A standby mistakes a recreated cluster with the same name for its source',
     edits: [
       {
-        file: 'src/follow/verification.ts',
+        file: 'src/standby/verification.ts',
         find: `kinshipOf(head, known)`,
         replace: `kinshipOf({ ...head, identity: known.identity }, known)`,
       },
@@ -19,7 +19,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A standby trusts a source without an identity if the revision to compare is compacted',
     edits: [
       {
-        file: 'src/follow/verification.ts',
+        file: 'src/standby/verification.ts',
         find: `if (error instanceof CompactedError) return 'compacted'`,
         replace: `if (error instanceof CompactedError) return 'same'`,
       },
@@ -31,7 +31,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A standby looks up a past change’s lease on its source, where it may have expired',
     edits: [
       {
-        file: 'src/follow/balsa-source.ts',
+        file: 'src/standby/balsa-source.ts',
         find: `leases: [...leases.values()]`,
         replace: `leases: [...leases.values()].slice(0, 0)`,
       },
@@ -67,7 +67,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A promoted standby’s archive skips to a new base, although the history is available',
     edits: [
       {
-        file: 'src/archive/writer/feed.ts',
+        file: 'src/backup/archive/writer/feed.ts',
         find: `    const records: RevisionRecord[] = []\n    const cursor`,
         replace: `    if (promotion?.lastRevision === this.#revision) return undefined\n    const records: RevisionRecord[] = []\n    const cursor`,
       },
@@ -79,7 +79,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'The archive of a prefix standby contains its events but not the users and roles',
     edits: [
       {
-        file: 'src/archive/writer/feed.ts',
+        file: 'src/backup/archive/writer/feed.ts',
         find: `        rights,\n        sequence,`,
         replace: `        rights: machine.mirroring.following?.prefix.length ? undefined : rights,\n        sequence,`,
       },
@@ -91,7 +91,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A leader that caught up by snapshot archives only the user changes that it applied itself',
     edits: [
       {
-        file: 'src/archive/writer/feed.ts',
+        file: 'src/backup/archive/writer/feed.ts',
         find: `        rights,\n        sequence,`,
         replace: `        rights: rights && (this.#journal.noteAt(index) ? rights : new Uint8Array(0)),\n        sequence,`,
       },
@@ -103,7 +103,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'Merging encrypted segments drops the pieces that contain only lease and user changes',
     edits: [
       {
-        file: 'src/archive/archive.ts',
+        file: 'src/backup/archive/archive.ts',
         find: `[...pieces.values()].sort(`,
         replace: `[...pieces.values()].filter(({ first, last }) => first <= last || span.first > span.last).sort(`,
       },
@@ -115,7 +115,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'Retention trusts an encrypted base without verifying its checksum',
     edits: [
       {
-        file: 'src/archive/maintenance.ts',
+        file: 'src/backup/archive/maintenance.ts',
         find: `await archive.verifyBase(kept)`,
         replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
       },
@@ -127,7 +127,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'Changing only the lag of an archive turns its encryption off',
     edits: [
       {
-        file: 'src/archive/writer/archive-manager.ts',
+        file: 'src/backup/archive/writer/archive-manager.ts',
         find: `(checked ?? before)`,
         replace: `(checked ?? [])`,
       },
@@ -139,7 +139,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'A key rotation causes no new base, so restores keep needing the old key',
     edits: [
       {
-        file: 'src/archive/writer/archiver.ts',
+        file: 'src/backup/archive/writer/archiver.ts',
         find: `losses > 0 || needsNewKeys ||`,
         replace: `losses > 0 || (needsNewKeys && catalog.bases.length === 0) ||`,
       },

@@ -40,7 +40,7 @@ export const SERVING: readonly Mutant[] = [
       'A follower forwards an already forwarded request, so two nodes that point to each other never respond',
     edits: [
       {
-        file: 'src/services/router.ts',
+        file: 'src/requests/router.ts',
         find: `  return caller.forwarded !== true && responder.stream === undefined`,
         replace: `  return caller !== undefined && responder.stream === undefined`,
       },

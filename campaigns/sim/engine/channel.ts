@@ -1,6 +1,6 @@
 import type { Dial, MessageStream, StreamStatus } from '../../../src/rpc/message-stream.ts'
 import { status } from '../../../src/rpc/status.ts'
-import type { PeerChannel } from '../../../src/services/peer-channels.ts'
+import type { PeerChannel } from '../../../src/requests/peer-channels.ts'
 import { callOver } from './unary.ts'
 
 const CLOSED: StreamStatus = Object.freeze({ code: status.UNAVAILABLE, details: 'the channel was closed' })

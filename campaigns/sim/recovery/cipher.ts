@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
-import type { Content } from '../../../src/archive/stores/object-store.ts'
+import type { Content } from '../../../src/backup/archive/stores/object-store.ts'
 import { DamagedDataError, InvalidArgumentError } from '../../../src/errors.ts'
-import type { Cipher } from '../../../src/storage/backup/encryption.ts'
+import type { Cipher } from '../../../src/backup/encryption.ts'
 
 const MAC_BYTES = 32
 

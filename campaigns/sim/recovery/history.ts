@@ -1,4 +1,4 @@
-import { entriesOf } from '../../../src/archive/reader/rebuild.ts'
+import { entriesOf } from '../../../src/backup/archive/reader/rebuild.ts'
 import type { KeyEntry, StateMachine } from '../../../src/kv/types.ts'
 import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { WHOLE_RANGE } from '../../../src/wire/range.ts'

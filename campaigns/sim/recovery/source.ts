@@ -1,5 +1,5 @@
-import { BalsaSource } from '../../../src/follow/balsa-source.ts'
-import type { Source } from '../../../src/follow/source.ts'
+import { BalsaSource } from '../../../src/standby/balsa-source.ts'
+import type { Source } from '../../../src/standby/source.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'

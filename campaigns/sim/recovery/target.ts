@@ -1,13 +1,13 @@
 import { posix } from 'node:path'
-import { Archive } from '../../../src/archive/archive.ts'
-import { type Base, catalogOf } from '../../../src/archive/catalog.ts'
-import type { Compression } from '../../../src/archive/compression.ts'
+import { Archive } from '../../../src/backup/archive/archive.ts'
+import { type Base, catalogOf } from '../../../src/backup/archive/catalog.ts'
+import type { Compression } from '../../../src/backup/archive/compression.ts'
 import {
   type Content,
   MissingObjectError,
   type ObjectStore,
   type StoredObject,
-} from '../../../src/archive/stores/object-store.ts'
+} from '../../../src/backup/archive/stores/object-store.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'

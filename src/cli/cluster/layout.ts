@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { flagOf, SETTING_KEYS, TLS_SETTINGS, type SettingKey } from '../../config/settings.ts'
 import { variableNames, variableOf } from '../../config/variables.ts'
-import { quote } from '../shell-words.ts'
+import { quote } from '../input/shell-words.ts'
 import { PEER_PORT_OFFSET } from './ports.ts'
 
 /** The default size and first client port of a local cluster. */

@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Clock, Timer } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
 import type { NodeId, LogIndex } from '../../raft/types.ts'
-import type { Members } from '../members.ts'
+import type { Members } from '../membership/members.ts'
 
 export interface StateCheckerDeps {
   readonly digests: StateDigests

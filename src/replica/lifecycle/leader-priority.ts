@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { NodeConfig } from '../../config/config.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { TRANSFER_FEATURE } from '../../transport/hello.ts'
-import { type LeadershipTransfer, priorityOf } from '../leadership-transfer.ts'
+import { type LeadershipTransfer, priorityOf } from './leadership-transfer.ts'
 import type { FollowerHealth } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
 

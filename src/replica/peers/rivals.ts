@@ -4,7 +4,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { ForeignNode, Transport } from '../../transport/transport.ts'
 import type { RivalStatus } from '../../wire/cluster.ts'
 import { isSame } from '../../wire/kinship.ts'
-import type { Members } from '../members.ts'
+import type { Members } from '../membership/members.ts'
 import type { CurrentState } from '../state/current-state.ts'
 
 /** The interval between probes while no rival is known, in milliseconds. */

@@ -1,8 +1,8 @@
 import type { Clock } from '../../clock.ts'
-import { firstEntry, fastQuorum } from '../../nilext/recovery.ts'
-import { HeldWrites } from '../../nilext/held-writes.ts'
-import { AppendedWrites } from '../../nilext/appended-writes.ts'
-import type { FastWrite } from '../../nilext/fast-write.ts'
+import { firstEntry, fastQuorum } from './nilext/recovery.ts'
+import { HeldWrites } from './nilext/held-writes.ts'
+import { AppendedWrites } from './nilext/appended-writes.ts'
+import type { FastWrite } from './nilext/fast-write.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { RaftNode } from '../../raft/node.ts'
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
@@ -47,7 +47,7 @@ interface Waiter {
 
 /**
  * The fast writes on this node: those it holds as a follower, and those in its log as the leader. The rules are in
- * `src/nilext`. This class connects them to the core, the disk and the clients.
+ * `src/replica/writes/nilext`. This class connects them to the core, the disk and the clients.
  */
 export class FastWrites implements CoreHeldWrites {
   readonly #deps: FastWritesDeps

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { byGrpc } from '../../etcd/support/etcd-client.ts'
+import { byGrpc } from '../../api/etcd/support/etcd-client.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { Comparison, formatDifference, type Difference } from '../../../campaigns/compare-etcd/comparison.ts'

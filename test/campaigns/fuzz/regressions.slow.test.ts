@@ -6,9 +6,9 @@ import { ARCHIVE_TARGETS } from '../../../campaigns/fuzz/targets/archive.ts'
 import { BACKUP_TARGETS, backupInputOf, recordedBackup } from '../../../campaigns/fuzz/targets/backup.ts'
 import { BBOLT } from '../../../campaigns/fuzz/targets/bbolt.ts'
 import { LEVELDB_TARGETS, varint } from '../../../campaigns/fuzz/targets/leveldb.ts'
-import { toFrame } from '../../../src/archive/segment.ts'
+import { toFrame } from '../../../src/backup/archive/segment.ts'
 import { DamagedDataError } from '../../../src/errors.ts'
-import { BOLT_MAGIC, BOLT_VERSION, MetaField, PageKind } from '../../../src/storage/etcd-snapshot/format.ts'
+import { BOLT_MAGIC, BOLT_VERSION, MetaField, PageKind } from '../../../src/backup/etcd-snapshot/format.ts'
 
 function targetOf(name: string): Target {
   return [...ARCHIVE_TARGETS, ...BACKUP_TARGETS, BBOLT, ...LEVELDB_TARGETS].find(

@@ -3,7 +3,7 @@ import { connect } from 'node:http2'
 import { json } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../../src/index.ts'
-import { Watching } from '../../etcd/support/watching.ts'
+import { Watching } from '../../api/etcd/support/watching.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 
 describe('a node with little memory', () => {

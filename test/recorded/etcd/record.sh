@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# record.sh ENDPOINT FILE: fills a new etcd, and saves the snapshot that test/etcd/snapshot-restore.test.ts reads.
+# record.sh ENDPOINT FILE: fills a new etcd, and saves the snapshot that test/api/etcd/snapshot-restore.slow.test.ts reads.
 set -euo pipefail
 ctl=(etcdctl --endpoints "$1" --command-timeout 30s)
 lease=$("${ctl[@]}" lease grant 3600 | cut -d ' ' -f 2)

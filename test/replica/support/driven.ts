@@ -22,12 +22,12 @@ import { configurationCodec } from '../../../src/wire/configuration.ts'
 import { sealEntries } from '../../../src/wire/entry.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
-import { LifecycleNotes } from '../../../src/replica/heartbeat-notes.ts'
+import { Diagnosis } from '../../../src/telemetry/diagnosis.ts'
+import { LifecycleNotes } from '../../../src/replica/lifecycle/heartbeat-notes.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import type { ReadResponse, ReadRequest } from '../../../src/wire/reads.ts'
-import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
+import { SlowLog } from '../../../src/telemetry/slow-log.ts'
 
 export const TICK_MS = 10
 

@@ -1,0 +1,163 @@
+import { Metadata, status, type ServerWritableStream, type ServiceError } from '@grpc/grpc-js'
+import type { Clock } from '../../clock.ts'
+import { BalsaError, DamagedDataError, UnavailableError } from '../../errors.ts'
+import type { NodeId } from '../../raft/types.ts'
+import { detailFrom, refusal } from '../../wire/error-detail.ts'
+import type { BackupHead, BackupResponse } from '../../wire/cluster.ts'
+import { kvMethods } from '../../wire/services.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
+import { WHOLE_RANGE } from '../../wire/range.ts'
+import type { ReadRequest } from '../../wire/reads.ts'
+import { rangeRequest, rangeResponse } from '../../wire/unary/reads.ts'
+import type { PeerChannels } from '../../requests/peer-channels.ts'
+import { grpcError } from '../../rpc/grpc-errors.ts'
+import type { Replica } from '../../replica/replica.ts'
+import { ROOT } from '../../kv/access-control.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+import type { Callers } from '../../requests/callers.ts'
+
+type Call = ServerWritableStream<object, BackupResponse> & Caller
+
+/** The maximum number of concurrent backups. Each one reads the entire state. */
+export const MAX_CONCURRENT_BACKUPS = 2
+
+/**
+ * A backup fails if its client reads nothing for this many milliseconds. An open backup blocks freeing space.
+ */
+export const STALL_TIMEOUT_MS = 5 * 60_000
+
+/** The timeout for requesting the leader's revision, in milliseconds. */
+const LEADER_TIMEOUT_MS = 5000
+
+/** A read used only for its revision. It spans all keys, so it waits for every acknowledged write. */
+export const REVISION_PROBE: ReadRequest = Object.freeze({
+  keys: [],
+  range: { ...WHOLE_RANGE, from: NO_BYTES, to: undefined, limit: 1, keysOnly: true },
+  consistency: 'linearizable',
+  revision: 0,
+})
+
+/** The part of the backup header that is the same for all of this node's backups. */
+export type BackupAuthor = Pick<BackupHead, 'clusterId' | 'clusterName' | 'nodeId' | 'version'>
+
+export interface BackupHandlerDeps {
+  readonly replica: Replica
+  readonly callers: Pick<Callers, 'refusalOf'>
+  readonly channels: PeerChannels
+  readonly author: BackupAuthor
+  readonly clock: Clock
+}
+
+/**
+ * `Cluster.Backup`: streams a consistent copy of the state from this node's own store, whether or not it is the
+ * leader. The copy contains every write acknowledged before the call. To ensure this, the node gets a revision from a
+ * linearizable read, waits until it has applied that revision, and writes a checkpoint.
+ */
+export function backupHandler(deps: BackupHandlerDeps): (call: Call) => void {
+  let running = 0
+  return (call) => {
+    if (running >= MAX_CONCURRENT_BACKUPS) {
+      call.emit('error', grpcError(refusal('RESOURCE_EXHAUSTED', 'this node is busy with other backups')))
+      return
+    }
+    running++
+    stream(call, deps)
+      .catch((error: unknown) => {
+        // Damage is permanent: the node must stop.
+        if (error instanceof DamagedDataError) deps.replica.fail(error)
+        call.emit('error', failureOf(error))
+      })
+      .finally(() => running--)
+  }
+}
+
+async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
+  const { author, callers, clock, replica } = deps
+  const denied = await callers.refusalOf(call)
+  if (denied !== undefined) {
+    call.emit('error', grpcError(denied))
+    return
+  }
+  // Confirm immediately that this node is handling the backup, so that the client does not try another one in the
+  // meantime.
+  call.sendMetadata(new Metadata())
+  const snapshot = await replica.snapshot(await currentRevision(deps))
+  try {
+    const { stateBytes: estimatedBytes = 0 } = (await replica.diskStatus()) ?? {}
+    const clusterIdentity = replica.cluster.identity
+    await send(
+      call,
+      { head: { ...author, clusterIdentity, meta: snapshot.meta.encoded, estimatedBytes } },
+      clock,
+    )
+    for await (const { bytes } of snapshot.chunks()) {
+      if (call.cancelled) break
+      await send(call, { chunk: bytes }, clock)
+    }
+  } finally {
+    await snapshot.close()
+  }
+  call.end()
+}
+
+/**
+ * Returns a revision that includes all writes acknowledged so far. Falls back to the leader if this node cannot
+ * determine it.
+ */
+async function currentRevision({ channels, replica }: BackupHandlerDeps): Promise<number> {
+  const revisionOrLeader = await new Promise<number | NodeId>((resolve, reject) =>
+    replica.store.read({
+      body: REVISION_PROBE,
+      user: ROOT,
+      succeed: ({ revision }) => resolve(revision),
+      fail: (error) => (error.leader === undefined ? reject(grpcError(error)) : resolve(error.leader.id)),
+    }),
+  )
+  if (typeof revisionOrLeader === 'number') return revisionOrLeader
+  const request = rangeRequest.encode(REVISION_PROBE)
+  const { revision } = rangeResponse.decode(
+    await channels.invoke(kvMethods.Range, request, revisionOrLeader, LEADER_TIMEOUT_MS),
+  )
+  return revision
+}
+
+/** Sends a message and resolves when the client is ready for the next one. */
+function send(call: Call, message: BackupResponse, clock: Clock): Promise<void> {
+  if (call.cancelled || call.write(message)) return Promise.resolve()
+  return new Promise((resolve, reject) => {
+    const cleanUp = (): void => {
+      timer.cancel()
+      call.off('drain', proceed)
+      call.off('cancelled', proceed)
+    }
+    const proceed = (): void => {
+      cleanUp()
+      resolve()
+    }
+    const timer = clock.after(STALL_TIMEOUT_MS, () => {
+      cleanUp()
+      reject(
+        new UnavailableError(
+          `the client has not read any backup data for ${STALL_TIMEOUT_MS / 60_000} minutes`,
+        ),
+      )
+    })
+    call.on('drain', proceed)
+    call.on('cancelled', proceed)
+  })
+}
+
+function failureOf(error: unknown): Partial<ServiceError> {
+  if (error instanceof DamagedDataError) return grpcError(refusal('DAMAGED', error.message))
+  if (error instanceof BalsaError) return grpcError(detailFrom(error))
+  if (isServiceError(error)) return error
+  const detail = error instanceof Error ? error.message : String(error)
+  return grpcError(refusal('UNAVAILABLE', `this node cannot continue the backup: ${detail}`))
+}
+
+/** True for a gRPC error, either from a read that this node refused or from the leader. */
+function isServiceError(error: unknown): error is Partial<ServiceError> {
+  const code: unknown =
+    typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined
+  return typeof code === 'number' && code in status
+}

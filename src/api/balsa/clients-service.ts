@@ -1,0 +1,158 @@
+import type { Logger } from 'pino'
+import type { Clock } from '../../clock.ts'
+import { BalsaError } from '../../errors.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../kv/access-control.ts'
+import type { NodeId } from '../../raft/types.ts'
+import type { Members } from '../../replica/membership/members.ts'
+import type { Replica } from '../../replica/replica.ts'
+import type { ClientAccounts } from '../../rpc/client-accounts.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+import {
+  clientsMethod,
+  clientsReport,
+  type ClientsReport,
+  clientsRequest,
+  type ClientsRequest,
+  killClientMethod,
+  killClientRequest,
+  type KillClientRequest,
+  killClientResponse,
+  type KillClientResponse,
+} from '../../wire/clients.ts'
+import { detailFrom, type ErrorDetail, refusal, toError } from '../../wire/error-detail.ts'
+import type { Callers } from '../../requests/callers.ts'
+import { operatorRefusal } from './operator-method.ts'
+import type { PeerChannels } from '../../requests/peer-channels.ts'
+import type { Method } from '../../requests/request.ts'
+import type { ClientActivity } from '../../telemetry/clients/client-activity.ts'
+import { mergeReports, nodeReport, restrictReport } from '../../telemetry/clients/reports.ts'
+
+/** How long to wait for another node, in milliseconds. */
+const PEER_TIMEOUT_MS = 2000
+
+/** The clients of the whole cluster. Both methods check the caller's permissions, and reject with a BalsaError. */
+export interface ClientDirectory {
+  /** Returns what the caller may see. */
+  report(request: ClientsRequest, caller: Caller): Promise<ClientsReport>
+  /** Closes a connection on any node. Resolves to false if there is no such connection. */
+  kill(id: string, caller: Caller): Promise<boolean>
+}
+
+export interface ClientDirectoryDeps {
+  readonly id: NodeId
+  readonly replica: Pick<Replica, 'rights' | 'servingGuard' | 'watches'>
+  readonly members: Pick<Members, 'others'>
+  readonly channels: Pick<PeerChannels, 'invoke'>
+  readonly callers: Pick<Callers, 'userOf' | 'refusalOf'>
+  readonly accounts: ClientAccounts
+  readonly activity: ClientActivity
+  readonly clock: Clock
+  readonly logger: Pick<Logger, 'info'>
+}
+
+/**
+ * Needs no leader, so it works when the cluster is too busy to keep one. The node that is called checks the
+ * permissions, and calls the same methods on the others' peer ports, where they cover only that node.
+ */
+export class ClusterClients implements ClientDirectory {
+  readonly #deps: ClientDirectoryDeps
+
+  constructor(deps: ClientDirectoryDeps) {
+    this.#deps = deps
+  }
+
+  /** `Cluster.Clients` and `Cluster.KillClient`, for both ports. */
+  methods(): Method<unknown, unknown>[] {
+    return [
+      method<ClientsRequest, ClientsReport>(
+        { path: clientsMethod.path, request: clientsRequest, response: clientsReport },
+        async (request, caller) =>
+          caller.isNode ? this.#localReport(request) : this.report(request, caller),
+      ),
+      method<KillClientRequest, KillClientResponse>(
+        { path: killClientMethod.path, request: killClientRequest, response: killClientResponse },
+        async ({ id }, caller) => ({
+          killed: caller.isNode ? this.#killLocal(id) : await this.kill(id, caller),
+        }),
+      ),
+    ]
+  }
+
+  async report({ limit, user: wanted }: ClientsRequest, caller: Caller): Promise<ClientsReport> {
+    const { callers, channels, members, replica } = this.#deps
+    const viewer = await callers.userOf(caller)
+    // Without the cluster's data, a node cannot determine whether a login is required.
+    throwIf(replica.servingGuard.refusal ?? replica.rights.refusalOf(viewer, ANY_USER))
+    const user = replica.rights.refusalOf(viewer, ADMIN_ONLY) === undefined ? wanted : viewer
+    const remote = [...members.others.keys()].map((node) =>
+      channels.invoke(clientsMethod, { limit, user }, node, PEER_TIMEOUT_MS).then(
+        // The other node's permissions may be out of date.
+        (report) => (user === undefined ? report : restrictReport(report, user, replica.rights)),
+        (error: unknown) => ({ ...mergeReports([], 0), missingNodes: [{ node, reason: reasonOf(error) }] }),
+      ),
+    )
+    return mergeReports([this.#localReport({ limit, user }), ...(await Promise.all(remote))], limit)
+  }
+
+  async kill(id: string, caller: Caller): Promise<boolean> {
+    const { callers, channels, logger, members, replica } = this.#deps
+    throwIf(replica.servingGuard.refusal ?? (await operatorRefusal(replica, callers, caller)))
+    const node = id.slice(0, id.lastIndexOf('-'))
+    const { killed } = members.others.has(node)
+      ? await channels.invoke(killClientMethod, { id }, node, PEER_TIMEOUT_MS).catch((error: unknown) => {
+          const message = `cannot kill the client on ${node}: ${reasonOf(error)}`
+          throw toError(refusal('UNAVAILABLE', message), { write: false })
+        })
+      : { killed: this.#killLocal(id) }
+    if (killed)
+      logger.info(
+        { client: id, user: await callers.userOf(caller), address: caller.address },
+        'killed a client',
+      )
+    return killed
+  }
+
+  #localReport({ limit, user }: ClientsRequest): ClientsReport {
+    const { accounts, activity, clock, id: node, replica } = this.#deps
+    const watches = replica.watches.countsByConnection()
+    const report = nodeReport({ node, now: clock.now(), accounts: accounts.all(), activity, watches })
+    return mergeReports([user === undefined ? report : restrictReport(report, user, replica.rights)], limit)
+  }
+
+  #killLocal(id: string): boolean {
+    const [, node, number] = /^(.*)-(\d+)$/.exec(id) ?? []
+    const account = node === this.#deps.id ? this.#deps.accounts.find(Number(number)) : undefined
+    account?.socket?.destroy()
+    return account !== undefined
+  }
+}
+
+function method<Body, Result>(
+  codecs: Pick<Method<Body, Result>, 'path' | 'request' | 'response'>,
+  run: (body: Body, caller: Caller) => Promise<Result>,
+): Method<Body, Result> {
+  return {
+    ...codecs,
+    kind: 'other',
+    execute(request) {
+      run(request.body, request.caller).then(
+        (result) => request.succeed(result),
+        (error: unknown) =>
+          request.fail(
+            error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
+          ),
+      )
+    },
+  }
+}
+
+function throwIf(error: ErrorDetail | undefined): void {
+  if (error !== undefined) throw toError(error, { write: false })
+}
+
+/** `invoke` reports a missing method as UNAVAILABLE, with a message that differs between releases. */
+function reasonOf(error: unknown): string {
+  return /Unknown method|There is no method|does not implement/.test(String(error))
+    ? 'runs an older release'
+    : 'unreachable'
+}

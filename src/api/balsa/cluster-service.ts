@@ -1,0 +1,192 @@
+import { resolve } from 'node:path'
+import type { handleUnaryCall } from '@grpc/grpc-js'
+import { waitAtMost, type Clock } from '../../clock.ts'
+import { BalsaError } from '../../errors.ts'
+import {
+  transferRequest,
+  transferResponse,
+  type CertificateStatus,
+  type PeerStatus,
+  type StatusRequest,
+  type StatusResponse,
+  type TransferLeadershipRequest,
+  type TransferLeadershipResponse,
+} from '../../wire/cluster.ts'
+import { detailFrom, type ErrorDetail } from '../../wire/error-detail.ts'
+import { transferMethod } from '../../wire/services.ts'
+import { ActivityRecorder } from '../../telemetry/activity.ts'
+import type { Callers } from '../../requests/callers.ts'
+import type { RequestMeter } from '../../requests/request-meter.ts'
+import type { Method } from '../../requests/request.ts'
+import type { NodeConfig } from '../../config/config.ts'
+import type { DiskStatus } from '../../replica/health/disk-space.ts'
+import type { Members } from '../../replica/membership/members.ts'
+import { mebibytes, notLeader } from '../../replica/refusals.ts'
+import type { ReplicaView, Replica } from '../../replica/replica.ts'
+
+/** Information about this node that the replica does not have. */
+export interface NodeDescription {
+  readonly config: NodeConfig
+  readonly members: Members
+  readonly clusterId: Uint8Array
+  readonly clusterName: string
+  readonly clientAddress: string
+  readonly peerAddress: string
+  readonly version: string
+  readonly buildCommit?: string | undefined
+  readonly pid: number
+  readonly archive: () => StatusResponse['archive']
+  readonly follow: () => StatusResponse['follow']
+  /** A description of a state mismatch between nodes, or undefined if none is known. */
+  readonly alarm: () => string | undefined
+  readonly certificates: () => readonly CertificateStatus[]
+}
+
+/** Reads the status of this node, and of its peers as it sees them. */
+export type ReadStatus = (request: StatusRequest) => Promise<StatusResponse>
+
+/** Consoles poll every second, so they get cached file sizes up to this many milliseconds old. */
+const DISK_CACHE_MS = 5000
+
+/** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
+const DISK_WAIT_MS = 100
+
+/** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */
+export function statusReaders(
+  replica: Replica,
+  description: NodeDescription,
+  meter: RequestMeter,
+  clock: Clock,
+): Readonly<Record<'exact' | 'quick', ReadStatus>> {
+  const activity = new ActivityRecorder(meter, replica.logWrites.durations, clock)
+  void replica.stopped.then(() => activity.stop())
+  let disk: DiskStatus | undefined
+  let staleAt = -Infinity
+  const readDisk = async (): Promise<void> => {
+    staleAt = Infinity
+    disk = await replica.diskStatus()
+    staleAt = clock.now() + DISK_CACHE_MS
+  }
+  const status = ({ activityMs }: StatusRequest): StatusResponse => ({
+    ...statusOf(replica.view(), disk, description),
+    activity: activity.recent(activityMs),
+  })
+  return {
+    exact: (request) => readDisk().then(() => status(request)),
+    async quick(request) {
+      if (clock.now() >= staleAt) await waitAtMost(clock, DISK_WAIT_MS, readDisk())
+      return status(request)
+    },
+  }
+}
+
+/** `Cluster.Status`. Never forwarded. */
+export function statusHandler(read: ReadStatus): handleUnaryCall<StatusRequest, StatusResponse> {
+  return ({ request }, callback) => void read(request).then((status) => callback(null, status))
+}
+
+/** `Cluster.TransferLeadership`: the leader hands leadership to another node. */
+export function transferAtLeader(
+  replica: Pick<Replica, 'leaderHint' | 'leadership' | 'status'>,
+  callers: Pick<Callers, 'refusalOf'>,
+): Method<TransferLeadershipRequest, TransferLeadershipResponse> {
+  return {
+    path: transferMethod.path,
+    request: transferRequest,
+    response: transferResponse,
+    kind: 'other',
+    execute(request) {
+      const { to } = request.body
+      const leader = replica.leaderHint()
+      if (replica.status.role !== 'leader' && leader !== undefined && !request.caller.forwarded) {
+        request.fail(notLeader(replica.status, () => leader.clientAddress))
+        return
+      }
+      void callers.refusalOf(request.caller).then((refusal) => {
+        if (refusal !== undefined) return request.fail(refusal)
+        return replica.leadership.transferTo(to === '' ? undefined : to).then(
+          (newLeader) => request.succeed(newLeader),
+          (error: unknown) => request.fail(detailOf(error)),
+        )
+      })
+    },
+  }
+}
+
+function detailOf(error: unknown): ErrorDetail {
+  if (!(error instanceof BalsaError)) throw error
+  return detailFrom(error)
+}
+
+function statusOf(
+  view: ReplicaView,
+  disk: DiskStatus | undefined,
+  description: NodeDescription,
+): Omit<StatusResponse, 'activity'> {
+  const { config, members, clusterId, clusterName, clientAddress, peerAddress, version, pid } = description
+  return {
+    id: view.id,
+    clusterId,
+    clusterIdentity: view.clusterIdentity ?? new Uint8Array(0),
+    clusterName,
+    clientAddress,
+    peerAddress,
+    role: view.role,
+    term: view.term,
+    leader: view.leader ?? '',
+    commitIndex: view.commitIndex,
+    lastApplied: view.lastApplied,
+    firstIndex: view.firstIndex,
+    lastIndex: view.lastIndex,
+    revision: view.revision,
+    health: description.alarm() ?? view.alarm ?? healthOf(view, disk),
+    stateHash: view.stateHash,
+    pid,
+    version,
+    buildCommit: description.buildCommit ?? '',
+    dataDir: resolve(config.dataDir),
+    sessions: view.sessions,
+    clusterTimeMs: view.clusterTimeMs,
+    checkpointIndex: view.checkpointIndex,
+    peers: view.peers.map((peer) => peerStatus(peer, view, members)),
+    rivals: view.rivals,
+    compactedRevision: view.compactedRevision,
+    featureLevel: view.featureLevel,
+    disk: disk ?? null,
+    cache: view.cache,
+    archive: description.archive(),
+    follow: description.follow(),
+    fastWrites: view.fastWrites,
+    certificates: description.certificates(),
+    ...(config.selfRepair &&
+      config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),
+  }
+}
+
+function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, members: Members): PeerStatus {
+  const progress = view.followers.find(({ id }) => id === peer.id)
+  return {
+    ...peer,
+    peerAddress: members.contactOf(peer.id)?.peerAddress ?? '',
+    progress: progress?.state ?? '',
+    matchIndex: progress?.matchIndex ?? 0,
+    nextIndex: progress?.nextIndex ?? 0,
+    inFlightBytes: progress?.inFlightBytes ?? 0,
+  }
+}
+
+/** Returns "serving", or the reason why this node cannot serve. */
+function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | undefined): string {
+  if (leader === undefined) return describeNoLeader(peers)
+  if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
+  if (memory?.isLow) return `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`
+  return 'serving'
+}
+
+/** Explains why no leader is known, as far as the peer connections show. */
+export function describeNoLeader(peers: ReplicaView['peers']): string {
+  const refused = peers.find(({ refusal }) => refusal !== '')
+  if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
+  const connected = peers.filter((peer) => peer.connected).length
+  return `no leader is known; ${connected} of ${peers.length} peers are connected`
+}

@@ -1,0 +1,71 @@
+import { ADMIN_ONLY, ANY_USER } from '../../kv/access-control.ts'
+import { notLeader } from '../../replica/refusals.ts'
+import type { Replica } from '../../replica/replica.ts'
+import { rightsChange } from '../../wire/access-control.ts'
+import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
+import {
+  DEFAULT_SUBJECT,
+  emptyMessage,
+  isLimitAction,
+  type LimitsResponse,
+  limitsResponse,
+} from '../../wire/limits.ts'
+import { prefixEnd } from '../../wire/range.ts'
+import { limitsMethod, setLimitMethod } from '../../wire/services.ts'
+import type { CommandResult } from '../../wire/types.ts'
+import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
+import type { Callers } from '../../requests/callers.ts'
+import { operatorMethod } from './operator-method.ts'
+import type { Method } from '../../requests/request.ts'
+
+/** Cluster.SetLimit, the only way to change a quota or a rate limit, and Cluster.Limits. Both run on the leader. */
+export function limitMethods(replica: Replica, callers: Callers): Method<unknown, unknown>[] {
+  const set = operatorMethod(
+    replica,
+    callers,
+    { path: setLimitMethod.path, request: rightsChange, response: emptyMessage },
+    async (change, caller): Promise<object | ErrorDetail> => {
+      if (!isLimitAction(change.action)) return invalid('SetLimit only changes quotas and rate limits')
+      const user = await callers.userOf(caller)
+      const command = commandOf(NO_SESSION, { type: 'rights', ...change })
+      return new Promise<CommandResult | ErrorDetail>((resolve) =>
+        replica.store.write(command, { user, succeed: resolve, fail: resolve }),
+      )
+    },
+  )
+  const list: Method<object, LimitsResponse> = {
+    path: limitsMethod.path,
+    request: emptyMessage,
+    response: limitsResponse,
+    kind: 'other',
+    execute(request) {
+      if (replica.status.role !== 'leader')
+        return request.fail(notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? ''))
+      if (replica.machine.applied.term !== replica.status.term)
+        return request.fail(refusal('UNAVAILABLE', 'the new leader has not caught up with its log yet'))
+      const denied = replica.rights.refusalOf(request.user, ANY_USER)
+      if (denied !== undefined) request.fail(denied)
+      else request.succeed(visibleLimits(replica.machine, request.user))
+    },
+  }
+  return [set, list]
+}
+
+/**
+ * The limits that a user may see: the quotas on prefixes that they can read entirely, and the rate limits that can
+ * apply to them. Administrators see all.
+ */
+export function visibleLimits(
+  { rights, quotas }: Pick<Replica['machine'], 'rights' | 'quotas'>,
+  user: string | undefined,
+): LimitsResponse {
+  const isAdmin = rights.refusalOf(user, ADMIN_ONLY) === undefined
+  const mayRead = (from: Uint8Array): boolean =>
+    rights.refusalOf(user, { read: [{ from, to: prefixEnd(from) }], write: [] }) === undefined
+  return {
+    quotas: quotas.filter(({ quota }) => mayRead(quota.prefix)),
+    rateLimits: rights.limits.rateLimits.filter(
+      ({ subject }) => isAdmin || subject === user || subject === DEFAULT_SUBJECT,
+    ),
+  }
+}

@@ -1,0 +1,60 @@
+import { isWildcard } from '../../config/address.ts'
+import type { Replica } from '../../replica/replica.ts'
+import { notLeader } from '../../replica/refusals.ts'
+import { splitAddress } from '../../rpc/dialed-connection.ts'
+import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
+import {
+  membersRequest,
+  membersResponse,
+  type MembersRequest,
+  type MembersResponse,
+} from '../../wire/members.ts'
+import { membersMethod } from '../../wire/services.ts'
+import type { Callers } from '../../requests/callers.ts'
+import type { Method } from '../../requests/request.ts'
+
+/** The cluster that the node belongs to. */
+export interface ClusterName {
+  readonly clusterId: Uint8Array
+  readonly clusterName: string
+}
+
+/** `Cluster.Members`: lists and changes the members, on the leader. */
+export function membersAtLeader(
+  replica: Pick<Replica, 'leaderHint' | 'machine' | 'memberChanges' | 'status'>,
+  callers: Pick<Callers, 'refusalOf'>,
+  cluster: ClusterName,
+): Method<MembersRequest, MembersResponse> {
+  const { memberChanges } = replica
+  return {
+    path: membersMethod.path,
+    request: membersRequest,
+    response: membersResponse,
+    kind: 'other',
+    execute(request) {
+      if (replica.status.role !== 'leader') {
+        const addressOf = (): string => replica.leaderHint()?.clientAddress ?? ''
+        request.fail(notLeader(replica.status, addressOf))
+        return
+      }
+      const change = async (): Promise<ErrorDetail | undefined> =>
+        (await callers.refusalOf(request.caller)) ??
+        wildcardRefusal(request.body) ??
+        (await memberChanges.change(request.body))
+      const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
+      void changed.then((error) => {
+        if (error !== undefined) return request.fail(error)
+        const history = { lineage: replica.machine.lineage.encoded, configurationIndex: memberChanges.index }
+        request.succeed({ ...cluster, ...history, members: memberChanges.list() })
+      })
+    },
+  }
+}
+
+function wildcardRefusal({ changes }: MembersRequest): ErrorDetail | undefined {
+  const wildcard = changes
+    .flatMap(({ peerAddress, clientAddress }) => [peerAddress, clientAddress])
+    .find((address) => isWildcard(splitAddress(address).host))
+  if (wildcard === undefined) return undefined
+  return invalid(`${wildcard} is a wildcard address; use one that others can connect to`)
+}

@@ -1,0 +1,79 @@
+import { type AccessControl, unauthenticated } from '../../kv/access-control.ts'
+import { grpcError } from '../../rpc/grpc-errors.ts'
+import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
+import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
+import { WireError } from '../../wire/protobuf.ts'
+import { tokenFor } from '../../wire/token.ts'
+import {
+  issueTokenRequest,
+  issueTokenResponse,
+  type IssueTokenResponse,
+} from '../../wire/unary/access-control.ts'
+import type { Callers } from '../../requests/callers.ts'
+
+/** The current users, and the reason, if any, why this node's copy cannot be trusted. */
+interface TokenSource {
+  readonly rights: AccessControl
+  readonly servingGuard: { readonly refusal: ErrorDetail | undefined }
+}
+
+const DEFAULT_TOKEN_SECONDS = 12 * 3600
+export const MAX_TOKEN_SECONDS = 30 * 24 * 3600
+
+/**
+ * `Kv.IssueToken`. Each node issues tokens on its own, based on the users it knows.
+ *
+ * @param failed called with the error if a call fails
+ */
+export function tokenHandler(
+  source: TokenSource,
+  callers: Pick<Callers, 'userOf' | 'expiryOf'>,
+  failed: (error: ErrorDetail) => void,
+): UnaryHandler {
+  return (call) => {
+    void issue(call, source, callers).then((outcome) => {
+      if ('token' in outcome) return call.respond(issueTokenResponse.encode(outcome))
+      failed(outcome)
+      call.fail(grpcError(outcome))
+    })
+  }
+}
+
+async function issue(
+  call: UnaryCall,
+  source: TokenSource,
+  callers: Pick<Callers, 'userOf' | 'expiryOf'>,
+): Promise<IssueTokenResponse | ErrorDetail> {
+  const seconds = requestedSeconds(call.request)
+  if (typeof seconds === 'string') return invalid(seconds)
+  const { refusal } = source.servingGuard
+  if (refusal !== undefined) return refusal
+  // Read before the check: if the password changes in the meantime, the token must become invalid along with the old
+  // password.
+  const { rights } = source
+  // A node has every permission, but is not a user.
+  const name = call.isNode ? undefined : await callers.userOf(call)
+  if (rights.table.users.length === 0) return invalid('cannot issue a token: this cluster has no users')
+  const stored = name === undefined ? undefined : rights.user(name)?.password
+  if (name === undefined || stored === undefined) return unauthenticated(name)
+  if (stored.length === 0)
+    return invalid(
+      `cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`,
+    )
+  const requestedExpiryMs = Math.ceil(Date.now() / 1000 + seconds) * 1000
+  const expiresAtMs = Math.min(requestedExpiryMs, callers.expiryOf(call))
+  return { token: tokenFor(name, stored, expiresAtMs), expiresAtMs }
+}
+
+/** Returns the requested token lifetime in seconds, or an error message if the request is invalid. */
+function requestedSeconds(request: Uint8Array): number | string {
+  try {
+    const { ttlSeconds } = issueTokenRequest.decode(request)
+    if (ttlSeconds > MAX_TOKEN_SECONDS)
+      return `the maximum token lifetime is ${MAX_TOKEN_SECONDS} seconds (30 days)`
+    return ttlSeconds === 0 ? DEFAULT_TOKEN_SECONDS : ttlSeconds
+  } catch (error) {
+    if (!(error instanceof WireError)) throw error
+    return error.message
+  }
+}

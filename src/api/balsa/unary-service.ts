@@ -1,0 +1,84 @@
+import type { AppliedLog } from '../../replica/applied-log.ts'
+import { grpcError } from '../../rpc/grpc-errors.ts'
+import { encodeHeaders } from '../../rpc/http2/hpack.ts'
+import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
+import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
+import { WireError } from '../../wire/protobuf.ts'
+import { APPLIED_TRAILER } from '../../requests/forwarder.ts'
+import type { Method, Pacing, Request, Responder } from '../../requests/request.ts'
+import type { Router } from '../../requests/router.ts'
+
+type Applied = Pick<AppliedLog, 'index'>
+
+/** Returns the handlers for unary methods, keyed by path. */
+export function unaryHandlers(
+  router: Router,
+  applied: Applied,
+  methods: readonly Method<unknown, unknown>[],
+): ReadonlyMap<string, UnaryHandler> {
+  const handlerOf = (method: Method<unknown, unknown>) => (call: UnaryCall) => {
+    let body: unknown
+    try {
+      body = method.request.decode(call.request)
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error
+      const detail = invalid(error.message)
+      router.observer.meter.failed(detail)
+      return call.fail(grpcError(detail))
+    }
+    router.submit(method, body, call, new UnaryResponder(call, applied))
+  }
+  return new Map(methods.map((method) => [method.path, handlerOf(method)]))
+}
+
+class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
+  readonly call: UnaryCall
+  readonly #applied: Applied
+
+  constructor(call: UnaryCall, applied: Applied) {
+    this.call = call
+    this.#applied = applied
+  }
+
+  get congested(): boolean {
+    return this.call.congested
+  }
+
+  get pacing(): Pacing<unknown> {
+    return this
+  }
+
+  send(result: unknown, { method }: Request, sent: () => void): void {
+    const response = method.response.encode(result)
+    const body = this.call.respondInSlices?.(response.length)
+    const end = (): void => {
+      if (body === undefined) this.call.respond(response)
+      else body.end()
+      sent()
+    }
+    const drained = body?.write(response)
+    if (drained === undefined) end()
+    else void drained.then(end)
+  }
+
+  whenGone(run: () => void): () => void {
+    let isListening = true
+    this.call.onCancel(() => isListening && run())
+    return () => void (isListening = false)
+  }
+
+  succeeded(result: unknown, { index, method }: Request): void {
+    const response = method.response.encode(result)
+    if (!this.call.forwarded || index === 0) return this.call.respond(response)
+    // The node that forwarded a write waits until it has applied the write too.
+    const trailers = encodeHeaders([
+      ['grpc-status', '0'],
+      [APPLIED_TRAILER, String(this.#applied.index)],
+    ])
+    this.call.respond(response, trailers)
+  }
+
+  failed(error: ErrorDetail): void {
+    this.call.fail(grpcError(error))
+  }
+}

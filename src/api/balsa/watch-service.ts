@@ -1,0 +1,148 @@
+import { rangeProblem, type RequestLimits } from '../../replica/store.ts'
+import type { IncomingListener, IncomingStream, StreamHandler } from '../../rpc/message-stream.ts'
+import { status } from '../../rpc/status.ts'
+import { WATCH_RESPONSE_FORMAT } from '../../watch/events.ts'
+import type { OpenWatch, Watches, WatchSink } from '../../watch/watches.ts'
+import { WireError } from '../../wire/protobuf.ts'
+import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
+import type { ClusterIds } from '../../wire/types.ts'
+import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
+import type { Callers } from '../../requests/callers.ts'
+import type { RateLimiter } from '../../requests/rate-limits/limiter.ts'
+
+export interface WatchHandlerDeps {
+  readonly watches: Watches
+  readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
+  readonly limits: RequestLimits
+  /** Default: no rate limits. */
+  readonly limiter?: RateLimiter | undefined
+  /** Returns the ids of this node's cluster. */
+  readonly cluster: () => ClusterIds
+}
+
+/** `Kv.Watch`: one stream per watch. Every node serves watches from its local state. */
+export function watchHandler(deps: WatchHandlerDeps): StreamHandler {
+  return (client) => client.listen(new WatchStream(deps, client))
+}
+
+/**
+ * Sending to a watch pauses while more than this many bytes are buffered for it. The client's other watches may still
+ * be reading, so this is far below the per-client limit.
+ */
+const MAX_UNSENT_BYTES = 1024 * 1024
+
+class WatchStream implements IncomingListener, WatchSink {
+  readonly #deps: WatchHandlerDeps
+  readonly #client: IncomingStream
+  #watch: OpenWatch | undefined
+  #hasRequest = false
+  #isClosed = false
+  /** When the client's token expires, in milliseconds since the Unix epoch. */
+  #expiresAtMs = Infinity
+  user: string | undefined
+
+  constructor(deps: WatchHandlerDeps, client: IncomingStream) {
+    this.#deps = deps
+    this.#client = client
+  }
+
+  message(bytes: Uint8Array): void {
+    if (this.#hasRequest) return this.#refuse('a watch stream accepts only one request')
+    this.#hasRequest = true
+    try {
+      const request = watchRequest.decode(bytes)
+      const problem = rangeProblem(request, this.#deps.limits)
+      if (problem === undefined) void this.#open(request)
+      else this.#refuse(problem.message)
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error
+      this.#refuse(`malformed request: ${error.message}`)
+    }
+  }
+
+  async #open(request: WatchRequest): Promise<void> {
+    const { callers, limiter, watches } = this.#deps
+    const user = callers.userOf(this.#client)
+    this.user = user instanceof Promise ? await user : user
+    if (limiter?.isActive) {
+      // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
+      const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
+      await limiter.admitWatch(this.#client, this.user, keepWaiting)
+    }
+    this.#expiresAtMs = callers.expiryOf(this.#client)
+    if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
+    const error = watches.refusalOf(this.connection, request)
+    if (error === undefined) this.#watch = watches.open(request, this)
+    else {
+      this.#client.send(WATCH_RESPONSE_FORMAT.errorMessage(error))
+      this.#client.end()
+    }
+  }
+
+  /**
+   * If the client tracks a cluster id, sends it this node's. Returns false if they differ, in which case the client
+   * has been refused.
+   */
+  #sendClusterIds(expectedId: Uint8Array | undefined): boolean {
+    if (expectedId === undefined) return true
+    const cluster = this.#deps.cluster()
+    const error = clusterMismatch(expectedId, cluster)
+    this.#client.send(watchResponse.encode({ revision: 0, events: [], error, cluster }))
+    if (error !== undefined) this.#client.end()
+    return error === undefined
+  }
+
+  left(): void {
+    this.#watch?.drained()
+  }
+
+  backlogDrained(): void {
+    this.#watch?.drained()
+  }
+
+  /** The client has half-closed the stream, but is still reading. */
+  ended(): void {}
+
+  closed(): void {
+    this.#isClosed = true
+    this.#watch?.close()
+  }
+
+  // ---- sending to the client ----
+
+  get connection(): unknown {
+    return this.#client.connection
+  }
+
+  get congested(): boolean {
+    return this.#client.unsentBytes > MAX_UNSENT_BYTES || this.#client.congested
+  }
+
+  send(message: Uint8Array): void {
+    const isExpired = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
+    // The client reconnects and then gets a token-expired error.
+    if (isExpired) this.#client.end()
+    else this.#client.send(message)
+  }
+
+  end(): void {
+    this.#client.end()
+  }
+
+  #refuse(details: string): void {
+    this.closed()
+    this.#client.fail({ code: status.INVALID_ARGUMENT, details })
+  }
+}
+
+/** Returns the error if a client that expects the given cluster cannot watch this one; otherwise undefined. */
+function clusterMismatch(
+  expectedId: Uint8Array,
+  { clusterId, ancestors }: ClusterIds,
+): ErrorDetail | undefined {
+  const isExpected = (id: Uint8Array): boolean => Buffer.compare(id, expectedId) === 0
+  if (expectedId.length === 0 || isExpected(clusterId)) return undefined
+  return ancestors.some(isExpected)
+    ? refusal('RESTORED', 'the cluster was restored: read the current state again and watch from there')
+    : refusal('WRONG_CLUSTER', 'this node belongs to a different cluster: check the endpoints')
+}

@@ -1,0 +1,132 @@
+import { isMultipart, type OutgoingMessage, sizeOf } from '../../rpc/message-framing.ts'
+import { status } from '../../rpc/status.ts'
+import type { CallStatus } from '../../rpc/trailers.ts'
+import type { UnaryHandler } from '../../rpc/unary-call.ts'
+import type { Account } from '../../requests/rate-limits/account.ts'
+import { EtcdError, errors } from './errors.ts'
+import type { Method } from './messages.ts'
+import type { EtcdNodeDeps } from './node.ts'
+import { PacedResponse } from './read-job.ts'
+import type { Caller, IncomingStream } from '../../rpc/message-stream.ts'
+
+/**
+ * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
+ * fields. Rejects with EtcdError.
+ */
+export type MethodHandler<Request = never> = (
+  request: Request,
+  caller: Caller,
+  /** The size of the encoded request. */
+  bytes: number,
+) => Promise<object>
+
+/** Creates the handler for a unary method. */
+export function unaryHandler(method: Method, handle: MethodHandler): UnaryHandler {
+  return (call) => {
+    let request: unknown
+    try {
+      request = method.requestDeserialize(call.request as Buffer)
+    } catch (error) {
+      call.fail({ code: status.INTERNAL, details: `cannot decode the request: ${(error as Error).message}` })
+      return
+    }
+    // A failure to encode the response, such as one too large for JSON, also affects only this call.
+    const respond = async (): Promise<void> => {
+      const response = await handle(request as never, call, call.request.length)
+      if (response instanceof PacedResponse) await response.send(call)
+      else call.respond(encodeResponse(method, response))
+    }
+    respond().catch((error: unknown) => call.fail(statusOf(error)))
+  }
+}
+
+/** Encodes a response, unless it is already encoded. */
+export function encodeResponse(method: Method, response: object): OutgoingMessage {
+  return response instanceof Uint8Array || isMultipart(response)
+    ? response
+    : method.responseSerialize(response)
+}
+
+/** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */
+export function statusOf(error: unknown): CallStatus {
+  if (error instanceof EtcdError) return { code: error.code, details: error.message }
+  return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) }
+}
+
+/** The server side of a stream, backed by either a gRPC stream or a JSON request. */
+export interface EtcdStream extends IncomingStream {
+  readonly context: { readonly headers: { get(name: string): string | undefined } }
+  /** Sends the response headers now instead of with the first message. */
+  sendHeaders(): void
+  send(message: OutgoingMessage): void
+  /** Ends the stream after all queued messages. */
+  finish(finalStatus: CallStatus): void
+}
+
+/** Sending pauses while more than this many bytes are unsent. */
+const HIGH_WATER_BYTES = 1024 * 1024
+
+/** Sends a response. Resolves when there is room for the next one. Rejects if the client has disconnected. */
+export type Send = (response: OutgoingMessage) => Promise<void>
+
+/** Creates the handler for a server-streaming method: one request, any number of responses. */
+export function serverStreamHandler<Request>(
+  deps: Pick<EtcdNodeDeps, 'callers' | 'limiter'>,
+  method: Method,
+  respond: (request: Request, caller: Caller, send: Send) => Promise<void>,
+): (stream: EtcdStream) => void {
+  return (stream) => {
+    let account: Account | undefined
+    let hasRequest = false
+    let isClosed = false
+    let resume = (): void => {}
+    let cancelListener = (): void => {}
+    const caller: Caller = {
+      connection: stream.connection,
+      address: stream.address,
+      account: stream.account,
+      peerName: stream.peerName,
+      authorization: stream.authorization,
+      span: stream.span,
+      onCancel: (listener) => void (cancelListener = listener),
+    }
+    const send: Send = async (response) => {
+      if (isClosed) throw errors.canceled
+      account?.bytes.take(sizeOf(response))
+      stream.send(response)
+      if (stream.unsentBytes > HIGH_WATER_BYTES) await new Promise<void>((resolve) => (resume = resolve))
+    }
+    const handle = async (bytes: Uint8Array): Promise<void> => {
+      const { callers, limiter } = deps
+      if (limiter?.isActive) {
+        account = limiter.accountOf(stream, await callers.userOf(stream))
+        if (isClosed) return
+        if (account !== undefined && !limiter.admit(account, bytes.length)) {
+          await limiter.delayRefusal(account)
+          throw errors.tooManyRequests
+        }
+      }
+      await respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
+    }
+    stream.listen({
+      message(bytes) {
+        // A second request would violate the protocol.
+        if (hasRequest) return
+        hasRequest = true
+        handle(bytes).then(
+          () => stream.end(),
+          (error: unknown) => stream.finish(statusOf(error)),
+        )
+      },
+      left() {
+        if (stream.unsentBytes <= HIGH_WATER_BYTES) resume()
+      },
+      ended() {},
+      closed() {
+        isClosed = true
+        cancelListener()
+        resume()
+      },
+    })
+  }
+}

@@ -1,0 +1,113 @@
+import type { Callers } from '../../../requests/callers.ts'
+import { status } from '../../../rpc/status.ts'
+import { keyAfter } from '../../../wire/range.ts'
+import type { KeyEntry } from '../../../wire/types.ts'
+import { keyValueOf, type Method } from '../messages.ts'
+import { EtcdError } from '../errors.ts'
+import { uint } from '../kv/ranges.ts'
+import { leaseIdForPut } from '../lease.ts'
+import type { EtcdNode } from '../node.ts'
+import { isWaiter, KeyQueue, BlockingCaller, type Waiter } from './key-queue.ts'
+import { encodeResponse, type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
+
+const NOT_LEADER = new EtcdError(status.UNKNOWN, 'election: not leader')
+const NO_LEADER = new EtcdError(status.UNKNOWN, 'election: no leader')
+const NO_LEADER_KEY = new EtcdError(status.UNKNOWN, '"leader" field must be provided')
+
+interface LeaderKey {
+  readonly name: Uint8Array
+  readonly key: Uint8Array
+  readonly rev: string
+  readonly lease: string
+}
+
+interface LeaderKeyRequest {
+  readonly leader: LeaderKey | null
+}
+
+interface ElectionRequest {
+  readonly name: Uint8Array
+}
+
+/** The unary methods of `v3electionpb.Election`. */
+export function electionMethods(
+  node: EtcdNode,
+  callers: Pick<Callers, 'userOf'>,
+): Readonly<Record<string, MethodHandler>> {
+  return {
+    async Campaign(
+      request: ElectionRequest & { readonly lease: string; readonly value: Uint8Array },
+      caller,
+    ) {
+      const { name, value } = request
+      const blockingCaller = await BlockingCaller.of(caller, callers)
+      const queue = new KeyQueue(node, name)
+      const waiter = await queue.join(leaseIdForPut(request.lease), value, blockingCaller)
+      // The caller may have campaigned earlier with a different value.
+      if (waiter.value !== undefined && Buffer.compare(waiter.value, value) !== 0)
+        await queue.change(waiter, putStep(waiter, value), blockingCaller)
+      if ((await queue.wait(waiter, blockingCaller)) === undefined) throw NOT_LEADER
+      const { key, lease } = waiter
+      return {
+        header: node.header(),
+        leader: { name, key, rev: waiter.revision, lease: String(lease) },
+      }
+    },
+    async Proclaim({ leader, value }: LeaderKeyRequest & { readonly value: Uint8Array }, caller) {
+      const waiter = waiterOf(leader)
+      const queue = new KeyQueue(node, leader!.name)
+      const { succeeded, revision } = await queue.change(waiter, putStep(waiter, value), caller)
+      if (!succeeded) throw NOT_LEADER
+      return { header: node.header(revision) }
+    },
+    async Leader({ name }: ElectionRequest, caller) {
+      const { entry, revision } = await new KeyQueue(node, name).head(caller)
+      if (entry === undefined) throw NO_LEADER
+      return { header: node.header(revision), kv: keyValueOf(entry) }
+    },
+    async Resign({ leader }: LeaderKeyRequest, caller) {
+      const waiter = waiterOf(leader)
+      const { key } = waiter
+      const deletion = { type: 'delete', from: key, to: keyAfter(key), previous: false } as const
+      const { revision } = await new KeyQueue(node, leader!.name).change(waiter, deletion, caller)
+      return { header: node.header(revision) }
+    },
+  }
+}
+
+/**
+ * `Election.Observe`: streams the current leader and each value it proclaims, then does the same for its successors.
+ */
+export function observeHandler(
+  node: EtcdNode,
+  callers: Pick<Callers, 'userOf'>,
+  method: Method,
+): (stream: EtcdStream) => void {
+  return serverStreamHandler(node.deps, method, async ({ name }: ElectionRequest, caller, send) => {
+    const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
+      send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
+    const blockingCaller = await BlockingCaller.of(caller, callers)
+    const queue = new KeyQueue(node, name)
+    for (let previous: number | undefined; ;) {
+      const { entry: leader, revision } = await queue.head(blockingCaller, previous)
+      previous = leader?.createRevision
+      if (leader !== undefined) await sendLeader(leader, revision)
+      for await (const { entry } of queue.changes(revision + 1, blockingCaller)) {
+        const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0
+        if (leader === undefined || (isLeader && !isWaiter(entry))) break
+        if (isLeader) await sendLeader(entry, entry.modRevision)
+      }
+    }
+  })
+}
+
+function waiterOf(leader: LeaderKey | null): Waiter {
+  if (leader === null) throw NO_LEADER_KEY
+  // A negative revision must match no key, so map it to the maximum revision, which matches none either.
+  const revision = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
+  return { key: leader.key, revision, lease: leaseIdForPut(leader.lease) }
+}
+
+function putStep({ key, lease }: Waiter, value: Uint8Array) {
+  return { type: 'put', key, value, lease, previous: false } as const
+}

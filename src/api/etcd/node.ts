@@ -1,0 +1,179 @@
+import { createHash } from 'node:crypto'
+import type { Clock } from '../../clock.ts'
+import type { NodeId } from '../../raft/types.ts'
+import type { Replica } from '../../replica/replica.ts'
+import { type RequiredPermissions, ANY_USER } from '../../kv/access-control.ts'
+import type { Callers } from '../../requests/callers.ts'
+import { NodeBacklog } from '../../rpc/backlog.ts'
+import { ResponseBudget } from '../../rpc/response-budget.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+import type { RateLimiter } from '../../requests/rate-limits/limiter.ts'
+import type { Method } from '../../requests/request.ts'
+import type { TransferLeadershipRequest, TransferLeadershipResponse } from '../../wire/cluster.ts'
+import { writeLease } from '../../wire/leases.ts'
+import type { MembersRequest, MembersResponse } from '../../wire/members.ts'
+import { Writer } from '../../wire/protobuf.ts'
+import { errorOf, errors } from './errors.ts'
+import { type EtcdStore, hasCredentials } from './store.ts'
+import type { Header } from './messages.ts'
+
+/**
+ * How long a request waits for this node to receive the cluster's data, and the polling interval, in milliseconds.
+ */
+const SERVING_WAIT_MS = 3000
+const SERVING_POLL_MS = 25
+
+export interface EtcdNodeDeps {
+  readonly id: NodeId
+  readonly clusterId: Uint8Array
+  readonly store: EtcdStore
+  readonly replica: Replica
+  readonly callers: Pick<Callers, 'userOf'>
+  readonly clock: Clock
+  /** Cluster administration methods, which only the leader handles. */
+  readonly atLeader: {
+    readonly members: Method<MembersRequest, MembersResponse>
+    readonly transfer: Method<TransferLeadershipRequest, TransferLeadershipResponse>
+  }
+  /** Maximum size of a write request, in bytes. */
+  readonly maxRequestBytes: number
+  /** Maximum number of conditions in a transaction, and of operations in each branch. */
+  readonly maxTxnOps: number
+  /** The node's memory budget for large responses. Default: a separate budget for the etcd API. */
+  readonly budget?: ResponseBudget
+  /** Default: no rate limits. */
+  readonly limiter?: RateLimiter | undefined
+}
+
+/** A node as seen through the etcd API: its response headers, and the state that the services share. */
+export class EtcdNode {
+  readonly deps: EtcdNodeDeps
+  readonly store: EtcdStore
+  readonly replica: Replica
+  readonly clock: Clock
+  readonly budget: ResponseBudget
+  readonly #clusterId: bigint
+  readonly #memberId: bigint
+  /** The constant header fields, pre-encoded. */
+  readonly #ids: Uint8Array
+  /** The highest revision that this node has reported to a client. The node may not have applied it yet. */
+  #reportedRevision = 0
+  #requestedCompaction = 0
+
+  constructor(deps: EtcdNodeDeps) {
+    this.deps = deps
+    this.store = deps.store
+    this.replica = deps.replica
+    this.clock = deps.clock
+    this.budget = deps.budget ?? new ResponseBudget(deps.clock, new NodeBacklog())
+    this.#clusterId = int63Of(deps.clusterId)
+    this.#memberId = BigInt(memberIdOf(deps.id))
+    const writer = new Writer(32)
+    writeLease(writer, 1, this.#clusterId)
+    writeLease(writer, 2, this.#memberId)
+    this.#ids = writer.finish()
+  }
+
+  /** The highest revision known to this node. */
+  get revision(): number {
+    return Math.max(this.#reportedRevision, this.replica.machine.revision)
+  }
+
+  /** True if this node has applied every revision it has reported, so that its clients may read its local state. */
+  get isCurrent(): boolean {
+    return this.replica.machine.revision >= this.#reportedRevision
+  }
+
+  /**
+   * The compaction revision as etcd clients see it; 0 if never compacted. They cannot read older revisions, but can
+   * still watch all changes from this one on. Balsa can read one revision further back, but discards the changes that
+   * produced it.
+   *
+   * Never exceeds the latest revision, because a paginated list requests that revision by number.
+   */
+  get compactRevision(): number {
+    const { compactedRevision, revision } = this.replica.machine
+    return Math.max(
+      this.#requestedCompaction,
+      compactedRevision > 0 ? Math.min(compactedRevision + 1, revision) : 0,
+    )
+  }
+
+  /** Records a compaction requested through this node, which may not have applied it yet. */
+  set compactRevision(revision: number) {
+    this.#requestedCompaction = Math.max(this.#requestedCompaction, revision)
+  }
+
+  /**
+   * Rejects with EtcdError if etcd clients can no longer read this revision. A follower checks with the leader.
+   *
+   * @param key any key that the caller may read
+   */
+  async checkReadable(revision: number, key: Uint8Array, caller: Caller): Promise<void> {
+    if (revision < this.compactRevision) throw errors.compacted
+    if (revision === 0 || this.replica.status.role === 'leader') return
+    // Subtract one, because Balsa can read one revision further back. Revisions start at 1.
+    const { lineage, compactedRevision } = this.replica.machine
+    const oldest = lineage.beyondGap(Math.max(1, revision - 1, compactedRevision))
+    await this.store.read({ keys: [key], consistency: 'linearizable', revision: oldest }, caller)
+  }
+
+  /**
+   * Rejects with EtcdError if the caller lacks a permission, according to this node's applied state.
+   *
+   * @param needs the required permissions. Default: any authenticated user
+   */
+  async check(caller: Caller, needs: RequiredPermissions = ANY_USER): Promise<void> {
+    await this.whenServing()
+    const user = await this.deps.callers.userOf(caller)
+    const refusal = this.replica.machine.rights.refusalOf(user, needs)
+    if (refusal !== undefined) throw errorOf(refusal, hasCredentials(caller))
+  }
+
+  /**
+   * Rejects with EtcdError if this node does not have the cluster's keys and users, or has been removed. Clients
+   * retry that error on another node. Waits briefly first, because the nodes of a new cluster have no data until
+   * their first election.
+   */
+  async whenServing(): Promise<void> {
+    for (let waitedMs = 0; this.replica.servingGuard.refusal !== undefined; waitedMs += SERVING_POLL_MS) {
+      if (waitedMs >= SERVING_WAIT_MS) throw errors.noLeader
+      await new Promise<void>((resolve) => this.clock.after(SERVING_POLL_MS, resolve))
+    }
+  }
+
+  /**
+   * Builds a response header.
+   *
+   * @param revision defaults to the latest revision
+   */
+  header(revision = this.revision): Header {
+    if (revision > this.#reportedRevision) this.#reportedRevision = revision
+    return {
+      cluster_id: String(this.#clusterId),
+      member_id: String(this.#memberId),
+      revision,
+      raft_term: this.replica.status.term,
+    }
+  }
+
+  /** Encodes a response header as field 1. */
+  writeHeader(writer: Writer, revision: number): void {
+    if (revision > this.#reportedRevision) this.#reportedRevision = revision
+    const header = writer.begin(1)
+    writer.raw(this.#ids)
+    writer.optionalUint(3, revision)
+    writer.optionalUint(4, this.replica.status.term)
+    writer.end(header)
+  }
+}
+
+/** Derives a member ID from a node name. etcd clients identify members by number. */
+export function memberIdOf(id: NodeId): string {
+  return String(int63Of(createHash('sha256').update(id).digest()))
+}
+
+/** Reads the leading bytes as a non-negative number that also fits in a signed 64-bit integer. */
+export function int63Of(bytes: Uint8Array): bigint {
+  return Buffer.from(bytes).readBigUInt64BE() >> 1n
+}

@@ -1,0 +1,80 @@
+import type { LocalRead } from '../../replica/pending.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+import { status } from '../../rpc/status.ts'
+import type { Callers } from '../../requests/callers.ts'
+import { methodOfRead, methodOfWrite } from '../../requests/kv-methods.ts'
+import type { Method } from '../../requests/request.ts'
+import { isNoLeaderError, type Router } from '../../requests/router.ts'
+import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ReadResponse } from '../../wire/reads.ts'
+import type { CommandResult, Operation } from '../../wire/types.ts'
+import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
+import { EtcdError, errorOf, errors } from './errors.ts'
+import { TokenRenewer } from './token-renewer.ts'
+
+/** How long a request waits for a leader, in milliseconds. etcd's own limit is 7 s. */
+const LEADER_WAIT_MS = 5000
+
+/**
+ * The wait for a client that wants to fail fast without a leader. Not zero, because a leader change may be in
+ * progress.
+ */
+const SHORT_LEADER_WAIT_MS = 300
+
+/** The store as the etcd API uses it: requests wait while there is no leader, and errors are translated to etcd's. */
+export class EtcdStore {
+  readonly #router: Pick<Router, 'submit'>
+  readonly #tokens: TokenRenewer
+
+  constructor(router: Pick<Router, 'submit'>, callers: Pick<Callers, 'tokenOf'>) {
+    this.#router = router
+    this.#tokens = new TokenRenewer(this, callers)
+  }
+
+  /** Keeps the caller's token alive, for requests that are handled without the store. */
+  touchToken(caller: Caller): void {
+    this.#tokens.touch(caller)
+  }
+
+  /**
+   * Rejects with EtcdError. etcd clients have no sessions, so it is up to them to retry a write whose outcome is
+   * unknown.
+   */
+  write(operation: Operation, caller: Caller): Promise<CommandResult> {
+    return this.call(methodOfWrite(operation), commandOf(NO_SESSION, operation), caller)
+  }
+
+  /** Rejects with EtcdError. */
+  read(request: LocalRead, caller: Caller): Promise<ReadResponse> {
+    return this.call(methodOfRead(request), request, caller)
+  }
+
+  /** Rejects with EtcdError. */
+  call<Body, Result>(method: Method<Body, Result>, body: Body, caller: Caller): Promise<Result> {
+    return new Promise((resolve, reject) => this.submit(method, body, caller, resolve, reject))
+  }
+
+  /** Like `call`, but without a promise, for high-volume requests. */
+  submit<Body, Result>(
+    method: Method<Body, Result>,
+    body: Body,
+    caller: Caller,
+    succeeded: (result: Result) => void,
+    reject: (error: EtcdError) => void,
+  ): void {
+    if (caller.authorization !== undefined) this.#tokens.touch(caller)
+    const leaderWaitMs =
+      method.kind === 'other' ? 0 : caller.needsLeader ? SHORT_LEADER_WAIT_MS : LEADER_WAIT_MS
+    const failed = (error: ErrorDetail): void => {
+      if (!isNoLeaderError(error, method.kind === 'read')) reject(errorOf(error, hasCredentials(caller)))
+      else if (leaderWaitMs > 0) reject(caller.needsLeader ? errors.noLeader : errors.timedOut)
+      else reject(new EtcdError(status.UNAVAILABLE, error.message))
+    }
+    this.#router.submit(method, body, caller, { leaderWaitMs, succeeded, failed })
+  }
+}
+
+/** True if the caller presented a certificate name or an Authorization header. */
+export function hasCredentials({ authorization, peerName }: Caller): boolean {
+  return authorization !== undefined || peerName !== undefined
+}

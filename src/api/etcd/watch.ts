@@ -1,0 +1,598 @@
+import type { Timer } from '../../clock.ts'
+import type { IncomingListener } from '../../rpc/message-stream.ts'
+import { needsLeader } from '../../rpc/caller-headers.ts'
+import { statusName } from '../../rpc/status.ts'
+import type { Turns } from '../../rpc/turns.ts'
+import type { Callers } from '../../requests/callers.ts'
+import { errorOf, errors, type EtcdError } from './errors.ts'
+import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
+import type { EtcdNode } from './node.ts'
+import { keyRangeOf, uint } from './kv/ranges.ts'
+import { hasCredentials } from './store.ts'
+import { encodeResponse, statusOf, type EtcdStream } from './calls.ts'
+import type { EventFormat } from '../../watch/events.ts'
+import type { OpenWatch, WatchSink } from '../../watch/watches.ts'
+import { Writer, NO_BYTES, bytesFieldSize } from '../../wire/protobuf.ts'
+import type { KeyRange } from '../../wire/range.ts'
+import { keyEntrySize } from '../../wire/reads.ts'
+import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { WatchEvent } from '../../wire/watch.ts'
+
+/** The watch ID that means no watch, or every watch on the stream. */
+const NO_ID = '-1'
+
+/** Interval between progress notifications for idle watches that request them, in milliseconds. */
+const PROGRESS_INTERVAL_MS = 5000
+/**
+ * A progress request waits until all watches on the stream have caught up. This is the polling interval, in
+ * milliseconds.
+ */
+const CATCH_UP_POLL_MS = 20
+/** A stream that requires a leader is closed once this node has had none for this long, in milliseconds. */
+const NO_LEADER_TIMEOUT_MS = 3000
+const LEADER_CHECK_MS = 500
+
+/** Delivery to a stream's watches pauses while more than this many bytes are unsent. */
+const MAX_UNSENT_BYTES = 4 * 1024 * 1024
+
+/** A stream is paused while this many requests, or this many bytes of requests, are queued. */
+const MAX_WAITING_REQUESTS = 64
+const MAX_WAITING_BYTES = 64 * 1024
+
+/** When a stream ends, its watches are closed in batches of this size. */
+const CLOSE_BATCH_SIZE = 256
+
+/**
+ * How long a stream pauses after a watch is rejected for lack of capacity, so that the client cannot retry at full
+ * speed.
+ */
+const FULL_DELAY_MS = 2
+
+export interface WatchStreamDeps {
+  /** Requests are handled after the turn in which they arrive, so they need their own turns. */
+  readonly turns: Pick<Turns, 'result'>
+  readonly node: EtcdNode
+  readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
+  readonly method: Method
+  readonly format: EventFormat<EtcdEventBatch>
+}
+
+/** `Watch.Watch`: any number of watches on one stream. */
+export class WatchStream implements IncomingListener {
+  readonly #deps: WatchStreamDeps
+  readonly #stream: EtcdStream
+  readonly #watcherDeps: WatcherDeps
+  readonly #watchers = new Map<string, Watcher>()
+  #nextId = 0
+  #isClosed = false
+  /** Requests are handled sequentially, because authenticating the caller is asynchronous. */
+  #requestQueue: Promise<void> = Promise.resolve()
+  #waiting = 0
+  #waitingBytes = 0
+  #wantsProgress = false
+  /** The store revision at the time of the most recent progress request. */
+  #wantedRevision = 0
+  /** True if a watch has seen congestion since the watches were last resumed. */
+  #wasCongested = false
+  #timers: Timer[] = []
+
+  constructor(deps: WatchStreamDeps, stream: EtcdStream) {
+    this.#deps = deps
+    this.#stream = stream
+    this.#watcherDeps = {
+      node: deps.node,
+      method: deps.method,
+      stream,
+      isCongested: this.#isCongested,
+      onEnd: (id, cancellation) => {
+        this.#watchers.delete(id)
+        if (cancellation === undefined) this.#fail(errors.stopped)
+        else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
+      },
+    }
+    // Clients wait for the response headers before sending requests.
+    stream.sendHeaders()
+    this.#every(PROGRESS_INTERVAL_MS, () => {
+      for (const watcher of this.#watchers.values()) watcher.notifyProgress()
+    })
+    if (needsLeader(stream.context.headers)) this.#requireLeader()
+  }
+
+  message(bytes: Uint8Array): void {
+    this.#waiting++
+    this.#waitingBytes += bytes.length
+    const isBusy = this.#waiting >= MAX_WAITING_REQUESTS || this.#waitingBytes >= MAX_WAITING_BYTES
+    // Every request produces a response, so stop reading while congested.
+    if (this.#isCongested() || isBusy) this.#stream.pause()
+    this.#requestQueue = this.#requestQueue.then(async () => {
+      await this.#handle(bytes).catch((error: unknown) => this.#fail(error))
+      this.#waitingBytes -= bytes.length
+      if (--this.#waiting === 0 && !this.#isCongested()) this.#stream.resume()
+    })
+  }
+
+  left(): void {
+    this.backlogDrained()
+  }
+
+  backlogDrained(): void {
+    // Return early if possible: this is called often, and there may be thousands of watches.
+    if (!this.#wasCongested || this.#isCongested()) return
+    this.#wasCongested = false
+    if (this.#waiting === 0) this.#stream.resume()
+    for (const watcher of this.#watchers.values()) watcher.drained()
+  }
+
+  readonly #isCongested = (): boolean => {
+    const isCongested = this.#stream.unsentBytes > MAX_UNSENT_BYTES || this.#stream.congested
+    if (isCongested) this.#wasCongested = true
+    return isCongested
+  }
+
+  /** The client has finished sending requests, but is still reading. */
+  ended(): void {}
+
+  closed(): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    for (const timer of this.#timers) timer.cancel()
+    // Deferred, because this may be called during a turn, and turns do not nest.
+    queueMicrotask(() => void this.#closeWatchers())
+  }
+
+  async #closeWatchers(): Promise<void> {
+    const rest = this.#watchers.values()
+    const closeSome = (): boolean => {
+      for (let count = 0; count < CLOSE_BATCH_SIZE; count++) {
+        const { done, value } = rest.next()
+        if (done === true) return false
+        value.close()
+      }
+      return true
+    }
+    // Even the first batch needs a turn, because thousands of streams can end simultaneously.
+    for (let hasMore = true; hasMore;)
+      hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
+    this.#watchers.clear()
+  }
+
+  async #handle(bytes: Uint8Array): Promise<void> {
+    if (this.#isClosed) return
+    const { node, callers, method, turns } = this.#deps
+    const connection = this.#stream.account ?? this.#stream.connection
+    const create = await turns.result(connection, () => {
+      const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
+      if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
+      else if (request.progress_request && !request.create_request) this.#requestProgress()
+      return request.create_request
+    })
+    if (!create) return
+    await node.whenServing()
+    const user = await callers.userOf(this.#stream)
+    const { limiter } = node.deps
+    if (limiter?.isActive) await limiter.admitWatch(this.#stream, user, () => !this.#isClosed)
+    await turns.result(connection, () => this.#create(create, user))
+  }
+
+  #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
+    const { node, callers, format } = this.#deps
+    const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
+    if (this.#isClosed) return
+    const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
+    if (refusal !== undefined)
+      return this.#refuse(formatGoError(errorOf(refusal, hasCredentials(this.#stream))))
+    if (request.start_revision.startsWith('-')) return this.#refuse(errors.compacted.message)
+    if (range.to !== undefined && Buffer.compare(range.from, range.to) >= 0)
+      return this.#refuse('mvcc: watcher range is empty')
+    if (this.#watchers.has(request.watch_id) && request.watch_id !== '0')
+      return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream')
+    const full = node.replica.watches.refusalOf(this.#stream.connection, range)
+    if (full !== undefined) {
+      this.#refuse(full.message)
+      return new Promise((resolve) => node.clock.after(FULL_DELAY_MS, resolve))
+    }
+    const id = request.watch_id === '0' ? this.#allocateId() : request.watch_id
+    const watcher = new Watcher(
+      this.#watcherDeps,
+      id,
+      request,
+      user,
+      callers.expiryOf(this.#stream, Infinity),
+    )
+    this.#watchers.set(id, watcher)
+    watcher.open(range, request.prev_kv, format)
+  }
+
+  #allocateId(): string {
+    while (this.#watchers.has(String(this.#nextId))) this.#nextId++
+    return String(this.#nextId++)
+  }
+
+  #cancel(id: string): void {
+    const watcher = this.#watchers.get(id)
+    if (watcher === undefined) return
+    watcher.close()
+    this.#watchers.delete(id)
+    this.#send({ watch_id: id, canceled: true })
+  }
+
+  /**
+   * Reports the revision up to which all watches on the stream are complete, once they have caught up to the time of
+   * the request.
+   */
+  #requestProgress(): void {
+    const { node } = this.#deps
+    let wanted = node.revision
+    this.#wantedRevision = wanted
+    if (this.#wantsProgress || this.#watchers.size === 0) return
+    this.#wantsProgress = true
+    const reportProgress = (): void => {
+      if (this.#isClosed) return
+      let revision = Infinity
+      for (const watcher of this.#watchers.values()) {
+        if (watcher.startsInFuture) {
+          // As in etcd, send no response: the client would resume from its revision and get changes from before the
+          // watch's start.
+          this.#wantsProgress = false
+          return
+        }
+        revision = Math.min(revision, watcher.revision)
+      }
+      if (revision >= wanted) {
+        if (revision < Infinity) this.#send({ watch_id: NO_ID }, revision)
+        // The client may have sent another progress request.
+        wanted = this.#wantedRevision
+        this.#wantsProgress = revision < wanted
+      }
+      if (this.#wantsProgress) node.clock.after(CATCH_UP_POLL_MS, reportProgress)
+    }
+    reportProgress()
+  }
+
+  /**
+   * Closes the stream if this node stays without a leader, as the client requested. The client then tries another
+   * node.
+   */
+  #requireLeader(): void {
+    const { node } = this.#deps
+    let leaderSeenAt = node.clock.now()
+    this.#every(LEADER_CHECK_MS, () => {
+      const now = node.clock.now()
+      if (node.replica.status.leader !== undefined) leaderSeenAt = now
+      else if (now - leaderSeenAt >= NO_LEADER_TIMEOUT_MS) this.#fail(errors.noLeader)
+    })
+  }
+
+  #every(milliseconds: number, run: () => void): void {
+    const slot = this.#timers.length
+    const schedule = (): void => {
+      this.#timers[slot] = this.#deps.node.clock.after(milliseconds, () => {
+        run()
+        if (!this.#isClosed) schedule()
+      })
+    }
+    schedule()
+  }
+
+  /** Reports that a watch could not be created. The stream stays open. */
+  #refuse(reason: string): void {
+    this.#send({ watch_id: NO_ID, created: true, canceled: true, cancel_reason: reason })
+  }
+
+  #send(response: object, revision?: number): void {
+    const { node, method } = this.#deps
+    this.#stream.send(encodeResponse(method, { header: node.header(revision), ...response }))
+  }
+
+  #fail(error: unknown): void {
+    this.closed()
+    this.#stream.finish(statusOf(error))
+  }
+}
+
+/** Formats an error the way grpc-go prints it, which is how etcd's server reports it. */
+function formatGoError({ code, message }: EtcdError): string {
+  const name = statusName(code).replaceAll(/_?([A-Z])([A-Z]*)/g, (_match, first: string, rest: string) => {
+    return first + rest.toLowerCase()
+  })
+  return `rpc error: code = ${name} desc = ${message}`
+}
+
+/** Responses larger than this many bytes are fragmented for clients that request it. */
+const FRAGMENT_BYTES = 1_500_000
+
+/** Events of at least this many bytes are shared between watches instead of being copied. */
+const SHARED_BYTES = 4096
+
+/** A watch is canceled if one revision's changes exceed this size, which only a very large delete can cause. */
+const MAX_BUFFERED_BYTES = 128 * 1024 * 1024
+
+/** Values of the `FilterType` enum. */
+const NO_PUTS = 0
+const NO_DELETIONS = 1
+
+/** What the watches of a stream share. */
+export interface WatcherDeps {
+  readonly node: EtcdNode
+  readonly method: Method
+  readonly stream: EtcdStream
+  /** True if the client has a large backlog. `drained` is called when the watch can continue. */
+  readonly isCongested: () => boolean
+  /** Called when the server ends a watch: with the final response, or with nothing if the whole stream must end. */
+  readonly onEnd: (id: string, cancellation?: WatchCancellation) => void
+}
+
+/** The fields of a watch's final response, other than its ID. */
+export interface WatchCancellation {
+  readonly compact_revision?: number
+  readonly cancel_reason?: string
+}
+
+/** One watch on a stream. */
+export class Watcher implements WatchSink<EtcdEventBatch> {
+  readonly user: string | undefined
+  readonly #deps: WatcherDeps
+  readonly #id: string
+  /** The watch ID, encoded as a WatchResponse field. */
+  readonly #idField: Uint8Array
+  /** Undefined if there are none. */
+  readonly #filters: readonly number[] | undefined
+  readonly #wantsProgress: boolean
+  readonly #wantsFragments: boolean
+  readonly #expiresAtMs: number
+  #watch: OpenWatch | undefined
+  /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
+  #buffered: Uint8Array[] = []
+  #bufferedBytes = 0
+  #sentUpTo: number
+  #hasEnded = false
+  /** True if nothing has been sent since the last progress interval. */
+  #isIdle = false
+
+  /**
+   * @param request not retained, because a node may have a million watches
+   * @param expiresAtMs when the client's token expires, in milliseconds since the epoch; Infinity if it has no token
+   */
+  constructor(
+    deps: WatcherDeps,
+    id: string,
+    request: WatchCreateRequest,
+    user: string | undefined,
+    expiresAtMs: number,
+  ) {
+    this.#deps = deps
+    this.#id = id
+    this.#idField = new Uint8Array(deps.method.responseSerialize(id === '0' ? {} : { watch_id: id }))
+    this.#filters = request.filters.length === 0 ? undefined : request.filters
+    this.#wantsProgress = request.progress_notify
+    this.#wantsFragments = request.fragment
+    this.user = user
+    this.#expiresAtMs = expiresAtMs
+    const start = uint(request.start_revision)
+    this.#sentUpTo = start === 0 ? deps.node.revision : start - 1
+  }
+
+  /** Confirms the watch to the client, and starts it. */
+  open({ from, to }: KeyRange, previous: boolean, format: EventFormat<EtcdEventBatch>): void {
+    const { node, stream } = this.#deps
+    const created = new Writer(64)
+    node.writeHeader(created, node.revision)
+    created.raw(this.#idField)
+    created.bool(3, true)
+    stream.send(created.finish())
+    this.#watch = node.replica.watches.open(
+      { from, to, revision: this.#sentUpTo + 1, previous },
+      this,
+      format,
+    )
+  }
+
+  /** The revision up to which all changes have been sent. */
+  get revision(): number {
+    const { revision } = this.#deps.node.replica.machine
+    return this.#watch?.isLive ? revision : Math.min(this.#sentUpTo, revision)
+  }
+
+  /** True if the watch starts beyond the next revision. */
+  get startsInFuture(): boolean {
+    return this.#sentUpTo > this.#deps.node.revision
+  }
+
+  drained(): void {
+    this.#watch?.drained()
+  }
+
+  close(): void {
+    this.#hasEnded = true
+    this.#watch?.close()
+  }
+
+  /** Sends a progress notification if the watch is idle and the client requested them. */
+  notifyProgress(): void {
+    if (!this.#wantsProgress) return
+    if (this.#isIdle && this.#watch?.isLive && !this.startsInFuture) this.#respond([], this.revision)
+    this.#isIdle = true
+  }
+
+  // ---- sending to the client ----
+
+  get connection(): unknown {
+    return this.#deps.stream.connection
+  }
+
+  get congested(): boolean {
+    return this.#deps.isCongested()
+  }
+
+  send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
+    // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
+    if (this.#expiresAtMs < Infinity && Date.now() >= this.#expiresAtMs)
+      return queueMicrotask(() => this.#end())
+    if (error !== undefined) {
+      const { code, message: reason, oldestRevision = 1 } = error
+      this.#end(code === 'COMPACTED' ? { compact_revision: oldestRevision } : { cancel_reason: reason })
+      return
+    }
+    if (events.length === 0 && this.#buffered.length === 0) {
+      // Only progress, which every idle watch gets every few seconds.
+      this.#sentUpTo = Math.max(this.#sentUpTo, revision)
+      return
+    }
+    const filters = this.#filters
+    if (
+      response !== undefined &&
+      filters === undefined &&
+      response.length <= FRAGMENT_BYTES &&
+      this.#buffered.length === 0
+    ) {
+      // The common case: the response was encoded once for all watches, and only needs the ID.
+      this.#sentUpTo = revision
+      this.#isIdle = false
+      this.#deps.stream.send([this.#idField, response])
+      return
+    }
+    const wanted = events.filter(
+      ({ isDeletion }) => filters?.includes(isDeletion ? NO_DELETIONS : NO_PUTS) !== true,
+    )
+    const incomplete =
+      filters === undefined ? unfinished : concatEvents(wanted.filter((event) => event.revision > revision))
+    // Buffered events belong to the revision after the last one sent.
+    if (revision > this.#sentUpTo) {
+      const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
+      const all = [...this.#buffered, ...complete]
+      this.#buffered = []
+      this.#bufferedBytes = 0
+      this.#sentUpTo = revision
+      if (all.length > 0) this.#respond(all, revision)
+    }
+    if (incomplete.length === 0) return
+    this.#buffered.push(incomplete)
+    this.#bufferedBytes += incomplete.length
+    if (this.#bufferedBytes <= MAX_BUFFERED_BYTES) return
+    // Report it as a compaction, so that the client rereads everything.
+    const next = events.at(-1)!.revision + 1
+    queueMicrotask(() => this.#end({ compact_revision: next }))
+  }
+
+  end(): void {
+    this.#end()
+  }
+
+  #end(cancellation?: WatchCancellation): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    this.#watch?.close()
+    this.#deps.onEnd(this.#id, cancellation)
+  }
+
+  #respond(events: readonly Uint8Array[], revision: number): void {
+    this.#isIdle = false
+    for (let from = 0, to: number; ; from = to) {
+      to = this.#wantsFragments ? endOfFragment(events, from) : events.length
+      this.#sendFragment(events.slice(from, to), revision, to < events.length)
+      if (to >= events.length) return
+    }
+  }
+
+  #sendFragment(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
+    const { node, stream } = this.#deps
+    const parts: Uint8Array[] = []
+    let writer = new Writer(64)
+    node.writeHeader(writer, revision)
+    writer.raw(this.#idField)
+    writer.optionalBool(7, isFragment)
+    for (const bytes of events) {
+      if (bytes.length < SHARED_BYTES) writer.raw(bytes)
+      else {
+        parts.push(writer.finish(), bytes)
+        writer = new Writer(0)
+      }
+    }
+    stream.send(parts.length === 0 ? writer.finish() : [...parts, writer.finish()])
+  }
+}
+
+/** Returns the index just past the last event that fits in the fragment starting at `from`. */
+function endOfFragment(events: readonly Uint8Array[], from: number): number {
+  let size = 0
+  for (let at = from; at < events.length; at++) {
+    size += events[at]!.length
+    if (size > FRAGMENT_BYTES && at > from) return at
+  }
+  return events.length
+}
+
+/** A change, encoded as field 11 of a WatchResponse. */
+export interface EncodedEvent {
+  readonly revision: number
+  readonly isDeletion: boolean
+  readonly bytes: Uint8Array
+}
+
+/** A batch of events for etcd watches, encoded once for all watches of the same range. */
+export interface EtcdEventBatch {
+  /** This batch completes all revisions up to this one. */
+  readonly revision: number
+  readonly events: readonly EncodedEvent[]
+  readonly error: ErrorDetail | undefined
+  /** A WatchResponse with all the events but no watch ID. Undefined if the last revision is incomplete. */
+  readonly response: Uint8Array | undefined
+  /**
+   * The concatenated events of the incomplete revision; empty if there is none. One revision can have millions of
+   * events, so all watchers share these bytes until it is complete.
+   */
+  readonly unfinished: Uint8Array
+}
+
+/** Creates the format that encodes watch events for etcd clients. */
+export function etcdEventFormat(node: EtcdNode): EventFormat<EtcdEventBatch> {
+  const responseOf = (revision: number, events: readonly EncodedEvent[]): Uint8Array | undefined => {
+    if (events.length === 0 || events.at(-1)!.revision > revision) return undefined
+    const writer = new Writer(events.reduce((sum, { bytes }) => sum + bytes.length, 48))
+    node.writeHeader(writer, revision)
+    for (const { bytes } of events) writer.raw(bytes)
+    return writer.finish()
+  }
+  return {
+    name: 'etcd',
+    omitsCompactedPrevious: true,
+    createBuilder() {
+      const events: EncodedEvent[] = []
+      let size = 0
+      return {
+        add(event) {
+          const encoded = encodeEvent(event)
+          events.push(encoded)
+          return (size += encoded.bytes.length)
+        },
+        finish(revision) {
+          const unfinished = concatEvents(events.filter((event) => event.revision > revision))
+          return { revision, events, error: undefined, response: responseOf(revision, events), unfinished }
+        },
+      }
+    },
+    errorMessage: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: NO_BYTES }),
+  }
+}
+
+/** Concatenates encoded events. */
+export function concatEvents(events: readonly EncodedEvent[]): Uint8Array {
+  return events.length === 0 ? NO_BYTES : Buffer.concat(events.map(({ bytes }) => bytes))
+}
+
+function encodeEvent({ entry, previous }: WatchEvent): EncodedEvent {
+  const { modRevision: revision, version } = entry
+  const isDeletion = version === 0
+  // A delete event carries only its mod revision.
+  const reported = isDeletion ? { ...entry, createRevision: 0, lease: 0n } : entry
+  const size =
+    (isDeletion ? 2 : 0) +
+    bytesFieldSize(keyEntrySize(reported)) +
+    (previous === undefined ? 0 : bytesFieldSize(keyEntrySize(previous)))
+  const writer = new Writer(size + 8)
+  writer.head(11, size)
+  writer.optionalUint(1, isDeletion ? 1 : 0)
+  writeKeyValue(writer, 2, reported)
+  if (previous !== undefined) writeKeyValue(writer, 3, previous)
+  return { revision, isDeletion, bytes: writer.finish() }
+}

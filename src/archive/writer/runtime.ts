@@ -1,6 +1,0 @@
-// Loaded lazily, only when a node writes an archive.
-export { AGE as cipher, checkRecipients } from '../../storage/backup/encryption.ts'
-export { ZLIB as compression } from '../compression.ts'
-export { openStore } from '../stores/open.ts'
-export { Archiver } from './archiver.ts'
-export { tryTarget } from './target.ts'

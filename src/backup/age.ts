@@ -1,0 +1,155 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import {
+  Decrypter,
+  Encrypter,
+  generateX25519Identity,
+  identityToRecipient,
+  type Stanza,
+} from 'age-encryption'
+import { DamagedDataError, InvalidArgumentError } from '../errors.ts'
+
+// Not imported from encryption.ts, which loads this file.
+type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+
+/** The cipher runs in JavaScript, so the event loop gets a turn after this many bytes (about a millisecond). */
+const SLICE_BYTES = 64 * 1024
+
+suppressX25519Warning()
+
+/** See `Cipher.encrypt`. */
+export async function* encrypt(recipients: readonly string[], content: Content): AsyncGenerator<Uint8Array> {
+  // The library would write a file that nobody can decrypt.
+  if (recipients.length === 0) throw new InvalidArgumentError('encryption requires a public key')
+  const encrypter = new Encrypter()
+  for (const recipient of recipients) encrypter.addRecipient(recipient)
+  yield* transform(
+    content,
+    (input) => encrypter.encrypt(input),
+    (error) => error,
+  )
+}
+
+/** See `Cipher.decrypt`. */
+export async function* decrypt(
+  identities: readonly string[],
+  content: Content,
+  name: string,
+): AsyncGenerator<Uint8Array> {
+  const decrypter = new Decrypter()
+  try {
+    for (const identity of identities) decrypter.addIdentity(identity)
+  } catch {
+    // The library's message may quote the key.
+    throw new InvalidArgumentError(`cannot decrypt ${name}: invalid private key`)
+  }
+  // Identities are tried in order, so this one is reached only if the header is well-formed and no key matches.
+  let unmatchedTypes: string[] | undefined
+  decrypter.addIdentity({
+    unwrapFileKey(stanzas: Stanza[]) {
+      unmatchedTypes = stanzas.map(({ args }) => args[0] ?? '')
+      return null
+    },
+  })
+  yield* transform(
+    content,
+    (input) => decrypter.decrypt(input),
+    (cause) =>
+      unmatchedTypes === undefined
+        ? new DamagedDataError(
+            `${name} is damaged or incomplete: its encrypted content fails authentication.`,
+            {
+              cause,
+            },
+          )
+        : new InvalidArgumentError(describeMismatch(name, unmatchedTypes, identities.length)),
+  )
+}
+
+function describeMismatch(name: string, types: readonly string[], identityCount: number): string {
+  if (!types.some((type) => type === 'X25519' || type === 'mlkem768x25519')) {
+    const kind = types.includes('scrypt') ? 'with a passphrase' : 'to an SSH or plugin key'
+    return `${name} is encrypted ${kind}, which Balsa does not support. Decrypt it with \`age --decrypt\``
+  }
+  if (identityCount === 0) return `${name} is encrypted: specify its private key with --identity FILE`
+  const given = identityCount === 1 ? 'the one' : `the ${identityCount}`
+  return `wrong key: ${name} is encrypted to a different key than ${given} given with --identity`
+}
+
+/** Runs the content through one of the library's web streams. `explain` translates the library's own errors. */
+async function* transform(
+  content: Content,
+  open: (input: ReadableStream<Uint8Array>) => Promise<ReadableStream<Uint8Array>>,
+  explain: (error: unknown) => unknown,
+): AsyncGenerator<Uint8Array> {
+  const slices = slice(content)
+  const source: { isReading: boolean; failure?: { error: unknown } } = { isReading: false }
+  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+    source.isReading = true
+    const next = await slices
+      .next()
+      .catch((error: unknown) => {
+        source.failure = { error }
+        throw error
+      })
+      .finally(() => (source.isReading = false))
+    if (next.done === true) controller.close()
+    else controller.enqueue(next.value)
+  }
+  try {
+    yield* await open(new ReadableStream<Uint8Array>({ pull }, { highWaterMark: 0 }))
+  } catch (error) {
+    throw source.failure === undefined ? explain(error) : source.failure.error
+  } finally {
+    // The streams read ahead, and a pending read from a pipe or the network may never end.
+    const isReading = source.isReading
+    const closed = slices.return(undefined).catch(() => {})
+    if (!isReading) await closed
+  }
+}
+
+async function* slice(content: Content): AsyncGenerator<Uint8Array, undefined> {
+  let bytesThisTurn = 0
+  for await (const chunk of content) {
+    for (let start = 0; start < chunk.length; start += SLICE_BYTES) {
+      // A copy, because the streams read ahead and the source may reuse its buffer.
+      const part = new Uint8Array(chunk.subarray(start, start + SLICE_BYTES))
+      yield part
+      bytesThisTurn += part.length
+      if (bytesThisTurn < SLICE_BYTES) continue
+      bytesThisTurn = 0
+      await nextTurn()
+    }
+  }
+}
+
+/** Encrypts to the key, because some well-formed keys are not usable points of the curve. */
+export async function isRecipient(text: string): Promise<boolean> {
+  try {
+    const encrypter = new Encrypter()
+    encrypter.addRecipient(text)
+    await encrypter.encrypt('')
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** The public key of a private key. Undefined if the private key is invalid. */
+export function recipientOf(identity: string): Promise<string | undefined> {
+  return identityToRecipient(identity).catch(() => undefined)
+}
+
+export function generateIdentity(): Promise<string> {
+  return generateX25519Identity()
+}
+
+/** Before 20.19.3 and 22.13, Node warns that X25519 is experimental, synchronously and only on its first use. */
+function suppressX25519Warning(): void {
+  const emitWarning: unknown = Reflect.get(process, 'emitWarning')
+  Reflect.set(process, 'emitWarning', () => {})
+  try {
+    crypto.subtle.importKey('raw', new Uint8Array(32), 'X25519', false, []).catch(() => {})
+  } finally {
+    Reflect.set(process, 'emitWarning', emitWarning)
+  }
+}

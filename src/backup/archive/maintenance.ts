@@ -1,0 +1,137 @@
+import { DamagedDataError } from '../../errors.ts'
+import { Level } from '../../kv/feature-level.ts'
+import type { Archive } from './archive.ts'
+import { type Base, type Catalog, isEncrypted, type Segment } from './catalog.ts'
+import { MissingObjectError } from './stores/object-store.ts'
+
+// An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
+// concurrently.
+
+const MINUTE_MS = 60_000
+const HOUR_MS = 60 * MINUTE_MS
+const DAY_MS = 24 * HOUR_MS
+const MIB = 1024 * 1024
+
+/** A segment of this size takes longer to replay than to request, so merging it would gain little. */
+const SMALL_BYTES = MIB / 4
+const MERGED_BYTES = 4 * MIB
+
+/** Below this size, changes replay too quickly to justify a new base. */
+const REPLAY_BYTES = 32 * MIB
+
+/**
+ * True if a new base is due, either because the changes since the last base outweigh it, or so that old objects can
+ * be pruned on schedule.
+ */
+export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: number): boolean {
+  const base = bases.at(-1)
+  if (base === undefined) return true
+  const since = segments.filter(({ last, timeMs }) => last > base.revision || timeMs > base.timeMs)
+  const bytes = since.reduce((sum, segment) => sum + segment.bytes, 0)
+  return (
+    bytes > Math.max(base.bytes, REPLAY_BYTES) ||
+    (bytes > 0 && nowMs - base.timeMs >= Math.min(DAY_MS, keepMs))
+  )
+}
+
+/**
+ * Merges the small segments of each past minute, and later those of each past hour. If it finds damage, it finishes
+ * first and then throws the most recent error.
+ */
+export async function mergeSegments(archive: Archive, nowMs: number): Promise<void> {
+  const failures: unknown[] = []
+  for (const run of runsOf(await archive.catalog(), nowMs)) {
+    const last = run.reduce((max, segment) => Math.max(max, segment.last), 0)
+    const timeMs = run.reduce((max, segment) => Math.max(max, segment.timeMs), 0)
+    try {
+      await archive.writeMerged({ first: run[0]!.first, last, timeMs }, run)
+      for (const { name } of run) await archive.delete(name)
+    } catch (error) {
+      // Damage must not block the merging of later segments. A missing segment has been merged by another writer.
+      if (error instanceof DamagedDataError) failures.push(error)
+      else if (!(error instanceof MissingObjectError)) throw error
+    }
+  }
+  if (failures.length > 0) throw failures.at(-1)
+}
+
+/** Finds gapless runs of small segments that belong to the same past period. */
+function runsOf({ bases, segments }: Catalog, nowMs: number): Segment[][] {
+  // A segment that spans a base outlives what came before the base, and would keep a retired key or plaintext around.
+  const boundaries = bases.some(isEncrypted) ? bases : []
+  const runs: { segments: Segment[]; endMs: number; era: number; last: number; bytes: number }[] = []
+  for (const segment of segments) {
+    const ends = [HOUR_MS, MINUTE_MS].map((period) => (Math.floor(segment.timeMs / period) + 1) * period)
+    const endMs = ends.find((end) => end <= nowMs)
+    if (endMs === undefined || segment.bytes >= SMALL_BYTES) continue
+    const run = runs.at(-1)
+    const era = boundaries.findIndex((base) => segment.last < base.revision || endsAt(segment, base))
+    if (
+      run?.endMs === endMs &&
+      run.era === era &&
+      segment.first <= run.last + 1 &&
+      run.bytes < MERGED_BYTES
+    ) {
+      run.segments.push(segment)
+      run.last = Math.max(run.last, segment.last)
+      run.bytes += segment.bytes
+    } else runs.push({ segments: [segment], endMs, era, last: segment.last, bytes: segment.bytes })
+  }
+  return runs.map((run) => run.segments).filter((run) => run.length > 1)
+}
+
+/** True if a segment ends at a base's revision and was written before it. */
+function endsAt({ last, timeMs }: Segment, base: Base): boolean {
+  return last === base.revision && timeMs < base.timeMs
+}
+
+/**
+ * Deletes everything that is not needed to restore to a time within the last `keepMs`, that is, everything before the
+ * newest base older than that. Verifies that base first; if it is damaged, deletes nothing and throws
+ * DamagedDataError.
+ */
+export async function prune(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
+  const { bases, segments } = await archive.catalog()
+  // Stop at the first recent base: any old timestamp after it must come from an incorrect clock.
+  const firstRecent = bases.findIndex(({ timeMs }) => timeMs > nowMs - keepMs)
+  const old = bases.slice(0, firstRecent === -1 ? undefined : firstRecent)
+  const kept = old.pop()
+  if (kept === undefined) return
+  // Delete bases first, so that a crash never leaves a base without its changes.
+  const obsolete = [...old, ...segments.filter(({ last }) => last < kept.revision)]
+  try {
+    const ending = segments.filter((segment) => endsAt(segment, kept))
+    for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
+    if (obsolete.length === 0) return
+    await archive.verifyBase(kept)
+  } catch (error) {
+    // Another writer has already pruned past this base.
+    if (error instanceof MissingObjectError) return
+    throw error
+  }
+  for (const { name } of obsolete) await archive.delete(name)
+}
+
+/**
+ * Among the segments that end at a base's revision, finds those whose events the base includes. Timestamps cannot
+ * decide this: an event can occur between the snapshot and the base's timestamp, and leaders' clocks differ.
+ */
+async function* supersededBy(
+  archive: Archive,
+  base: Base,
+  segments: readonly Segment[],
+): AsyncGenerator<Segment> {
+  if (segments.length === 0) return
+  const { events, featureLevel } = await archive.summaryOf(base)
+  if (featureLevel < Level.Identity) return
+  for (const segment of segments) {
+    let last = 0
+    try {
+      last = await archive.lastEventOf(segment)
+    } catch (error) {
+      // A damaged segment is of no use to any restore.
+      if (!(error instanceof DamagedDataError)) throw error
+    }
+    if (last <= events) yield segment
+  }
+}

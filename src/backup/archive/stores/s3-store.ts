@@ -1,0 +1,147 @@
+import { posix } from 'node:path'
+import { InvalidArgumentError } from '../../../errors.ts'
+import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
+import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
+import { listAll, type Listing, type Page } from './s3-listing.ts'
+
+const MIB = 1024 * 1024
+/**
+ * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
+ */
+const PART_BYTES = 8 * MIB
+/** S3's limit for one object. */
+const MAX_PARTS = 10_000
+
+/** Stores objects under a path in a bucket on S3 or an S3-compatible service. */
+export class S3Store implements ObjectStore {
+  readonly location: string
+  readonly #bucket: S3Bucket
+  /** Empty, or ends in a slash. */
+  readonly #prefix: string
+
+  constructor(location: string, options: S3Options) {
+    const [bucket = '', ...rest] = location.slice('s3://'.length).split('/')
+    const path = rest.filter((name) => name !== '')
+    if (!/^[a-z\d][\w.-]*$/i.test(bucket) || path.some((name) => /^\.\.?$|[?\p{Cc}]/u.test(name))) {
+      throw new InvalidArgumentError(
+        'Specify the archive as s3://BUCKET/PATH. Set the server in AWS_ENDPOINT_URL, ' +
+          'and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+      )
+    }
+    this.location = `s3://${[bucket, ...path].join('/')}`
+    this.#bucket = new S3Bucket(bucket, options)
+    this.#prefix = path.map((name) => `${name}/`).join('')
+  }
+
+  async put(name: string, content: Content, estimatedBytes = 0): Promise<void> {
+    const key = this.#prefix + name
+    const parts: string[] = []
+    let uploadId = ''
+    try {
+      for await (const { body, isLast } of partsOf(content, partBytes(estimatedBytes))) {
+        if (parts.length === 0 && isLast)
+          return void (await this.#bucket.send('PUT', key, { body, createsObject: true }))
+        if (parts.length === MAX_PARTS)
+          throw new InvalidArgumentError(`${this.location}/${name} is too large to upload.`)
+        uploadId ||= await this.#startUpload(key)
+        const partNumber = String(parts.length + 1)
+        const { headers } = await this.#bucket.send('PUT', key, { query: { partNumber, uploadId }, body })
+        parts.push(`<Part><PartNumber>${partNumber}</PartNumber><ETag>${headers.etag}</ETag></Part>`)
+      }
+      const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`)
+      const headers = { 'content-type': 'application/xml' }
+      this.#document(
+        await this.#bucket.send('POST', key, { query: { uploadId }, headers, body }),
+        'CompleteMultipartUploadResult',
+      )
+    } catch (error) {
+      // Uploaded parts are billed until the upload is aborted.
+      if (uploadId) await this.#bucket.send('DELETE', key, { query: { uploadId } }).catch(() => {})
+      throw error
+    }
+  }
+
+  async *get(name: string): AsyncGenerator<Uint8Array> {
+    for (let offset = 0, size = Infinity; offset < size;) {
+      const { code, headers, body } = await this.#bucket.send('GET', this.#prefix + name, {
+        headers: { range: `bytes=${offset}-${offset + PART_BYTES - 1}` },
+        expected: ['NoSuchKey', 'InvalidRange'],
+      })
+      if (code === 'NoSuchKey') throw new MissingObjectError(this, name)
+      if (code === 'InvalidRange' || body.length === 0) return
+      yield body
+      offset += body.length
+      size = Number(headers['content-range']?.split('/')[1] ?? offset)
+    }
+  }
+
+  async list(dir: string): Promise<StoredObject[]> {
+    const { objects } = await this.#list(dir)
+    return Array.from(objects, ([key, bytes]) => ({ name: posix.join(dir, posix.basename(key)), bytes }))
+  }
+
+  async directories(): Promise<string[]> {
+    const { prefixes } = await this.#list('')
+    return Array.from(prefixes, (prefix) => posix.basename(prefix))
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.#bucket.send('DELETE', this.#prefix + name, { expected: ['NoSuchKey'] })
+  }
+
+  describe(): Promise<{ endpoint: string; credentials: string }> {
+    return this.#bucket.describe()
+  }
+
+  async #startUpload(key: string): Promise<string> {
+    const response = await this.#bucket.send('POST', key, { query: { uploads: '' }, createsObject: true })
+    return this.#document<{ UploadId: string }>(response, 'InitiateMultipartUploadResult').UploadId!
+  }
+
+  #list(dir: string): Promise<Listing> {
+    return listAll(this.location, this.#prefix + (dir && `${dir}/`), async (query) => {
+      const response = await this.#bucket.send('GET', '', { query })
+      // The parser accepts truncated documents.
+      const isComplete = response.body.includes('</ListBucketResult>')
+      const page = this.#document<Page>(response, 'ListBucketResult')
+      return isComplete ? page : {}
+    })
+  }
+
+  #document<T>({ body }: S3Response, root: string): Partial<T> {
+    const document = parseDocument<T>(body, root)
+    if (document !== undefined) return document
+    throw new InvalidArgumentError(
+      `The server for ${this.location} did not return a valid S3 response. Check AWS_ENDPOINT_URL.`,
+    )
+  }
+}
+
+/**
+ * The part size for an upload, with room for twice the estimate. It is chosen up front because some stores, such as
+ * R2, accept only equal parts.
+ */
+export function partBytes(estimatedBytes: number): number {
+  return Math.max(PART_BYTES, Math.ceil((2 * estimatedBytes) / MAX_PARTS / MIB) * MIB)
+}
+
+/** Splits content into one or more parts, without copying it. */
+async function* partsOf(
+  content: Content,
+  size: number,
+): AsyncGenerator<{ body: Uint8Array[]; isLast: boolean }> {
+  let body: Uint8Array[] = []
+  let room = size
+  for await (let chunk of content) {
+    while (chunk.length > room) {
+      body.push(chunk.subarray(0, room))
+      yield { body, isLast: false }
+      chunk = chunk.subarray(room)
+      body = []
+      room = size
+    }
+    body.push(chunk)
+    room -= chunk.length
+  }
+  yield { body, isLast: true }
+}

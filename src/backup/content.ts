@@ -1,0 +1,202 @@
+import type { BackupHead } from '../wire/cluster.ts'
+import {
+  nullDestination,
+  StateBuilder,
+  type Destination,
+  type RowChecker,
+} from '../storage/snapshot/builder.ts'
+import { decodeSnapshotMeta, type SnapshotRow } from '../storage/snapshot/chunk.ts'
+import {
+  BackupEncoder,
+  type BackupFileHead,
+  BACKUP_WITH_PACKS,
+  damagedBackup,
+  readParts,
+  type BackupTally,
+} from './format.ts'
+import { DamagedDataError } from '../errors.ts'
+import { FORMAT_WITH_PACKS, decodeMeta, META_KEY, type Meta } from '../kv/layout.ts'
+import { SnapshotError, type SnapshotMeta } from '../storage/snapshot/snapshot.ts'
+import type { StateChange } from '../kv/types.ts'
+import { OldStateHasher } from '../storage/migration/state-with-packs.ts'
+
+export interface WriteBackupOptions {
+  readonly head: BackupHead
+  readonly chunks: AsyncIterable<Uint8Array>
+  readonly createdAt: Date
+  /** If set, the state is also built here. */
+  readonly destination?: Destination
+  /** Appends bytes to the file. */
+  write(bytes: Uint8Array): Promise<void>
+  /** Called after each chunk with the bytes and keys written so far. */
+  progress?(bytes: number, keys: number): void
+}
+
+/**
+ * Writes a backup as it streams in from a node, verifying it along the way, so a finished backup is known to be
+ * intact. Throws SnapshotError if the data does not match its metadata, and rethrows errors from `write` and
+ * `chunks`.
+ */
+export async function writeBackup(options: WriteBackupOptions): Promise<BackupSummary> {
+  const output: AsyncIterator<Uint8Array, BackupSummary> = encodeBackup(options)
+  try {
+    for (;;) {
+      const next = await output.next()
+      if (next.done) return next.value
+      await options.write(next.value)
+    }
+  } finally {
+    await output.return?.()
+  }
+}
+
+/** Like `writeBackup`, but the consumer pulls the bytes. */
+export async function* encodeBackup(
+  options: Omit<WriteBackupOptions, 'write'>,
+): AsyncGenerator<Uint8Array, BackupSummary> {
+  const { head: sourceHead, chunks, createdAt } = options
+  const meta = decodeSnapshotMeta(sourceHead.meta)
+  const head: BackupFileHead = {
+    clusterName: sourceHead.clusterName,
+    clusterId: Buffer.from(sourceHead.clusterId).toString('hex'),
+    nodeId: sourceHead.nodeId,
+    version: sourceHead.version,
+    createdAt: createdAt.toISOString(),
+    revision: meta.revision,
+    index: meta.position.index,
+    term: meta.position.term,
+    meta: Buffer.from(sourceHead.meta).toString('base64'),
+  }
+  const encoder = new BackupEncoder()
+  const builder = new StateBuilder(meta, options.destination ?? nullDestination())
+  yield encoder.begin(head)
+  for await (const chunk of chunks) {
+    await builder.add(chunk)
+    yield encoder.chunk(chunk)
+    options.progress?.(builder.cursor!.bytes, builder.keys)
+  }
+  await builder.finish()
+  const tally = tallyOf(builder)
+  yield encoder.end(tally)
+  return { head, meta, tally }
+}
+
+/** Describes a backup that has been read or written. */
+export interface BackupSummary {
+  readonly head: BackupFileHead
+  readonly meta: SnapshotMeta
+  readonly tally: BackupTally
+}
+
+export interface ReadBackupOptions {
+  /** The file name, for error messages. */
+  readonly name: string
+  /** Where to build the state. To only verify a backup, use `nullDestination`. */
+  readonly destination: Destination
+  /** Called as soon as the head has been read. */
+  readonly onHead?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
+}
+
+/**
+ * Reads an entire backup and builds its state, in the backup's own format. Verifies everything: the structure, the
+ * checksum chain, each row's checksum, the row count, the state hash and the SHA-256. Throws DamagedDataError if
+ * anything is damaged, and rethrows errors from the destination. After an error, the caller must remove the partial
+ * state.
+ */
+export async function readBackup(
+  source: AsyncIterable<Uint8Array>,
+  { name, destination, onHead }: ReadBackupOptions,
+): Promise<BackupSummary> {
+  let reading: { head: BackupFileHead; meta: SnapshotMeta; builder: StateBuilder } | undefined
+  let tally: BackupTally | undefined
+  try {
+    for await (const part of readParts(source, name)) {
+      if (part.type === 'head') {
+        const isLegacy = part.format === BACKUP_WITH_PACKS
+        const meta = metaOf(part.head, name, isLegacy ? FORMAT_WITH_PACKS : undefined)
+        const rows = isLegacy ? new LegacyRowChecker(meta.encoded) : undefined
+        reading = { head: part.head, meta, builder: new StateBuilder(meta, destination, rows) }
+        onHead?.(part.head, part.format, meta)
+      } else if (part.type === 'chunk') {
+        await reading!.builder.add(part.chunk)
+      } else {
+        tally = part.tally
+      }
+    }
+    const { head, meta, builder } = reading!
+    await builder.finish()
+    const counted = tallyOf(builder)
+    if (!sameTally(counted, tally!))
+      throw damagedBackup(name, 'the counts in its trailer do not match its contents')
+    return { head, meta, tally: counted }
+  } catch (error) {
+    if (error instanceof SnapshotError) throw damagedBackup(name, error.message, error)
+    throw error
+  }
+}
+
+/** Counts what has been added to a builder. */
+function tallyOf(builder: StateBuilder): BackupTally {
+  const { chunks, rows } = builder.cursor ?? { chunks: 0, rows: 0 }
+  return { chunks, rows, keys: builder.keys, sessions: builder.sessions }
+}
+
+function metaOf(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
+  const texts: unknown[] = [head.clusterName, head.clusterId, head.nodeId, head.version, head.createdAt]
+  if (texts.some((text) => typeof text !== 'string')) throw damagedBackup(name, 'its header is damaged')
+  const meta = decodeHeadMeta(head, name, format)
+  const { revision, position } = meta
+  if (head.revision !== revision || head.index !== position.index || head.term !== position.term) {
+    throw damagedBackup(name, 'its header is inconsistent')
+  }
+  return meta
+}
+
+function decodeHeadMeta(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
+  try {
+    return decodeSnapshotMeta(Buffer.from(head.meta, 'base64'), format)
+  } catch (error) {
+    if (error instanceof DamagedDataError) throw damagedBackup(name, 'its header is damaged', error)
+    throw error
+  }
+}
+
+function sameTally(a: BackupTally, b: BackupTally): boolean {
+  return a.chunks === b.chunks && a.rows === b.rows && a.keys === b.keys && a.sessions === b.sessions
+}
+
+/**
+ * Checks the rows of a backup from a version of Balsa that stored each key's current value under the key itself, and
+ * the history separately in packs. The rows are stored unchanged; `convertState` then converts them to the current
+ * format.
+ */
+export class LegacyRowChecker implements RowChecker {
+  readonly #encodedMeta: Uint8Array
+  readonly #meta: Meta
+  readonly #hasher = new OldStateHasher()
+
+  /** Throws DamagedDataError if the meta record is not in the legacy format. */
+  constructor(encodedMeta: Uint8Array) {
+    this.#encodedMeta = encodedMeta
+    this.#meta = decodeMeta(encodedMeta, FORMAT_WITH_PACKS)
+  }
+
+  get keys(): number {
+    return this.#hasher.keys
+  }
+
+  get sessions(): number {
+    return this.#hasher.sessions
+  }
+
+  add({ key, value }: SnapshotRow): readonly StateChange[] {
+    this.#hasher.add(key, value)
+    return [[key, value]]
+  }
+
+  finish(): readonly StateChange[] {
+    if (!this.#hasher.matches(this.#meta))
+      throw new SnapshotError('The keys and sessions do not match the expected hash')
+    return [[META_KEY, this.#encodedMeta]]
+  }
+}

@@ -1,0 +1,67 @@
+import type { Logger } from 'pino'
+import { type Login, loginHeaders } from '../../../client/credentials.ts'
+import { grpcConnector } from '../../../client/runtime.ts'
+import { systemClock } from '../../../clock.ts'
+import type { NodeConfig } from '../../../config/config.ts'
+import { DamagedDataError, OlderCopyError } from '../../../errors.ts'
+import { loadJoinCredentials } from '../../../server/certificates.ts'
+import { Joiner } from '../../../server/joiner.ts'
+import { setAsideCopies, setDirectoryAside } from '../../../storage/recovery/set-aside.ts'
+
+/** A disk that keeps damaging data needs an operator, and each copy takes as much space as the data. */
+const MAX_DAMAGED_COPIES = 3
+
+/**
+ * Creates the joiner of a node with `--join`.
+ *
+ * @param login a user with the root role, if access control is on
+ */
+export async function openJoiner(
+  config: NodeConfig,
+  login: Login | undefined,
+  logger: Logger,
+): Promise<{ readonly joiner: Joiner; close(): void }> {
+  const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
+  const connector = grpcConnector(credentials, loginHeaders(login))
+  const joiner = new Joiner(config, { connector, clock: systemClock({ keepAlive: true }), logger })
+  return {
+    joiner,
+    close() {
+      joiner.stop()
+      credentials?.close()
+    },
+  }
+}
+
+/**
+ * Moves the data out of the way if the error says that it is damaged or was replaced, and the other nodes have shown
+ * that they are a majority without it. Resolves to true if the node can now start again with an empty directory.
+ */
+export async function setDataAside(
+  cause: unknown,
+  { dataDir }: NodeConfig,
+  joiner: Joiner,
+  logger: Logger,
+): Promise<boolean> {
+  const isRetired = cause instanceof OlderCopyError && cause.retired
+  if (!isRetired && !(cause instanceof DamagedDataError)) return false
+  // Only an operator can bring back the directories that replaced a majority, so there is nothing to wait for.
+  if (isRetired && (await joiner.checkMajority()) !== undefined) return false
+  const state = isRetired ? 'outdated' : 'damaged'
+  try {
+    const copies = await setAsideCopies(dataDir)
+    if (copies.length >= MAX_DAMAGED_COPIES) {
+      const message = `self-repair has already kept ${copies.length} damaged copies`
+      logger.error({ copies }, `${message}: check the disk, delete them, and restart the node`)
+      return false
+    }
+    logger.error({ err: cause }, `this node's data is ${state}, and will be replaced from the other nodes`)
+    if (!(await joiner.awaitMajority())) return false
+    const path = await setDirectoryAside(dataDir)
+    logger.warn({ path }, `moved the ${state} data to ${path}: delete it once this node is ready again`)
+    return true
+  } catch (error) {
+    logger.error({ err: error }, 'cannot move the damaged data aside')
+    return false
+  }
+}

@@ -1,0 +1,77 @@
+import { Argument, type Command } from 'commander'
+import { callLogLevel } from '../../../client/log-level.ts'
+import type { NodeStatus } from '../../../client/status.ts'
+import { LOG_LEVELS } from '../../../config/settings.ts'
+import { BalsaError } from '../../../errors.ts'
+import type { Invocation } from '../../context.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import type { GlobalOptions } from '../../global-options.ts'
+import { withoutErrno } from '../../output/plain-errors.ts'
+import { printResult, withClient } from '../../with-client.ts'
+
+type NodeLevel = { readonly id: string; readonly endpoint: string } & (
+  { readonly level: string; readonly previous: string } | { readonly error: string }
+)
+
+/**
+ * `balsa log-level [LEVEL]`: shows or sets the log level of running nodes. Exits with 3 if any node does not respond.
+ */
+export function addLogLevel(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('log-level')
+    .description('show the log level of the nodes, or set it until they restart')
+    .addArgument(new Argument('[level]', 'new log level').choices(LOG_LEVELS))
+    .option('--node <id>', 'apply to this node only')
+  command.action(async (level: string | undefined, { node }: { node?: string }) => {
+    await withClient(command, invocation, async (call) => {
+      const { nodes: all } = await call.client.status()
+      // If no node is reachable, their ids are unknown. Select them all, so that the user sees the cause.
+      const isDown = !all.some(({ reachable }) => reachable)
+      const selected = all.filter(({ id }) => node === undefined || id === node || isDown)
+      if (selected.length === 0)
+        throw new UsageError(`unknown node ${node}: expected one of ${all.map(({ id }) => id).join(', ')}`)
+      const nodes = await Promise.all(selected.map((each) => queryNode(each, level, call.options)))
+      await printResult(call, { nodes }, nodes.map(formatNodeLevel).join('\n'))
+      return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
+    })
+  })
+}
+
+async function queryNode(
+  node: NodeStatus,
+  level: string | undefined,
+  options: GlobalOptions,
+): Promise<NodeLevel> {
+  const { id, clientAddress: endpoint } = node
+  if (!node.reachable) return { id, endpoint, error: node.health }
+  let failure: string | undefined
+  // A node's advertised address may be unreachable from here, as with published container ports.
+  for (const address of new Set([endpoint, ...options.endpoints])) {
+    try {
+      return {
+        id,
+        endpoint: address,
+        ...(await callLogLevel(address, { level: level ?? '', node: id }, options)),
+      }
+    } catch (error) {
+      // Every node would reject these credentials, so fail the whole command.
+      if (
+        !(error instanceof BalsaError) ||
+        error.code === 'UNAUTHENTICATED' ||
+        error.code === 'PERMISSION_DENIED'
+      )
+        throw error
+      const advice = error.code === 'INVALID_ARGUMENT' ? 'the node may be too old for this command: ' : ''
+      failure ??= advice + error.message
+    }
+  }
+  return { id, endpoint, error: failure! }
+}
+
+function formatNodeLevel(node: NodeLevel): string {
+  const name = node.id || node.endpoint
+  if ('error' in node) return `${name} failed (${withoutErrno(node.error)})`
+  return node.level === node.previous
+    ? `${name} ${node.level}`
+    : `${name} ${node.level} (was ${node.previous})`
+}

@@ -1,0 +1,215 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { type Command, Option } from 'commander'
+import { type Logger, pino } from 'pino'
+import { loginOf, type TlsFlags } from '../../global-options.ts'
+import { ConfigurationError } from '../../../errors.ts'
+import {
+  resolveConfig,
+  type ConfigFile,
+  type ConfigSources,
+  type NodeConfig,
+} from '../../../config/config.ts'
+import { describeInvisible } from '../../../config/spelling.ts'
+import { flagOf, SETTING_KEYS, SETTINGS } from '../../../config/settings.ts'
+import { environmentName } from '../../../config/variables.ts'
+import { parseJson } from '../../../json.ts'
+import type { Joiner } from '../../../server/joiner.ts'
+import type { RunningNode } from '../../../server/node.ts'
+import { IDENTITY_FILE } from '../../../storage/identity.ts'
+import { TextError } from '../../../text.ts'
+import { nodeControlFromEnv } from '../../cluster/manager.ts'
+import type { CliContext, Invocation } from '../../context.ts'
+import { escapeText } from '../../output/escape.ts'
+import { openJoiner, setDataAside } from './joining.ts'
+import { type StopSignal, stopSignal } from '../../signals.ts'
+import { readText } from '../../input/text-input.ts'
+
+/** The process exits this long after `--drain-ms`, even if the node has not stopped. */
+const STOP_GRACE_MS = 10_000
+
+const EXIT_CODES_HELP = `
+Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unavailable, 4 damaged
+data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 outdated copy of
+the data, 70 internal error. The last line of the log explains what to do.`
+
+type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
+
+/** `balsa serve`: runs one node in this process until a signal or an error stops it. */
+export function addServe(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('serve')
+    .description('run a node; every option can also be set as BALSA_<NAME> or in the --config file')
+    .configureHelp({ showGlobalOptions: false })
+    .addOption(new Option('--config <file>', 'JSON configuration file (or BALSA_CONFIG)'))
+    .addOption(new Option('--with-parent', 'exit when the parent process exits').hideHelp())
+  for (const key of SETTING_KEYS) {
+    const flag = flagOf(key)
+    const { placeholder, description, defaultText } = SETTINGS[key]
+    const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`
+    command.addOption(
+      // Collect all values, so that a repeated setting is an error instead of being silently overridden.
+      new Option(`--${flag} <${placeholder}>`, help).argParser((text, previous: string[] = []) => [
+        ...previous,
+        text,
+      ]),
+    )
+  }
+  command.addHelpText('after', EXIT_CODES_HELP)
+  command.action(async (options: ServeOptions) => {
+    // The program has global options with the same names, which consume these flags first.
+    const { tlsCa, tlsCert, tlsKey } = command.optsWithGlobals<TlsFlags>()
+    invocation.exitCode = await serve({ ...options, tlsCa, tlsCert, tlsKey }, invocation.context)
+  })
+}
+
+/**
+ * Runs a node until it stops.
+ * @returns 0 if a signal stopped the node
+ * @throws StopError if the node failed to start or stopped on its own
+ */
+async function serve(
+  { config: path, withParent, ...flags }: ServeOptions,
+  context: CliContext,
+): Promise<number> {
+  // Listen from the beginning, so that a signal during startup is not missed.
+  using stop = stopSignal(context.signals, { withParent: withParent ?? false })
+  const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
+  const { env, heapBytes, memoryBytes } = context
+  const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes, memoryBytes })
+  if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
+    throw new ConfigurationError(newNodeProblem)
+  // Log to the stream rather than the file descriptor, because the stream is flushed before the process exits. JSON
+  // escapes only some control characters, so escape the rest.
+  const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
+  const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
+  for (const warning of warnings) logger.warn(warning)
+  const joining = config.join === undefined ? undefined : await openJoiner(config, loginOf(env), logger)
+  const run = { config, context, logger, stop, withParent, joiner: joining?.joiner }
+  try {
+    for (;;) {
+      const outcome = await runNode(run)
+      if (outcome === 'stopped') return 0
+      if (outcome === 'restart') continue
+      if (config.selfRepair) {
+        const repaired = setDataAside(outcome.error, config, joining!.joiner, logger)
+        const result = await Promise.race([repaired, stop.received])
+        if (result === true) continue
+      }
+      logger.fatal({ err: outcome.error }, outcome.message)
+      throw outcome.error
+    }
+  } finally {
+    joining?.close()
+  }
+}
+
+interface NodeRun {
+  readonly config: NodeConfig
+  readonly context: CliContext
+  readonly logger: Logger
+  readonly stop: StopSignal
+  readonly withParent: boolean | undefined
+  readonly joiner: Joiner | undefined
+}
+
+/** Starts the node, and resolves to the reason why it no longer runs. */
+async function runNode(
+  run: NodeRun,
+): Promise<'stopped' | 'restart' | { readonly error: unknown; readonly message: string }> {
+  const { config, context, joiner, logger, stop } = run
+  let node: RunningNode | string
+  try {
+    const started = context.startNode(config, {
+      logger,
+      version: context.version,
+      buildCommit: context.buildCommit,
+      traces: true,
+      join: joiner?.findCluster,
+      controlNode: run.withParent ? nodeControlFromEnv(context.env) : undefined,
+    })
+    started.catch(() => {}) // reported below, unless the process exits first
+    // Verifying large files can take minutes. It is safe to abandon the node during that time, because it has not
+    // voted or acknowledged anything yet.
+    node = await Promise.race([started, stop.received])
+  } catch (error) {
+    return { error, message: 'the node could not start' }
+  }
+  if (typeof node === 'string') {
+    logger.info({ reason: node }, 'startup was interrupted')
+    return 'stopped'
+  }
+  const { clientAddress, peerAddress, healthAddress } = node
+  logger.info(
+    { clientAddress, peerAddress, healthAddress, dataDir: config.dataDir, pid: process.pid },
+    'the node is up',
+  )
+  const restart = new Promise<undefined>((resolve) => {
+    joiner?.join(node).then(
+      (outcome) => outcome === 'restart' && resolve(undefined),
+      (error: unknown) => logger.error({ err: error }, 'this node failed to join the cluster'),
+    )
+  })
+  const reason = await Promise.race([
+    node.stopped.then((error) => error ?? 'stopped'),
+    stop.received,
+    restart,
+  ])
+  if (reason === undefined) {
+    logger.info('the cluster is already running without this node, which restarts to join it')
+    await node.kill()
+    return 'restart'
+  }
+  if (typeof reason !== 'string') return { error: reason, message: 'the node stopped unexpectedly' }
+  joiner?.stop()
+  await stopNode(node, reason, run)
+  return 'stopped'
+}
+
+async function stopNode(node: RunningNode, reason: string, { config, logger, stop }: NodeRun): Promise<void> {
+  const { drainMs, stopWaitMs } = config
+  logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
+  // A second signal skips the waits for the other nodes and for load balancers.
+  stop.onRepeat(() => void node.stop())
+  await withTimeout(node.stop(), stopWaitMs + drainMs + STOP_GRACE_MS)
+  const stopError = await withTimeout(node.stopped, STOP_GRACE_MS)
+  if (stopError) throw stopError
+  logger.info('the node has stopped')
+}
+
+/** Waits for a promise with a timeout. Returns undefined if it times out. */
+async function withTimeout<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
+  let timer: NodeJS.Timeout | undefined
+  const timeout = new Promise<undefined>((resolve) => {
+    timer = setTimeout(() => resolve(undefined), timeoutMs)
+  })
+  try {
+    return await Promise.race([promise, timeout])
+  } finally {
+    clearTimeout(timer)
+  }
+}
+
+async function readConfigFile(
+  path: string | undefined,
+  context: CliContext,
+): Promise<ConfigFile | undefined> {
+  if (path === undefined) return undefined
+  const invisible = describeInvisible(path)
+  if (invisible !== undefined) {
+    throw new ConfigurationError(`The configuration file name contains ${invisible}. Remove it.`)
+  }
+  let text: string
+  try {
+    text = await readText(path, context)
+  } catch (error) {
+    const { message } = error as Error
+    throw new ConfigurationError(`The configuration file ${message}. Check --config.`, { cause: error })
+  }
+  try {
+    return { path, content: parseJson(text) }
+  } catch (error) {
+    const separator = error instanceof TextError ? ': ' : ' is not valid JSON: '
+    throw new ConfigurationError(`${path}${separator}${(error as Error).message}`, { cause: error })
+  }
+}

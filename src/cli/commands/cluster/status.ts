@@ -1,0 +1,190 @@
+import type { Command } from 'commander'
+import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
+import {
+  describeArchive,
+  archiveOf,
+  conditionOf,
+  REMEDIES,
+  describeStandby,
+  followStatusOf,
+  formatBytes,
+  summaryOf,
+} from '../../../overview.ts'
+import { accessAdvice } from '../../output/access-advice.ts'
+import type { Invocation } from '../../context.ts'
+import { ENDPOINTS_ADVICE, ExitCode } from '../../failure.ts'
+import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../../output/node-table.ts'
+import { createColors, type Colors, formatTable, NO_COLORS, wrap } from '../../output/terminal.ts'
+import { printTable, withClient } from '../../with-client.ts'
+import { formatBuild } from '../../build.ts'
+
+/** A node that does not respond within this time is considered unreachable. */
+const MAX_WAIT_MS = 2000
+
+/** The output width when there is no terminal to report one. */
+const DEFAULT_WIDTH = 80
+
+/** `balsa status`: prints one row per node. Exits with 3 if there is no leader, or a second cluster. */
+export function addStatus(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('status')
+    .description('show the status of all nodes; exits with 3 if there is no leader, or a second cluster')
+    .option('--disk', 'show disk usage and free space for each node')
+    .option('--wide', 'show all columns in one table, without wrapping lines')
+  command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
+    await withClient(command, invocation, async (call) => {
+      const timeoutMs = Math.min(call.options.timeoutMs, MAX_WAIT_MS)
+      const status = await call.client.status({ timeoutMs })
+      const paint = createColors(invocation.context)
+      const width = wide ? Infinity : invocation.context.stdout.columns || DEFAULT_WIDTH
+      const tables = disk ? splitColumns(diskColumns(status), width) : [statusColumns(status, width)]
+      const lines = (notes: readonly string[], color: keyof Colors) =>
+        notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
+      const problems = problemLines(status)
+      const output = [
+        ...tables.map((columns) => tableOf(columns, paint)),
+        ...lines(problems, 'bad'),
+        ...lines(
+          [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
+          'plain',
+        ),
+        ...lines(
+          replicationLines(status).filter((line) => !problems.includes(line)),
+          'plain',
+        ),
+        ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
+      ]
+      await printTable(call, status, output.join('\n'))
+      return status.leader && status.strayEndpoints === undefined ? ExitCode.Ok : ExitCode.Unavailable
+    })
+  })
+}
+
+function tableOf(columns: readonly Column[], paint: Colors): string {
+  const head = columns.map(({ title }) => title)
+  const rows = columns[0]!.cells.map((_, row) => columns.map(({ cells }) => cells[row]!))
+  return formatTable(head, rows, paint, new Set(head.filter(isNumeric)))
+}
+
+function fitsWidth(columns: readonly Column[], width: number): boolean {
+  return tableOf(columns, NO_COLORS).indexOf('\n') <= width
+}
+
+/** Each node's role and health, plus as many other columns as fit, in order of usefulness. */
+function statusColumns(status: ClusterStatus, width: number): Column[] {
+  const all = columnsOf(status.nodes, {
+    '': ({ id }) => (id === status.leader ? { text: '*', color: 'good' } : ''),
+    node: ({ id }) => id || '?',
+    role: ({ role }) => role,
+    term: ({ term }) => term,
+    commit: ({ commitIndex }) => commitIndex,
+    applied: ({ lastApplied }) => lastApplied,
+    last: ({ lastIndex }) => lastIndex,
+    revision: ({ revision }) => revision,
+    address: ({ clientAddress }) => clientAddress || null,
+    health: healthCell,
+    version: versionOf,
+  })
+  const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
+  const shown = ['', 'node', 'role', 'health']
+  const version = versionsOf(status).length > 1 || width === Infinity ? ['version'] : []
+  for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last'])
+    if (fitsWidth(only([...shown, title]), width)) shown.push(title)
+  return only(shown)
+}
+
+function diskColumns({ nodes }: ClusterStatus): Column[] {
+  const bytes = (count: number | undefined) => (count === undefined ? null : formatBytes(count))
+  return columnsOf(nodes, {
+    node: ({ id }) => id || '?',
+    'log entries': ({ disk, firstIndex, lastIndex }) => disk && `${firstIndex}–${lastIndex}`,
+    log: ({ disk }) => bytes(disk?.logBytes),
+    state: ({ disk }) => bytes(disk?.stateBytes),
+    live: ({ disk }) => bytes(disk?.stateSpace?.liveBytes),
+    history: ({ disk }) => bytes(disk?.stateSpace?.historyBytes),
+    reclaimable: ({ disk }) => bytes(disk?.stateSpace?.reclaimableBytes),
+    checkpoint: ({ disk, checkpointIndex }) => disk && checkpointIndex,
+    age: ({ disk }) => disk && `${(disk.checkpointAgeMs / 1000).toFixed(1)} s`,
+    compacted: ({ disk, compactedRevision }) => disk && compactedRevision,
+    free: ({ disk }) => bytes(disk?.freeBytes),
+    total: ({ disk }) => bytes(disk?.totalBytes),
+    space: ({ disk, reachable }) => {
+      if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', color: 'bad' }
+      return disk.lowOnSpace ? { text: 'low: no writes', color: 'bad' } : { text: 'ok', color: 'good' }
+    },
+  })
+}
+
+/** Splits the columns across as many tables as needed. Each table repeats the first column. */
+function splitColumns([first, ...others]: readonly Column[], width: number): Column[][] {
+  const tables: Column[][] = []
+  for (const column of others) {
+    const last = tables.at(-1)
+    if (last !== undefined && fitsWidth([...last, column], width)) last.push(column)
+    else tables.push([first!, column])
+  }
+  return tables
+}
+
+/** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
+function remedies({ nodes }: ClusterStatus): Set<string> {
+  const remedyFor = (node: NodeStatus): string | undefined => {
+    const access = node.reachable ? undefined : accessAdvice(node.health)
+    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : REMEDIES[conditionOf(node)])
+  }
+  return new Set(nodes.flatMap((node) => remedyFor(node) ?? []))
+}
+
+/** A line about a self-repairing cluster whose size differs from its settings, as after `kubectl scale`. */
+function voterLines({ leader, nodes }: ClusterStatus): string[] {
+  const { voters } = nodes.find(({ id }) => id === leader) ?? nodes.find((node) => node.voters) ?? {}
+  if (voters === undefined) return []
+  const { ids, configured } = voters
+  const running = nodes.filter(({ id, reachable }) => reachable && ids.includes(id)).length
+  if (ids.length === configured && running === configured) return []
+  const advice =
+    ids.length > configured
+      ? 'Raise --voters, or remove the extra nodes with `balsa members remove`.'
+      : 'Start the missing nodes, or remove them and lower --voters.'
+  const mismatch = `Size mismatch: --voters is ${configured}; the cluster has ${ids.length}, with ${running} running.`
+  return [`${mismatch} ${advice} With Helm, change \`replicas\` instead of using \`kubectl scale\`.`]
+}
+
+/** One line each for the archive and the standby, if configured. */
+function replicationLines(status: ClusterStatus): string[] {
+  const archive = archiveOf(status)
+  const follow = followStatusOf(status)
+  return [...(archive ? [describeArchive(archive)] : []), ...(follow ? [describeStandby(follow)] : [])]
+}
+
+function versionOf({ version, buildCommit }: NodeStatus): string | null {
+  return version && formatBuild({ version, buildCommit })
+}
+
+function versionsOf({ nodes }: ClusterStatus): string[] {
+  return [...new Set(nodes.flatMap((node) => versionOf(node) ?? []))]
+}
+
+/** A line about the upgrade in progress, if the nodes run different versions. */
+function upgradeLines(status: ClusterStatus): string[] {
+  const versions = versionsOf(status)
+  if (versions.length < 2) return []
+  const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
+  return [
+    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` +
+      'new features stay disabled until all nodes are upgraded.',
+  ]
+}
+
+/** A line about fast writes, if there have been any. */
+function fastWriteLines({ nodes }: ClusterStatus): string[] {
+  const total = { held: 0, refused: 0, pending: 0 }
+  for (const { fastWrites } of nodes) {
+    total.held += fastWrites?.held ?? 0
+    total.refused += fastWrites?.refused ?? 0
+    total.pending += fastWrites?.pending ?? 0
+  }
+  const { held, refused, pending } = total
+  if (held + refused === 0) return []
+  return [`Fast writes across all nodes: held ${held}, refused ${refused}, pending ${pending}.`]
+}

@@ -1,0 +1,94 @@
+import type { Command } from 'commander'
+import type { CasCondition } from '../../../client/arguments.ts'
+import type { Entry } from '../../../client/results.ts'
+import type { CliContext, Invocation } from '../../context.ts'
+import { durationOption, MAX_TTL_DAYS, parseRevision } from '../../input/option-values.ts'
+import { OperandOption, TextArgument } from '../../command-line.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import { callOptions } from '../../global-options.ts'
+import {
+  addNotationOptions,
+  decode,
+  decodeValues,
+  display,
+  jsonEntry,
+  type Notation,
+  type NotationFlags,
+  notationOf,
+} from '../../input/values.ts'
+import { printExitReason, printResult, withClient } from '../../with-client.ts'
+
+interface CasOptions extends NotationFlags {
+  readonly ifRevision?: number
+  readonly absent?: boolean
+  readonly ttl?: number
+}
+
+/** `balsa cas K OLD NEW`, `cas K --if-revision R NEW`, `cas K --absent NEW`: exits with 1 if the condition fails. */
+export function addCas(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('cas')
+    .description('compare and swap: set a key only if a condition holds; exits with 1 if it does not')
+    .usage('[options] <key> (<old> <new> | --if-revision <revision> <new> | --absent <new>)')
+    .addArgument(new TextArgument('<key>', 'key to set'))
+    .argument('<values...>', 'the expected value, then the new value; "-" reads from standard input')
+    .addOption(
+      new OperandOption(
+        '--if-revision <revision>',
+        'set the key only if it was last modified at this revision',
+      ).argParser(parseRevision),
+    )
+    .addOption(new OperandOption('--absent', 'set the key only if it does not exist').conflicts('ifRevision'))
+    .addOption(
+      durationOption(
+        '--ttl <duration>',
+        'delete the key after this duration, such as 30s, unless it is overwritten',
+        MAX_TTL_DAYS,
+      ),
+    )
+  addNotationOptions(command).action(async (keyArg: string, valueArgs: string[], flags: CasOptions) => {
+    const notation = notationOf(flags)
+    const key = decode(keyArg, notation)
+    const { condition, newValue } = await parseOperands(valueArgs, flags, notation, invocation.context)
+    await withClient(command, invocation, async (call) => {
+      const options = { ...callOptions(call.options), ...(flags.ttl !== undefined && { ttlMs: flags.ttl }) }
+      const { succeeded, revision, current } = await call.client.cas(key, condition, newValue, options)
+      if (succeeded) {
+        await printResult(call, { succeeded, revision }, `OK (revision ${revision})`)
+        return ExitCode.Ok
+      }
+      if (call.options.json) {
+        await printResult(call, { succeeded, revision, current: jsonEntry(current, notation) }, '')
+      }
+      await printExitReason(call, `not changed: ${describe(current, notation)}`)
+      return ExitCode.NotFound
+    })
+  })
+}
+
+async function parseOperands(
+  valueArgs: readonly string[],
+  flags: CasOptions,
+  notation: Notation,
+  context: CliContext,
+): Promise<{ condition: CasCondition; newValue: Uint8Array }> {
+  const expectedCount = flags.absent || flags.ifRevision !== undefined ? 1 : 2
+  if (valueArgs.length !== expectedCount) {
+    throw new UsageError(
+      expectedCount === 1
+        ? 'with --if-revision or --absent, cas takes a key and the new value'
+        : 'cas takes a key, the expected value and the new value ' +
+            '(or --if-revision or --absent in place of the expected value)',
+    )
+  }
+  const values = await decodeValues(valueArgs, notation, context)
+  const newValue = values.at(-1)!
+  if (flags.absent) return { condition: { absent: true }, newValue }
+  if (flags.ifRevision !== undefined) return { condition: { modRevision: flags.ifRevision }, newValue }
+  return { condition: { value: values[0]! }, newValue }
+}
+
+function describe(current: Entry | undefined, notation: Notation): string {
+  if (!current) return 'the key does not exist'
+  return `the key was last changed at revision ${current.modRevision} and has the value ${display(current.value, notation)}`
+}

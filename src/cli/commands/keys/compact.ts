@@ -1,0 +1,22 @@
+import type { Command } from 'commander'
+import type { Invocation } from '../../context.ts'
+import { parseRevision } from '../../input/option-values.ts'
+import { ExitCode } from '../../failure.ts'
+import { callOptions } from '../../global-options.ts'
+import { printResult, withClient } from '../../with-client.ts'
+
+/** `balsa compact R`: deletes the history before revision R. */
+export function addCompact(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('compact')
+    .description('discard the history before a revision')
+    .argument('<revision>', 'oldest revision to keep readable', parseRevision)
+    .action(async (oldest: number) => {
+      await withClient(command, invocation, async (call) => {
+        const { revision } = await call.client.compact(oldest, callOptions(call.options))
+        const text = `compacted the history before revision ${oldest} (current revision ${revision})`
+        await printResult(call, { revision }, text)
+        return ExitCode.Ok
+      })
+    })
+}

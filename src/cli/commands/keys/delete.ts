@@ -1,0 +1,64 @@
+import type { Command } from 'commander'
+import type { Invocation } from '../../context.ts'
+import { PrefixOption, TextArgument } from '../../command-line.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import { callOptions } from '../../global-options.ts'
+import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../../input/values.ts'
+import { printExitReason, printResult, suggestPrefix, withClient } from '../../with-client.ts'
+
+/**
+ * Deleting a range of millions of keys takes longer than other calls. The command still fails early if a majority is
+ * unreachable.
+ */
+const RANGE_TIMEOUT_MS = 120_000
+
+interface DeleteOptions extends NotationFlags {
+  readonly prefix?: string
+  readonly all?: boolean
+}
+
+/** `balsa delete K` and `balsa delete --prefix P`: exits with 1 if there is no such key. */
+export function addDelete(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('delete')
+    .description('delete a key or a prefix; exits with 1 if nothing was deleted')
+    .addArgument(new TextArgument('[key]'))
+    .addOption(new PrefixOption('--prefix <prefix>', 'atomically delete all keys with this prefix'))
+    .option('--all', 'atomically delete all keys in the store')
+    .addHelpText(
+      'after',
+      '\nWith --prefix or --all, --timeout defaults to 2m, because deleting many keys takes a while.',
+    )
+  addNotationOptions(command).action(async (keyArg: string | undefined, flags: DeleteOptions) => {
+    const notation = notationOf(flags)
+    if ([keyArg, flags.prefix, flags.all].filter((selector) => selector !== undefined).length !== 1)
+      throw new UsageError('specify exactly one of a key, --prefix or --all')
+    // For example, `--prefix "$P"` in a script where P is unset.
+    if (flags.prefix === '')
+      throw new UsageError('an empty prefix matches every key: use --all to delete them all')
+    if (keyArg === undefined) {
+      const prefix = decode(flags.prefix ?? '', notation)
+      return await withClient(command, invocation, async (call) => {
+        const { isTimeoutGiven, timeoutMs } = call.options
+        const options = {
+          ...callOptions(call.options),
+          timeoutMs: isTimeoutGiven ? timeoutMs : RANGE_TIMEOUT_MS,
+        }
+        const { deleted, revision } = await call.client.deleteRange({ prefix }, options)
+        await printResult(call, { deleted, revision }, `deleted ${deleted} (revision ${revision})`)
+        return deleted > 0 ? ExitCode.Ok : ExitCode.NotFound
+      })
+    }
+    const key = decode(keyArg, notation)
+    await withClient(command, invocation, async (call) => {
+      const { deleted, revision } = await call.client.delete(key, callOptions(call.options))
+      if (deleted || call.options.json) {
+        await printResult(call, { deleted, revision }, `deleted (revision ${revision})`)
+      } else {
+        await printExitReason(call, `key not found: ${display(key, notation)}`)
+        await suggestPrefix(call, key, 'delete', revision)
+      }
+      return deleted ? ExitCode.Ok : ExitCode.NotFound
+    })
+  })
+}

@@ -1,0 +1,163 @@
+import { isUtf8 } from 'node:buffer'
+import { type Command, Option } from 'commander'
+import { BalsaError } from '../../../errors.ts'
+import { TextError } from '../../../text.ts'
+import { type Invocation, print, write } from '../../context.ts'
+import { escapeField } from '../../output/escape.ts'
+import { ExitCode, ImportError, UsageError } from '../../failure.ts'
+import { callOptions } from '../../global-options.ts'
+import type { Item } from '../../input/import/item.ts'
+import { FORMATS, readItems, type SourceOptions } from '../../input/import/source.ts'
+import { showProgress } from '../../output/progress.ts'
+import { sourceName } from '../../input/text-input.ts'
+import { display } from '../../input/values.ts'
+import { type Call, withClient } from '../../with-client.ts'
+
+const MAX_BATCH_KEYS = 1000
+const MAX_BATCH_BYTES = 1024 * 1024
+
+interface ImportOptions extends SourceOptions {
+  readonly dryRun?: boolean
+}
+
+interface ImportStats {
+  keys: number
+  /** Counted only in a dry run. */
+  changes: number
+  /** The items in the request that failed. */
+  failed?: readonly Item[]
+}
+
+/** `balsa import FILE`: imports the records or settings in a file, overwriting existing keys. */
+export function addImport(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('import')
+    .description(
+      'import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites existing keys',
+    )
+    .argument('<file>', 'input file, or - for standard input')
+    .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
+    .option(
+      '--prefix <prefix>',
+      'prepend this to every key, such as app/; required for JSON, YAML and .env settings',
+    )
+    .option('--dry-run', 'list the keys that would be created or updated, without writing them')
+    .action(async (path: string, flags: ImportOptions) => {
+      const stats: ImportStats = { keys: 0, changes: 0 }
+      try {
+        await withClient(command, invocation, async (call) => {
+          await importFile(path, flags, call, stats)
+          const summary = flags.dryRun
+            ? `dry run: ${stats.changes} of ${formatKeyCount(stats.keys)} would change`
+            : `imported ${formatKeyCount(stats.keys)}`
+          await write(invocation.context.stderr, `${summary}\n`)
+          return ExitCode.Ok
+        })
+      } catch (error) {
+        throw importError(error, sourceName(path), flags.dryRun ? 0 : stats.keys, stats.failed)
+      }
+    })
+}
+
+async function importFile(path: string, flags: ImportOptions, call: Call, stats: ImportStats): Promise<void> {
+  const { context } = call.invocation
+  const warn = (message: string): void =>
+    void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
+  using progress = flags.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
+  let bytes = 0
+
+  async function send(batch: readonly Item[]): Promise<void> {
+    // If a key repeats, the later line wins, as if the lines were written one by one.
+    const items = [...new Map(batch.map((item) => [item.key.toString('latin1'), item])).values()]
+    try {
+      if (flags.dryRun) stats.changes += await preview(items, call)
+      else await store(items, call)
+    } catch (error) {
+      if (batch.length === 1 || !isRefusal(error)) {
+        stats.failed = batch
+        throw error
+      }
+      // A refused request changes nothing. Bisecting it finds either the offending line or a size that the cluster
+      // accepts.
+      const half = Math.ceil(batch.length / 2)
+      await send(batch.slice(0, half))
+      return await send(batch.slice(half))
+    }
+    stats.keys += batch.length
+    for (const item of batch) bytes += sizeOf(item)
+    progress?.update(bytes, stats.keys)
+  }
+
+  for await (const batch of batchesOf(readItems(path, flags, context, warn))) await send(batch)
+}
+
+async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly Item[]> {
+  let batch: Item[] = []
+  let bytes = 0
+  for await (const item of items) {
+    if (batch.length === MAX_BATCH_KEYS || (batch.length > 0 && bytes + sizeOf(item) > MAX_BATCH_BYTES)) {
+      yield batch
+      batch = []
+      bytes = 0
+    }
+    batch.push(item)
+    bytes += sizeOf(item)
+  }
+  if (batch.length > 0) yield batch
+}
+
+async function store(items: readonly Item[], { client, options }: Call): Promise<void> {
+  if (items.some(({ ttlMs }) => ttlMs !== undefined)) {
+    const then = items.map(({ key, value, ttlMs }) => ({ put: key, value, ttlMs }))
+    await client.transaction({ then }, callOptions(options))
+  } else {
+    const pairs = items.map(({ key, value }) => [key, value] as const)
+    await client.putMany(pairs, callOptions(options))
+  }
+}
+
+/** Prints the items that differ from the store, and returns how many there are. */
+async function preview(items: readonly Item[], { client, options, invocation }: Call): Promise<number> {
+  const { stdout } = invocation.context
+  const keys = items.map(({ key }) => key)
+  const entries = await client.getMany(keys, callOptions(options))
+  const lines = items.flatMap(({ key, value, ttlMs }, index) => {
+    const entry = entries[index]
+    if (entry && value.equals(entry.value) && entry.lease === undefined && ttlMs === undefined) return []
+    const action = entry ? 'update' : 'create'
+    if (options.json) {
+      const encoding = isUtf8(key) && isUtf8(value) ? 'utf8' : 'base64'
+      return `${JSON.stringify({ action, key: key.toString(encoding), value: value.toString(encoding), encoding, ttlMs })}\n`
+    }
+    const fields = [key, value].map((bytes) => escapeField(display(bytes, 'utf8'), stdout))
+    return `${[action, ...fields, ...(ttlMs ? [`expires in ${ttlMs}ms`] : [])].join('\t')}\n`
+  })
+  await print(stdout, lines.join(''))
+  return lines.length
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof BalsaError && ['INVALID_ARGUMENT', 'PERMISSION_DENIED'].includes(error.code)
+}
+
+function importError(error: unknown, name: string, written: number, failed?: readonly Item[]): ImportError {
+  const progress = `${formatKeyCount(written)} ${written === 1 ? 'was' : 'were'} already written`
+  if (error instanceof TextError) return new ImportError(`${name}: `, progress, new UsageError(error.message))
+  if (failed === undefined) return new ImportError('', progress, error)
+  const lines = failed.map(({ line }) => line)
+  const [first, last] = [Math.min(...lines), Math.max(...lines)]
+  const isUnknown = error instanceof BalsaError && error.outcomeUnknown
+  return new ImportError(
+    `${name}: ${first === last ? `line ${first}` : `lines ${first}-${last}`}: `,
+    isUnknown ? `${progress}, and possibly ${failed.length} more` : progress,
+    error,
+  )
+}
+
+function sizeOf({ key, value }: Item): number {
+  return key.length + value.length
+}
+
+function formatKeyCount(count: number): string {
+  return `${count} ${count === 1 ? 'key' : 'keys'}`
+}

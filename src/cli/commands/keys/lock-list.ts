@@ -1,0 +1,102 @@
+import { type Contender, InspectionClient, type LockStatus } from '../../../client/inspection.ts'
+import { formatCount } from '../../../overview.ts'
+import { fitColumns, type FittedColumn } from '../../output/columns.ts'
+import { ExitCode } from '../../failure.ts'
+import { createColors } from '../../output/terminal.ts'
+import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../../input/values.ts'
+import { type Call, printExitReason, printTable } from '../../with-client.ts'
+
+export interface LockListFlags {
+  readonly limit: number
+  readonly waiters: number
+}
+
+const COLUMNS: readonly Omit<FittedColumn, 'cells'>[] = [
+  { title: 'name', minWidth: 16 },
+  { title: 'state' },
+  { title: 'host', minWidth: 12 },
+  { title: 'pid', isNumeric: true },
+  { title: 'age', isNumeric: true },
+  { title: 'token', isNumeric: true, rank: 3 },
+  { title: 'lease' },
+  { title: 'expiry', rank: 2 },
+  { title: 'value', minWidth: 8, rank: 1 },
+]
+
+/** `balsa lock ls`: lists the holders and waiters of locks and elections. */
+export async function listLocks(
+  call: Call,
+  prefix: string,
+  { limit, waiters }: LockListFlags,
+  signal: AbortSignal,
+): Promise<number> {
+  const { options, invocation } = call
+  const client = new InspectionClient(
+    options,
+    options.signal ? AbortSignal.any([signal, options.signal]) : signal,
+  )
+  const { locks, more } = await client.locks({ prefix: Buffer.from(prefix), limit, waiters })
+  if (locks.length === 0 && !options.json) {
+    await printExitReason(call, `no locks or elections${prefix === '' ? '' : ` start with "${prefix}"`}`)
+    return ExitCode.Ok
+  }
+  const now = Date.now()
+  const rows = locks.flatMap((lock) => rowsOf(lock, now))
+  const columns = COLUMNS.map((column, i) => ({ ...column, cells: rows.map((cells) => cells[i] ?? '') }))
+  // Only elections have values.
+  const filled = columns.filter(({ cells }) => cells.length === 0 || cells.some((cell) => cell !== ''))
+  const { context } = invocation
+  const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
+  const table = fitColumns(filled, width, createColors(context)).join('\n')
+  await printTable(call, { locks: locks.map((lock) => jsonLock(lock, now)), more }, table)
+  if (more) await printExitReason(call, 'there are more: give a longer prefix or a higher --limit')
+  return ExitCode.Ok
+}
+
+/** The owner's clock may be ahead of ours. */
+function ageOf({ owner }: Contender, now: number): number | undefined {
+  return owner && Math.max(0, now - owner.sinceMs)
+}
+
+function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
+  const label = display(name, 'utf8')
+  const rows = queue.map((contender, position) => {
+    const { owner, token, lease, value, valueBytes } = contender
+    const age = ageOf(contender, now)
+    return [
+      label,
+      position > 0 ? `waiter ${position}` : owner?.isElection === true ? 'leader' : 'holder',
+      owner?.host ?? '-',
+      `${owner?.pid ?? '-'}`,
+      age === undefined ? '-' : formatRoundedDuration(age),
+      `${token}`,
+      `0x${lease.toString(16)}`,
+      formatTimeLeft(contender),
+      // Not `display`, because truncation may have split a character.
+      Buffer.from(value).toString() + (valueBytes > value.length ? '…' : ''),
+    ]
+  })
+  const unlisted = waiters + 1 - queue.length
+  if (unlisted > 0) rows.push([label, `${formatCount(unlisted)} more`])
+  return rows
+}
+
+function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
+  const [holder, ...others] = queue.map((contender) => {
+    const { owner, token, lease, ttlMs, leftMs, value, valueBytes } = contender
+    return {
+      host: owner?.host ?? null,
+      pid: owner?.pid ?? null,
+      ageMs: ageOf(contender, now) ?? null,
+      token,
+      lease: `${lease}`,
+      ttlMs,
+      leftMs,
+      value: Buffer.from(value).toString(),
+      valueBytes,
+    }
+  })
+  const owner = queue[0]?.owner
+  const kind = owner === undefined ? null : owner.isElection ? 'election' : 'lock'
+  return { ...jsonKey(name, 'utf8'), kind, holder, waiters: others, waiterCount: waiters }
+}

@@ -1,0 +1,169 @@
+import type { Command } from 'commander'
+import type { QueueOptions, Leadership, Lock } from '../../../client/locks.ts'
+import { MAX_LISTED } from '../../../client/inspection.ts'
+import { BalsaError } from '../../../errors.ts'
+import { type Invocation, write } from '../../context.ts'
+import { durationOption, integerParser, parseCount } from '../../input/option-values.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import { type Call, printResult, withClient } from '../../with-client.ts'
+import { interruptible } from '../../signals.ts'
+import { Job } from '../../job.ts'
+import type { LockListFlags } from './lock-list.ts'
+
+interface HoldOptions {
+  readonly ttl: number
+  readonly wait?: number
+  readonly value?: string
+}
+
+/**
+ * `balsa lock NAME -- CMD …`: runs a command while holding a lock, and exits with the command's exit code.
+ * `balsa lock ls` is not a subcommand and takes no argument, because that would capture a lock named "ls".
+ */
+export function addLock(program: Command, invocation: Invocation): void {
+  const command = addHoldOptions(program.command('lock'))
+    .description(
+      'run a command while holding a lock, or list locks; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing ' +
+        "token, and returns the command's exit code. `balsa lock ls` lists the holders and waiters of locks and elections",
+    )
+    .usage('[options] <name> -- <command> [arguments...]\n       balsa lock ls [options]')
+    .argument('<name>')
+    .argument('[command...]')
+    .option('--prefix <prefix>', 'with ls: only locks whose names start with this')
+    .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
+    .option(
+      '--waiters <count>',
+      'with ls: maximum number of waiters per lock',
+      integerParser(0, MAX_LISTED),
+      10,
+    )
+  command.action(
+    async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags & { prefix?: string }) => {
+      const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
+      if (name === 'ls' && commandArgs.length === 0 && !isGiven('ttl') && !isGiven('wait')) {
+        const { listLocks } = await import('./lock-list.ts')
+        return withClient(command, invocation, (call) =>
+          interruptible(invocation.context.signals, (signal) =>
+            listLocks(call, flags.prefix ?? '', flags, signal),
+          ),
+        )
+      }
+      if (commandArgs.length === 0)
+        throw new UsageError(
+          "missing required argument 'command': use `balsa lock NAME -- COMMAND` or `balsa lock ls`",
+        )
+      if (isGiven('prefix') || isGiven('limit') || isGiven('waiters'))
+        throw new UsageError(
+          '--prefix, --limit and --waiters apply only to `balsa lock ls`; put -- before the command',
+        )
+      return withInterruptibleClient(command, invocation, flags, async (call, options) => {
+        await using lock = await call.client.lock(name, options)
+        return await run(call, commandArgs, lock, options)
+      })
+    },
+  )
+}
+
+/**
+ * `balsa elect NAME [-- CMD …]`: campaigns in an election. Once elected, runs a command or stays leader until Ctrl-C.
+ */
+export function addElect(program: Command, invocation: Invocation): void {
+  const command = addHoldOptions(program.command('elect'))
+    .description(
+      'campaign in a leader election; once elected, runs the command as `balsa lock` does, or stays leader until Ctrl-C; ' +
+        '`balsa lock ls` lists all candidates',
+    )
+    .usage('[options] <name> [-- <command> [arguments...]]')
+    .argument('<name>')
+    .argument('[command...]')
+    .option('--value <value>', 'value to publish for this candidate', '')
+  command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
+    withInterruptibleClient(command, invocation, flags, async (call, options) => {
+      const { signal } = options
+      await using leadership = await call.client.elect(name, { value: flags.value ?? '', ...options })
+      if (commandArgs.length > 0) return await run(call, commandArgs, leadership, options)
+      const { token } = leadership
+      await printResult(call, { token }, `elected (token ${token})`)
+      await aborted(AbortSignal.any([leadership.signal, signal]))
+      signal.throwIfAborted()
+      await reportLoss(call)
+      return ExitCode.Unavailable
+    }),
+  )
+}
+
+function addHoldOptions(command: Command): Command {
+  return command
+    .addOption(
+      durationOption(
+        '--ttl <duration>',
+        'release the lock or leadership if this process is unresponsive for this long',
+      ).default(10_000, '10s'),
+    )
+    .addOption(
+      durationOption(
+        '--wait <duration>',
+        `give up after this long and exit with ${ExitCode.Locked}; 0s tries once (default: wait indefinitely)`,
+        1,
+        0,
+      ),
+    )
+}
+
+type AcquireOptions = QueueOptions & { readonly ttlMs: number; readonly signal: AbortSignal }
+
+/** Runs an action with a client. The signal in its options aborts when this process receives a termination signal. */
+function withInterruptibleClient(
+  command: Command,
+  invocation: Invocation,
+  { ttl: ttlMs, wait: waitMs }: HoldOptions,
+  action: (call: Call, options: AcquireOptions) => Promise<number>,
+): Promise<void> {
+  return withClient(command, invocation, (call) =>
+    interruptible(
+      invocation.context.signals,
+      (signal) => action(call, { ttlMs, signal, ...(waitMs !== undefined && { waitMs }) }),
+      { withHangup: true },
+    ),
+  )
+}
+
+/** Runs a command for as long as the lock is held. Resolves to its exit code once it is safe to release the lock. */
+async function run(
+  call: Call,
+  commandArgs: readonly string[],
+  held: Lock | Leadership,
+  { ttlMs, signal }: AcquireOptions,
+): Promise<number> {
+  signal.throwIfAborted()
+  const { context } = call.invocation
+  const job = new Job(commandArgs, { context, env: { BALSA_LOCK_TOKEN: `${held.token}` } })
+  const onLost = (): void => {
+    // If the cluster was unreachable, a tenth of the TTL remains. Half of that is reserved for clock drift.
+    const hasTimeLeft = held.signal.reason instanceof BalsaError && held.signal.reason.code === 'TIMEOUT'
+    job.terminate(hasTimeLeft ? ttlMs / 20 : 0)
+    void reportLoss(call)
+  }
+  held.signal.addEventListener('abort', onLost)
+  if (held.signal.aborted) onLost()
+  try {
+    const { exitCode } = await job.exited
+    return held.signal.aborted ? ExitCode.Unavailable : exitCode
+  } finally {
+    held.signal.removeEventListener('abort', onLost)
+  }
+}
+
+function reportLoss({ invocation }: Call): Promise<void> {
+  return write(
+    invocation.context.stderr,
+    'balsa: lost the lock or leadership: the cluster was unreachable for too long, or the key was deleted\n',
+  )
+}
+
+function aborted(signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    if (signal.aborted) resolve()
+    else signal.addEventListener('abort', () => resolve(), { once: true })
+  })
+}

@@ -1,0 +1,111 @@
+import { type Command, Option } from 'commander'
+import type { Change } from '../../../client/results.ts'
+import { type CliContext, type Invocation, print, write } from '../../context.ts'
+import { parseRevision } from '../../input/option-values.ts'
+import { type Destination, escapeField } from '../../output/escape.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import { callOptions } from '../../global-options.ts'
+import { withClient } from '../../with-client.ts'
+import { InterruptedError } from '../../signals.ts'
+import {
+  addNotationOptions,
+  decode,
+  display,
+  jsonChange,
+  type Notation,
+  type NotationFlags,
+  notationOf,
+} from '../../input/values.ts'
+import { Job, type JobResult } from '../../job.ts'
+
+const NO_BYTES = new Uint8Array(0)
+
+interface WatchCommandOptions extends NotationFlags {
+  readonly fromRevision?: number
+  readonly exec?: string
+}
+
+/** `balsa watch [P]`: prints a line or runs a command for each change as it happens. */
+export function addWatch(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('watch')
+    .description(
+      'print changes as they happen; prints a tab-separated revision, key and value per line until Ctrl-C',
+    )
+    .argument('[prefix]', 'watch only keys with this prefix', '')
+    .addOption(
+      new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(
+        parseRevision,
+      ),
+    )
+    .option(
+      '--exec <command>',
+      'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' +
+        '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
+    )
+  addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
+    const notation = notationOf(flags)
+    const prefix = decode(prefixArg, notation)
+    const { stdout } = invocation.context
+    await withClient(command, invocation, async ({ client, options }) => {
+      // This read fails fast if the cluster is unreachable, whereas the watch would wait for it. Anyone who can watch
+      // the prefix can also read this key.
+      const { revision } = await client.read([prefix.length > 0 ? prefix : '-'], callOptions(options))
+      const watch = client.watch({ prefix }, { fromRevision: flags.fromRevision ?? revision + 1 })
+      for await (const change of watch) {
+        if (flags.exec !== undefined) {
+          const { exitCode, signal } = await run(flags.exec, change, notation, invocation.context)
+          if (exitCode === 0 && signal === undefined) continue
+          const code = exitCode || new InterruptedError(signal!).exitCode
+          // Rerunning the command from this revision misses no change.
+          const resumeHint = `resume with --from-revision ${change.revision}`
+          await write(
+            invocation.context.stderr,
+            `balsa: ${signal === undefined ? `the command exited with code ${code}` : `interrupted by ${signal}`}; ${resumeHint}\n`,
+          )
+          return code
+        } else {
+          const line = options.json
+            ? JSON.stringify(jsonChange(change, notation))
+            : formatChange(change, notation, stdout)
+          await print(stdout, `${line}\n`)
+          // For example, `balsa watch | head -1`.
+          if (stdout.destroyed) break
+        }
+      }
+      return ExitCode.Ok
+    })
+  })
+}
+
+function formatChange(
+  { revision, key, entry }: Change,
+  notation: Notation,
+  destination: Destination,
+): string {
+  const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
+  return `${revision}\t${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
+}
+
+/** Runs the `--exec` command for one change. */
+async function run(
+  command: string,
+  change: Change,
+  notation: Notation,
+  context: CliContext,
+): Promise<JobResult> {
+  const { type, key, revision, entry } = change
+  // Environment variables cannot contain a null byte.
+  const name = display(key, key.includes(0) ? 'hex' : notation)
+  const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
+  try {
+    return await new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).exited
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
+    // Linux allows 128 KiB per variable, which a 64 KiB key exceeds in hexadecimal but not in base64.
+    const retry = notation === 'base64' ? '' : `retry with --base64 --from-revision ${revision}, or `
+    throw new UsageError(
+      `the ${key.length}-byte key at revision ${revision} is too long for BALSA_KEY; ${retry}skip that revision with --from-revision ${revision + 1}`,
+    )
+  }
+}

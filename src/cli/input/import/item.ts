@@ -1,0 +1,20 @@
+import { TextError } from '../../../text.ts'
+
+/** A key to import, and the line where the file defines it. */
+export interface Item {
+  readonly key: Buffer
+  readonly value: Buffer
+  readonly ttlMs?: number | undefined
+  readonly line: number
+}
+
+/**
+ * Reports something that is not imported exactly as written. Each message is shown only for the first line that
+ * triggers it.
+ */
+export type Warn = (line: number, message: string) => void
+
+/** Creates the error for an invalid line in the file. */
+export function lineError(line: number, message: string): TextError {
+  return new TextError(`line ${line}: ${message}`)
+}

@@ -1,0 +1,166 @@
+import { type JsonPart, JsonSplitter, parseJson } from '../../../json.ts'
+import { TextError } from '../../../text.ts'
+import { decode } from '../values.ts'
+import { type Item, lineError, type Warn } from './item.ts'
+
+type RecordFormat = 'balsa' | 'consul' | 'etcd'
+type Fields = Readonly<Record<string, unknown>>
+
+const COMMON_FIELDS = ['key', 'value', 'encoding', 'ttlMs', 'leftMs', 'lease']
+const KNOWN_FIELDS: Readonly<Record<RecordFormat, readonly string[]>> = {
+  balsa: [...COMMON_FIELDS, 'createRevision', 'modRevision', 'version'],
+  consul: [...COMMON_FIELDS, 'flags'],
+  etcd: [...COMMON_FIELDS, 'create_revision', 'mod_revision', 'version'],
+}
+
+/** `etcdctl get -w json` and `balsa get --json` wrap their records in an object with these fields. */
+const ENVELOPE_FIELDS = ['header', 'kvs', 'more', 'count', 'revision', 'entries']
+
+/** Maximum number of characters before the first record. */
+const MAX_ENVELOPE_HEAD = 4096
+
+const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
+
+/**
+ * Streams the records of a Balsa, Consul or etcd export.
+ * @param explicitFormat undefined to detect the format from the fields
+ * @throws TextError
+ */
+export async function* recordItems(
+  chunks: AsyncIterable<string>,
+  explicitFormat: RecordFormat | undefined,
+  warn: Warn,
+): AsyncGenerator<Item> {
+  let fileFormat: RecordFormat | undefined
+  for await (const part of partsOf(chunks)) {
+    const { line } = part
+    const fields = fieldsOf(part)
+    if (isEmptyEnvelope(fields)) {
+      warnAboutUnknownFields(fields, ENVELOPE_FIELDS, line, warn)
+      if (fields.more === true) warn(line, 'the export is incomplete: it was truncated by --limit')
+      continue
+    }
+    const format = explicitFormat ?? formatOf(fields)
+    // A record that has lost the field marking it as base64 must not be mistaken for text.
+    if (fields.encoding === undefined && format !== (fileFormat ??= format))
+      throw lineError(line, `a record in ${format} format follows ${fileFormat} records: pass --format`)
+    const item = itemOf(fields, format, line, warn)
+    if (item) yield item
+  }
+}
+
+/** Tells `JsonSplitter` whether the array that follows `head` holds the records. */
+export function isEnvelope(head: string): boolean {
+  if (head.length > MAX_ENVELOPE_HEAD || !/"(?:kvs|entries)"\s*:\s*$/.test(head)) return false
+  return isEmptyEnvelope(tryParse(`${head}[]}`))
+}
+
+/** Whether the first object of a file is meant as a record, even a malformed one. */
+export function looksLikeRecord(text: string): boolean {
+  const fields = tryParse(text)
+  return isEmptyEnvelope(fields) || ('key' in fields && ('value' in fields || formatOf(fields) !== 'balsa'))
+}
+
+async function* partsOf(chunks: AsyncIterable<string>): AsyncGenerator<JsonPart> {
+  const splitter = new JsonSplitter(isEnvelope)
+  for await (const chunk of chunks) yield* splitter.split(chunk)
+  yield* splitter.end()
+}
+
+function tryParse(text: string): Fields {
+  try {
+    return Object(JSON.parse(text)) as Fields
+  } catch {
+    return {}
+  }
+}
+
+function fieldsOf({ text, line }: JsonPart): Fields {
+  try {
+    return Object(parseJson(text, line)) as Fields
+  } catch (error) {
+    if (error instanceof TextError) throw error
+    throw lineError(line, `${EXPECTED}: ${(error as Error).message}${settingsHint(line)}`)
+  }
+}
+
+function settingsHint(line: number): string {
+  return line === 1 ? '; for settings, pass --format json, yaml or env' : ''
+}
+
+function isEmptyEnvelope(fields: Fields): boolean {
+  if ('key' in fields) return false
+  const list = fields.kvs ?? fields.entries
+  const isEtcd = 'cluster_id' in Object(fields.header)
+  // etcd omits `kvs` if no key matches.
+  if (list === undefined) return isEtcd
+  if (!Array.isArray(list) || list.length > 0) return false
+  return isEtcd || 'revision' in fields || Object.keys(fields).every((name) => ENVELOPE_FIELDS.includes(name))
+}
+
+function formatOf(fields: Fields): RecordFormat {
+  if (fields.encoding !== undefined) return 'balsa'
+  if ('create_revision' in fields || 'mod_revision' in fields) return 'etcd'
+  return /^\d+$/.test(String(fields.flags)) && typeof fields.flags !== 'object' ? 'consul' : 'balsa'
+}
+
+/** Returns undefined for a key that has expired. */
+function itemOf(fields: Fields, format: RecordFormat, line: number, warn: Warn): Item | undefined {
+  const { key, encoding } = fields
+  // etcd omits an empty value.
+  const value = format === 'etcd' && !('value' in fields) ? '' : fields.value
+  if (typeof key !== 'string') throw lineError(line, `${EXPECTED}${settingsHint(line)}`)
+  if (typeof value !== 'string') throw lineError(line, `"value" must be a string${settingsHint(line)}`)
+  if (encoding !== undefined && encoding !== 'utf8' && encoding !== 'base64')
+    throw lineError(line, '"encoding" must be "utf8" or "base64"')
+
+  const bytesOf = (name: string, text: string, isBase64: boolean): Buffer => {
+    if (encoding === undefined ? !isBase64 : encoding === 'utf8') return Buffer.from(text)
+    if (encoding === undefined) {
+      // Consul and etcd write canonical base64, so anything else is probably text.
+      const bytes = Buffer.from(text, 'base64')
+      if (bytes.toString('base64') === text) return bytes
+      throw lineError(
+        line,
+        `"${name}" is not base64, which the ${format} format requires; for plain text, pass --format balsa`,
+      )
+    }
+    try {
+      return Buffer.from(decode(text, 'base64'))
+    } catch {
+      throw lineError(line, `"${name}" is not base64`)
+    }
+  }
+  const pair = {
+    key: bytesOf('key', key, format === 'etcd'),
+    value: bytesOf('value', value, format !== 'balsa'),
+  }
+
+  warnAboutUnknownFields(fields, KNOWN_FIELDS[format], line, warn)
+  if (fields.value === undefined)
+    warn(line, 'records without a value are imported as empty; do not export with --keys-only')
+  if (format === 'consul' && Number(fields.flags) > 0) warn(line, 'Consul flags are not imported')
+  if (fields.leftMs === 0) {
+    warn(line, 'keys whose lease has expired are skipped')
+    return undefined
+  }
+  const ttlMs = ttlOf(fields, line)
+  if (ttlMs === undefined && Number(fields.lease) > 0)
+    warn(line, 'leases are not imported: keys with a lease but no "ttlMs" will not expire')
+  return { ...pair, ttlMs, line }
+}
+
+function ttlOf(fields: Fields, line: number): number | undefined {
+  const times = ['ttlMs', 'leftMs'].flatMap((name) => {
+    const ms = fields[name]
+    if (ms === undefined || ms === null) return []
+    if (typeof ms === 'number' && Number.isSafeInteger(ms) && ms > 0) return ms
+    throw lineError(line, `"${name}" must be a positive integer, not ${JSON.stringify(ms)}`)
+  })
+  return times.length === 0 ? undefined : Math.min(...times)
+}
+
+function warnAboutUnknownFields(fields: Fields, known: readonly string[], line: number, warn: Warn): void {
+  for (const name of Object.keys(fields))
+    if (!known.includes(name)) warn(line, `ignoring unknown field ${JSON.stringify(name)}`)
+}

@@ -1,0 +1,232 @@
+import type {
+  ClientInfo,
+  ClientsReport,
+  HotKey,
+  HotKeyClient,
+  SlowRequest,
+} from '../../client/client-report.ts'
+import { formatBytes, formatCount, formatDuration, formatMetric, loadAmong } from '../../overview.ts'
+import { fitColumns, type FittedColumn } from './columns.ts'
+import { escapeField } from './escape.ts'
+import { type Colors, wrap } from './terminal.ts'
+import { display, jsonKey } from '../input/values.ts'
+
+/** A part of the report, as `balsa clients` and `balsa top` show it. */
+export interface View {
+  readonly json: object
+  /** All text in the lines is escaped. */
+  lines(width: number, paint: Colors): string[]
+}
+
+const MEASURES = Object.freeze({
+  cost: (client) => client.costMicrosPerSecond,
+  requests: (client) => client.requestsPerSecond,
+  bytes: (client) => client.bytesInPerSecond + client.bytesOutPerSecond,
+  watches: (client) => client.watches,
+  leases: (client) => client.leases,
+} satisfies Record<string, (client: ClientInfo) => number>)
+
+export type ClientOrder = 'load' | keyof typeof MEASURES
+
+export const CLIENT_ORDERS = ['load', ...Object.keys(MEASURES)] as readonly ClientOrder[]
+
+/** Below this width, addresses are shown without their ports. */
+const MIN_WIDTH_FOR_PORTS = 100
+
+/** The first `limit` clients in this order, with what each mostly does. */
+export function clientsView(report: ClientsReport, order: ClientOrder, limit: number): View {
+  const { totalClients, missingNodes } = report
+  const clients = sortClients(report.clients, order)
+    .slice(0, limit)
+    .map((client) => ({ ...client, mostly: mainActivity(client, report) }))
+  const json = clients.map(({ mostly, ...client }) => ({
+    ...client,
+    mostly: mostly ? { action: mostly.action, ...jsonKeyOf(mostly.hot), prefix: mostly.isPrefix } : null,
+  }))
+  return {
+    json: { clients: json, totalClients, missingNodes },
+    lines(width, paint) {
+      const { text, number } = columnsFor(clients)
+      const rankFor = (measure: ClientOrder, rank: number) => (order === measure ? 0 : rank)
+      const columns = [
+        text('id', ({ id, closed }) => (closed ? 'closed' : id), 0),
+        text('name', ({ name }) => name, 0, 18),
+        ...(clients.some(({ user }) => user) ? [text('user', ({ user }) => user, 2, 10)] : []),
+        text('address', ({ address }) => formatAddress(address, width), 2),
+        text('api', ({ api }) => api, 6),
+        number('age', ({ ageMs, closed }) => (closed ? '' : formatAge(ageMs)), 6),
+        number('watches', ({ watches }) => formatCount(watches), rankFor('watches', 5)),
+        number('leases', ({ leases }) => formatCount(leases), rankFor('leases', 5)),
+        number('req/s', ({ requestsPerSecond }) => formatCount(requestsPerSecond), 0),
+        number('in/s', ({ bytesInPerSecond }) => formatBytes(bytesInPerSecond), rankFor('bytes', 4)),
+        number('out/s', ({ bytesOutPerSecond }) => formatBytes(bytesOutPerSecond), rankFor('bytes', 3)),
+        number('cost', (client) => formatMetric('millicores', client.costMicrosPerSecond / 1000), 0),
+        text('mostly', (client) => describeActivity(client, client.mostly), 1, 20),
+      ]
+      const count = `${formatCount(totalClients)} ${totalClients === 1 ? 'client' : 'clients'}`
+      const shown = clients.length < totalClients ? `Top ${formatCount(clients.length)} of ${count}` : count
+      const summary = `${shown}, by ${order}. Cost is the share of one node's time.`
+      return page(report, clients.length > 0 ? summary : 'No clients.', columns, width, paint)
+    },
+  }
+}
+
+function sortClients(clients: readonly ClientInfo[], order: ClientOrder): ClientInfo[] {
+  const { bytes } = MEASURES
+  const load = loadAmong(clients)
+  const measure = order === 'load' ? load : MEASURES[order]
+  return clients.toSorted((a, b) => measure(b) - measure(a) || load(b) - load(a) || bytes(b) - bytes(a))
+}
+
+interface Activity {
+  readonly action: 'lists' | 'reads' | 'writes'
+  readonly hot: HotKey
+  readonly isPrefix: boolean
+}
+
+/** The hot key, or else the hot prefix, that receives at least half of a client's requests. */
+function mainActivity(client: ClientInfo, { hotKeys, hotPrefixes }: ClientsReport): Activity | undefined {
+  for (const candidates of [hotKeys, hotPrefixes]) {
+    const [top] = candidates
+      .flatMap((hot) => hot.clients.filter(({ id }) => id === client.id).map((part) => ({ hot, part })))
+      .sort((a, b) => b.part.requestsPerSecond - a.part.requestsPerSecond)
+    if (top !== undefined && top.part.requestsPerSecond >= client.requestsPerSecond / 2)
+      return { action: actionOf(top.part), hot: top.hot, isPrefix: candidates === hotPrefixes }
+  }
+  return undefined
+}
+
+/** Only the first page of a list counts as one, so a list outweighs the reads that come with it. */
+function actionOf({
+  requestsPerSecond,
+  writesPerSecond = 0,
+  listsPerSecond = 0,
+}: HotKeyClient): Activity['action'] {
+  if (writesPerSecond >= requestsPerSecond / 2) return 'writes'
+  return listsPerSecond > 0 ? 'lists' : 'reads'
+}
+
+function describeActivity({ requestsPerSecond, watches }: ClientInfo, mostly: Activity | undefined): string {
+  if (mostly) return `${mostly.action} ${formatKey(mostly.hot, mostly.isPrefix)}`
+  if (requestsPerSecond > 0) return ''
+  return watches > 0 ? 'watches' : 'idle'
+}
+
+/** The first `limit` hot keys or prefixes, with the clients behind them. */
+export function hotKeysView(report: ClientsReport, kind: 'key' | 'prefix', limit: number): View {
+  const isPrefix = kind === 'prefix'
+  const field = isPrefix ? 'hotPrefixes' : 'hotKeys'
+  const keys = report[field].slice(0, limit)
+  return {
+    json: { [field]: keys.map((hot) => ({ ...hot, ...jsonKeyOf(hot) })), missingNodes: report.missingNodes },
+    lines(width, paint) {
+      const { text, number } = columnsFor(keys)
+      const columns = [
+        text(kind, (hot) => formatKey(hot, isPrefix), 0, 20),
+        number('reads/s', ({ readsPerSecond }) => formatCount(readsPerSecond), 0),
+        ...(isPrefix ? [number('lists/s', ({ listsPerSecond }) => formatCount(listsPerSecond), 0)] : []),
+        number('writes/s', ({ writesPerSecond }) => formatCount(writesPerSecond), 0),
+        number('bytes/s', ({ bytesPerSecond }) => formatBytes(bytesPerSecond), 2),
+        text('top client', ({ clients: [top] }) => (top ? top.name || top.address : ''), 1, 16),
+        text('id', ({ clients: [top] }) => top?.id ?? '', 3),
+      ]
+      const plural = isPrefix ? 'prefixes' : 'keys'
+      const summary =
+        keys.length > 0 ? `The busiest ${plural}, estimated from samples.` : `No busy ${plural}.`
+      return page(report, summary, columns, width, paint)
+    },
+  }
+}
+
+/** The newest `limit` slow requests. */
+export function slowRequestsView(report: ClientsReport, limit: number): View {
+  const requests = report.slowRequests.slice(0, limit)
+  const slowRequests = requests.map((request) => ({ ...request, ...jsonKeyOf(request) }))
+  return {
+    json: { slowRequests, missingNodes: report.missingNodes },
+    lines(width, paint) {
+      const { text, number } = columnsFor(requests)
+      const now = Date.now()
+      const columns = [
+        number('ago', ({ atMs }) => formatAge(now - atMs), 0),
+        number('took', ({ micros }) => formatMetric('requestP99Micros', micros), 0),
+        text('method', ({ method }) => method, 0),
+        text('key', (request) => formatKey(request, false), 0, 14),
+        text('client', ({ name, address }) => name || address, 0, 14),
+        text('id', ({ client, node }) => client || node, 3),
+        ...(requests.some(({ user }) => user) ? [text('user', ({ user }) => user, 4, 10)] : []),
+        text('address', ({ address }) => formatAddress(address, width), 4),
+        text('mostly in', longestStage, 2),
+        ...(requests.some(({ error }) => error) ? [text('error', ({ error }) => error, 1, 12)] : []),
+      ]
+      const summary = requests.length > 0 ? 'Recent slow requests, newest first.' : 'No recent slow requests.'
+      return page(report, summary, columns, width, paint)
+    },
+  }
+}
+
+function longestStage({ stages }: SlowRequest): string {
+  return stages.toSorted((a, b) => b.micros - a.micros)[0]?.name ?? ''
+}
+
+/** Missing nodes come before the table, where a short screen does not cut them off. */
+function page(
+  { missingNodes }: ClientsReport,
+  summary: string,
+  columns: readonly FittedColumn[],
+  width: number,
+  paint: Colors,
+): string[] {
+  const warnings = missingNodes.map(({ node, reason }) => `${node} is not included: ${reason}`)
+  return [
+    ...wrap(summary, width).map((line) => paint.strong(line)),
+    ...warnings
+      .flatMap((text) => wrap(escapeField(text, { isTTY: true }), width))
+      .map((line) => paint.bad(line)),
+    ...(columns[0]!.cells.length > 0 ? ['', ...fitColumns(columns, width, paint)] : []),
+  ]
+}
+
+function columnsFor<Row>(rows: readonly Row[]) {
+  const text = (
+    title: string,
+    cellOf: (row: Row) => string,
+    rank: number,
+    minWidth = Infinity,
+  ): FittedColumn => ({
+    title,
+    cells: rows.map((row) => cellOf(row) || '-'),
+    rank,
+    minWidth,
+  })
+  const number = (title: string, cellOf: (row: Row) => string, rank: number): FittedColumn => ({
+    ...text(title, cellOf, rank),
+    isNumeric: true,
+  })
+  return { text, number }
+}
+
+type ReportedKey = Pick<HotKey, 'key' | 'truncated'>
+
+function formatKey({ key, truncated }: ReportedKey, isPrefix: boolean): string {
+  // Truncation may have split a character.
+  const text = truncated ? display(withoutLastCharacter(key), 'utf8') : display(key, 'utf8')
+  return `${text}${truncated ? '…' : ''}${isPrefix ? '*' : ''}`
+}
+
+function withoutLastCharacter(key: Uint8Array): Uint8Array {
+  const start = key.findLastIndex((byte) => (byte & 0xc0) !== 0x80)
+  return start >= 0 && key[start]! >= 0xc0 ? key.subarray(0, start) : key
+}
+
+function jsonKeyOf({ key, truncated }: ReportedKey): object {
+  return { ...jsonKey(key, 'utf8'), truncated }
+}
+
+function formatAddress(address: string, width: number): string {
+  return width < MIN_WIDTH_FOR_PORTS ? address.replace(/^(\[.*\]|[^:]*):\d+$/, '$1') : address
+}
+
+function formatAge(ms: number): string {
+  return ms < 1000 ? '0s' : formatDuration(ms - (ms % 1000))
+}

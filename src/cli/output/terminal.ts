@@ -1,0 +1,62 @@
+import Table from 'cli-table3'
+import type { CliContext } from '../context.ts'
+import { escapeField } from './escape.ts'
+
+/** Escapes and colors a field for a terminal. Text for pipes and files is unchanged. */
+export interface Colors {
+  plain(text: string): string
+  good(text: string): string
+  bad(text: string): string
+  strong(text: string): string
+}
+
+/** Uses colors only on a terminal, and only if NO_COLOR is not set (https://no-color.org). */
+export function createColors(context: Pick<CliContext, 'stdout' | 'env'>): Colors {
+  const useColor = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
+  const plain = (text: string) => escapeField(text, context.stdout)
+  const paint = (code: number) => (text: string) =>
+    useColor ? `\u001b[${code}m${plain(text)}\u001b[0m` : plain(text)
+  return { plain, good: paint(32), bad: paint(31), strong: paint(1) }
+}
+
+/** No colors and no escaping. */
+export const NO_COLORS: Colors = Object.freeze({ plain: String, good: String, bad: String, strong: String })
+
+/** The text of a table cell, optionally with a color. */
+export type Cell = string | { readonly text: string; readonly color: keyof Colors }
+
+/**
+ * Renders a human-readable table.
+ * @param numeric the right-aligned columns
+ */
+export function formatTable(
+  head: readonly string[],
+  rows: readonly (readonly Cell[])[],
+  paint: Colors,
+  numeric: ReadonlySet<string> = new Set(),
+): string {
+  const table = new Table({
+    head: head.map((title) => paint.strong(title)),
+    colAligns: head.map((title) => (numeric.has(title) ? 'right' : 'left')),
+    // Turn off the package's default colors, which it would also write to files.
+    style: { head: [], border: [] },
+  })
+  const painted = (cell: Cell) =>
+    typeof cell === 'string' ? paint.plain(cell) : paint[cell.color](cell.text)
+  table.push(...rows.map((cells) => cells.map(painted)))
+  return table.toString()
+}
+
+/**
+ * Wraps text at word boundaries and indents all lines but the first. A command in backticks is never split, so that
+ * it can be copied.
+ */
+export function wrap(text: string, width: number): string[] {
+  const [first = '', ...words] = text.match(/(?:`[^`]*`|[^ ])+/g) ?? []
+  const lines = [first]
+  for (const word of words) {
+    const fits = lines.at(-1)!.length + 1 + word.length <= width
+    lines.push(fits ? `${lines.pop()} ${word}` : `  ${word}`)
+  }
+  return lines
+}

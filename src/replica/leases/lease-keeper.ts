@@ -1,0 +1,384 @@
+import { type Clock, MAX_CLOCK_DRIFT } from '../../clock.ts'
+import { Level } from '../../kv/feature-level.ts'
+import { KV_LIMITS } from '../../kv/limits.ts'
+import { rangeOf } from '../../kv/access-control.ts'
+import { belongsToSource, readOnlyRefusal } from '../../kv/standby.ts'
+import type { HeldLease } from '../../kv/types.ts'
+import type { RoleStatus } from '../../raft/boundary.ts'
+import { EntryKind, type Term } from '../../raft/types.ts'
+import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
+import { encodeExpiry } from '../../wire/expiry.ts'
+import type { LeaseQuery, LeaseStatus } from '../../wire/leases.ts'
+import type { KeyRange } from '../../wire/range.ts'
+import { responseTooLarge, MAX_REQUEST_ITEMS, type ReadResponse, readResultSize } from '../../wire/reads.ts'
+import { isTokenLease } from '../../wire/token.ts'
+import { ExpiryQueue } from './expiry-queue.ts'
+import { ownEntry, type PendingRead, type PendingWrite } from '../pending.ts'
+import { tooBusy } from '../refusals.ts'
+import type { CurrentState } from '../state/current-state.ts'
+
+/**
+ * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice
+ * this: its timer starts when the leader first sees it, and it ends when the leader notices that it has expired.
+ */
+export const CHECK_MS = 250
+
+const TOO_MANY_KEYS = 'too many keys to list: request fewer leases at a time, or omit their keys'
+
+/** The maximum number of leases that one entry expires or stamps. */
+const MAX_LEASES_PER_ENTRY = 1000
+
+/** The maximum number of leases that one check inherits, and the maximum that it expires. The next call continues. */
+export const MAX_LEASES_PER_CHECK = 20_000
+
+/** The maximum number of renewed leases waiting for the log. Beyond this, renewals of long leases are refused. */
+const MAX_WAITING_RENEWALS = 100_000
+
+/** The encoded size of one lease in a listing: the maximum, and the minimum in practice. */
+const LISTED_BYTES = Object.freeze({ max: 40, min: 14 })
+
+export interface LeaseKeeperDeps {
+  readonly state: CurrentState
+  readonly clock: Clock
+  /** The maximum response size, in bytes. */
+  readonly maxResponseBytes: number
+  /** The current cluster time according to this leader, in milliseconds. */
+  clusterTime(): number
+  /** Proposes an entry without waiting for the next check. */
+  propose(entry: PendingWrite): void
+}
+
+/** A renewal of long leases. Its response waits until the new stamps are committed. */
+interface Renewal {
+  readonly read: PendingRead
+  readonly response: ReadResponse
+  readonly leases: readonly HeldLease[]
+}
+
+/**
+ * Tracks when each lease expires while this node is the leader. An expiry is a log entry that lists the expired
+ * leases. Time comes from this node's monotonic clock.
+ *
+ * A new leader restarts a short lease's full TTL, so renewing one needs no log entry. A long lease might never expire
+ * that way, so the leader stamps it with the cluster time, once after it is granted and on each renewal, and a new
+ * leader subtracts the cluster time that has elapsed since. Cluster time is in the log anyway, so an idle lease costs
+ * nothing.
+ *
+ * A lease never expires early, because:
+ *
+ * - A renewal is acknowledged like a linearizable read, after a majority has confirmed that this node is still the
+ *   leader. Any later leader was therefore elected after the renewal was sent.
+ * - The renewal of a long lease is acknowledged only once its new stamp is committed. Cluster time never counts an
+ *   interval twice, and is discounted by CLOCK_DRIFT because other clocks measured it.
+ * - While a lease's expiry is in the log, its renewals wait for the outcome. Expiries and stamps from earlier leaders
+ *   have been applied by then, because a leader starts only after applying an entry from its own term.
+ */
+export class LeaseKeeper {
+  readonly #deps: LeaseKeeperDeps
+  readonly #status: () => RoleStatus
+  readonly #notLeader: () => ErrorDetail
+  /** The term that the queue belongs to, or 0 while this node is not the leader. */
+  #term: Term = 0
+  #queue = new ExpiryQueue()
+  /** Existing leases that this leader has not processed yet. */
+  #inherited: Iterator<HeldLease> | undefined
+  /** Leases granted since the last check. */
+  #granted: HeldLease[] = []
+  #checkedAt = -Infinity
+  /** True if the last check left work undone. */
+  #isBehind = false
+  /** Time that does not count toward TTLs, in milliseconds. */
+  #pausedMs = 0
+  #isStandby = false
+  /** True if the feature level allows stamps. */
+  #canStamp = false
+  /** Leases whose expiry is in the log but not yet applied. */
+  readonly #expiring = new Set<HeldLease>()
+  /** Renewals waiting for the outcome of those expiries. */
+  #blockedRenewals: [PendingRead, LeaseQuery][] = []
+  /** Only one batch of renewals is in the log at a time. These wait for the next batch. */
+  #renewals: Renewal[] = []
+  #waitingLeases = 0
+  #isRenewing = false
+
+  /** @param notLeader returns the error for a request that only the leader can serve */
+  constructor(deps: LeaseKeeperDeps, status: () => RoleStatus, notLeader: () => ErrorDetail) {
+    this.#deps = deps
+    this.#status = status
+    this.#notLeader = notLeader
+  }
+
+  /**
+   * Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself.
+   */
+  due(): readonly PendingWrite[] {
+    const { clock, state } = this.#deps
+    const time = clock.now()
+    if ((time - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#isReadyLeader()) return []
+    const elapsedMs = Math.max(0, time - this.#checkedAt)
+    this.#checkedAt = time
+    if (state.machine.isBusy) {
+      // Renewals are blocked in the meantime, so this time does not count.
+      this.#pausedMs += elapsedMs
+      return []
+    }
+    const now = this.#now()
+    const unstamped = this.#takeNew(now)
+    const expired = this.#takeExpired(now)
+    this.#isBehind = this.#inherited !== undefined || (this.#queue.first?.endsAt ?? Infinity) <= now
+    return [
+      ...groupByEntry(expired).map((leases) => this.#expiryEntry(leases)),
+      ...groupByEntry(unstamped).map((leases) => this.#stampEntry(leases)),
+    ]
+  }
+
+  /** Serves a lease query or renewal. A majority must already have confirmed that this node is the leader. */
+  serveQuery(read: PendingRead, query: LeaseQuery): void {
+    const { state, maxResponseBytes } = this.#deps
+    if (!this.#isReadyLeader()) return read.fail(this.#notLeader())
+    const { machine } = state
+    const isList = query.leases.length === 0
+    if (isList && !query.limit && machine.leases.size * LISTED_BYTES.min > maxResponseBytes)
+      return read.fail(invalid(responseTooLarge(maxResponseBytes)))
+    const { found, more } = isList
+      ? this.#page(query)
+      : { found: query.leases.map((lease) => machine.leases.find(lease)), more: false }
+    if (query.renew && found.some((lease) => lease !== undefined && this.#expiring.has(lease))) {
+      this.#blockedRenewals.push([read, query])
+      return
+    }
+    // This is the limit for a single lease, but a request can list many leases, and each of them repeatedly.
+    const size = query.keys ? found.reduce((sum, lease) => sum + (lease?.size ?? 0), 0) : 0
+    if (size > KV_LIMITS.maxLeaseBytes) return read.fail(invalid(TOO_MANY_KEYS))
+    const denied = this.#refusalOf(query, found, read.user)
+    if (denied !== undefined) return read.fail(denied)
+    if (query.renew && found.some((lease) => belongsToSource(machine.mirroring, lease)))
+      return read.fail(readOnlyRefusal())
+    const now = this.#now()
+    const longLeases: HeldLease[] = []
+    const leases = found.map((lease): LeaseStatus => {
+      if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
+      const { id, ttlMs } = lease
+      if (query.renew || belongsToSource(machine.mirroring, lease)) this.#queue.set(lease, now + ttlMs)
+      else this.#track(lease, now)
+      if (query.renew && this.#needsStamp(lease)) longLeases.push(lease)
+      const leftMs = query.renew ? ttlMs : Math.max(0, Math.floor(lease.endsAt - now))
+      if (isList) return { id, ttlMs, leftMs, keys: [] }
+      if (!query.keys) return { ttlMs, leftMs, keys: [] }
+      const keys = machine.keysOf(lease)
+      return { ttlMs, leftMs, keys, ...(keys.length > 0 && lease.owner && { owner: lease.owner }) }
+    })
+    const rest = { more, count: 0, leases }
+    if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxResponseBytes)
+      return read.fail(invalid(responseTooLarge(maxResponseBytes)))
+    const response = { revision: machine.revision, entries: [], rest }
+    if (longLeases.length > 0) this.#renew({ read, response, leases: longLeases })
+    else read.succeed(response)
+  }
+
+  #page({ limit, after = 0n }: LeaseQuery): { found: HeldLease[]; more: boolean } {
+    const { state, maxResponseBytes } = this.#deps
+    const size = limit ? Math.min(limit, MAX_REQUEST_ITEMS, maxResponseBytes / LISTED_BYTES.max) : Infinity
+    const found: HeldLease[] = []
+    for (const lease of state.machine.leases.after(after)) {
+      if (isTokenLease(lease.id)) continue
+      if (found.length >= size) return { found, more: true }
+      found.push(lease)
+    }
+    return { found, more: false }
+  }
+
+  /** Returns the error if the user may not query or renew these leases; otherwise undefined. */
+  #refusalOf(
+    { keys, renew, leases, etcdRules }: LeaseQuery,
+    found: readonly (HeldLease | undefined)[],
+    user: string | undefined,
+  ): ErrorDetail | undefined {
+    const { machine } = this.#deps.state
+    const { rights } = machine
+    if (!rights.enabled) return undefined
+    const missing = (keysOf: (lease: HeldLease) => readonly Uint8Array[]): KeyRange[] =>
+      [...new Set(found)].flatMap((lease) => (lease === undefined ? [] : keysOf(lease).map(rangeOf)))
+    const isList = leases.length === 0
+    const [toRead, toWrite] = [rights.permittedKeys(user, 'read'), rights.permittedKeys(user, 'write')]
+    const read = keys || (isList && etcdRules) ? missing((lease) => machine.forbiddenKeys(lease, toRead)) : []
+    const write = renew && etcdRules ? missing((lease) => machine.otherUsersKeys(lease, toWrite)) : []
+    return rights.refusalOf(user, { read, write })
+  }
+
+  // ---- the queue ----
+
+  #now(): number {
+    return this.#deps.clock.now() - this.#pausedMs
+  }
+
+  /** True if this node is the leader and has applied everything from earlier terms. */
+  #isReadyLeader(): boolean {
+    const { role, term } = this.#status()
+    const { machine } = this.#deps.state
+    if (role !== 'leader' || machine.applied.term !== term) {
+      if (this.#term !== 0) this.#reset(0)
+      return false
+    }
+    const isStandby = machine.mirroring.following !== undefined
+    const canStamp = machine.featureLevel >= Level.Identity
+    const isNewTerm = term !== this.#term
+    if (isNewTerm) this.#expiring.clear()
+    // Leases also restart after a standby is promoted.
+    if (isNewTerm || (this.#isStandby && !isStandby)) this.#reset(term)
+    else if (canStamp && !this.#canStamp) this.#inherited = machine.leases.all()
+    this.#isStandby = isStandby
+    this.#canStamp = canStamp
+    return true
+  }
+
+  #reset(term: Term): void {
+    const { leases } = this.#deps.state.machine
+    const isLeader = term !== 0
+    this.#term = term
+    this.#queue = new ExpiryQueue()
+    this.#granted = []
+    this.#inherited = isLeader ? leases.all() : undefined
+    this.#isBehind = isLeader
+    if (isLeader) this.#checkedAt = this.#deps.clock.now()
+    leases.listener = isLeader ? this.#listener : undefined
+  }
+
+  readonly #listener = {
+    granted: (lease: HeldLease): void => void this.#granted.push(lease),
+    removed: (lease: HeldLease): void => this.#queue.delete(lease),
+  }
+
+  /** Starts a lease's timer, unless it is already running. */
+  #track(lease: HeldLease, now: number): void {
+    if (this.#queue.has(lease) || this.#expiring.has(lease)) return
+    const { clusterTimeMs } = this.#deps.state.machine
+    const elapsedMs = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
+    this.#queue.set(lease, now + lease.ttlMs - elapsedMs * (1 - MAX_CLOCK_DRIFT))
+  }
+
+  /** Starts tracking the new leases and some of the inherited ones. Returns those that still need a stamp. */
+  #takeNew(now: number): HeldLease[] {
+    const found = new Set(this.#granted.filter((lease) => this.#exists(lease)))
+    this.#granted = []
+    // The iterator also yields new leases, so it must advance faster than they are granted.
+    for (
+      let remaining = MAX_LEASES_PER_CHECK + found.size;
+      this.#inherited !== undefined && remaining > 0;
+      remaining--
+    ) {
+      const next = this.#inherited.next()
+      if (next.done === true) this.#inherited = undefined
+      else found.add(next.value)
+    }
+    for (const lease of found) this.#track(lease, now)
+    return [...found].filter((lease) => lease.renewedAtMs === 0 && this.#needsStamp(lease))
+  }
+
+  #takeExpired(now: number): HeldLease[] {
+    const { mirroring } = this.#deps.state.machine
+    const expired: HeldLease[] = []
+    for (let count = 0; count < MAX_LEASES_PER_CHECK; count++) {
+      const lease = this.#queue.first
+      if (lease === undefined || lease.endsAt > now) break
+      if (belongsToSource(mirroring, lease)) this.#queue.set(lease, now + lease.ttlMs)
+      else {
+        this.#queue.delete(lease)
+        expired.push(lease)
+      }
+    }
+    return expired
+  }
+
+  #exists(lease: HeldLease): boolean {
+    return this.#deps.state.machine.leases.find(lease.id) === lease
+  }
+
+  // ---- expiries ----
+
+  #expiryEntry(leases: readonly HeldLease[]): PendingWrite {
+    const { applied } = this.#deps.state.machine
+    for (const lease of leases) this.#expiring.add(lease)
+    const request = {
+      succeed: () => {
+        for (const lease of leases) {
+          this.#expiring.delete(lease)
+          // It had too many keys to fit in this entry.
+          if (this.#exists(lease)) this.#queue.set(lease, lease.endsAt)
+        }
+        for (const [read, query] of this.#takeBlockedRenewals()) this.serveQuery(read, query)
+      },
+      // The next leader decides.
+      fail: () => {
+        for (const lease of leases) this.#expiring.delete(lease)
+        for (const [read] of this.#takeBlockedRenewals()) read.fail(this.#notLeader())
+      },
+    }
+    const data = encodeExpiry({ decidedAt: applied.index, leases: leases.map(({ id }) => id) })
+    return { ...ownEntry(EntryKind.Expiry, data), request }
+  }
+
+  #takeBlockedRenewals(): readonly [PendingRead, LeaseQuery][] {
+    const blocked = this.#blockedRenewals
+    this.#blockedRenewals = []
+    return blocked
+  }
+
+  // ---- stamps ----
+
+  #needsStamp(lease: HeldLease): boolean {
+    const { leases, mirroring } = this.#deps.state.machine
+    return (
+      this.#canStamp && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !belongsToSource(mirroring, lease)
+    )
+  }
+
+  #stampEntry(leases: readonly HeldLease[]): PendingWrite {
+    const data = encodeExpiry({
+      decidedAt: this.#deps.state.machine.applied.index,
+      leases: [],
+      // Rounded up, and never 0.
+      renewed: { leases: leases.map(({ id }) => id), atMs: this.#deps.clusterTime() + 1 },
+    })
+    return ownEntry(EntryKind.Expiry, data)
+  }
+
+  #renew(renewal: Renewal): void {
+    if (this.#waitingLeases >= MAX_WAITING_RENEWALS) return renewal.read.fail(tooBusy())
+    this.#renewals.push(renewal)
+    this.#waitingLeases += renewal.leases.length
+    if (!this.#isRenewing) this.#proposeRenewals()
+  }
+
+  #proposeRenewals(): void {
+    const batch = this.#takeRenewals()
+    this.#isRenewing = batch.length > 0
+    if (!this.#isRenewing) return
+    const request = {
+      succeed: () => {
+        for (const { read, response } of batch) read.succeed(response)
+        this.#proposeRenewals()
+      },
+      fail: () => {
+        this.#isRenewing = false
+        for (const { read } of [...batch, ...this.#takeRenewals()]) read.fail(this.#notLeader())
+      },
+    }
+    const leaseGroups = groupByEntry([...new Set(batch.flatMap(({ leases }) => leases))])
+    // A leader's own entries stay in order, so it is enough to wait for the last one.
+    for (const group of leaseGroups)
+      this.#deps.propose({ ...this.#stampEntry(group), ...(group === leaseGroups.at(-1) && { request }) })
+  }
+
+  #takeRenewals(): Renewal[] {
+    this.#waitingLeases = 0
+    return this.#renewals.splice(0)
+  }
+}
+
+function groupByEntry(leases: readonly HeldLease[]): HeldLease[][] {
+  const groups: HeldLease[][] = []
+  for (let i = 0; i < leases.length; i += MAX_LEASES_PER_ENTRY)
+    groups.push(leases.slice(i, i + MAX_LEASES_PER_ENTRY))
+  return groups
+}

@@ -1,0 +1,96 @@
+import type { Heartbeat, HeartbeatReply, Message } from '../../raft/messages.ts'
+import { EntryKind, type LogIndex, type NodeId } from '../../raft/types.ts'
+import type { RaftNode } from '../../raft/node.ts'
+import { ownEntry, type PendingWrite } from '../pending.ts'
+import type { SpaceGuard } from '../health/disk-space.ts'
+import type { CompactionSchedule } from '../state/compaction-schedule.ts'
+import type { FastWrites } from '../writes/fast-writes.ts'
+
+interface HeartbeatNotesDeps {
+  readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'lowSpaceBytes' | 'peerReported'>
+  readonly fastWrites: Pick<FastWrites, 'overdue'>
+  readonly compaction: Pick<CompactionSchedule, 'hold'>
+  readonly raft: Pick<RaftNode, 'commitIndex'>
+  readonly lifecycle: LifecycleNotes
+}
+
+/**
+ * What the code in `lifecycle/` sends and receives through heartbeats. It is plain data that is examined periodically,
+ * because heartbeats also confirm reads and must stay cheap.
+ */
+export class LifecycleNotes {
+  /** The highest commit index that a leader has reported. */
+  leaderCommit: LogIndex = 0
+  isBehind = false
+  departure: 'stopping' | 'leaving' | undefined
+  /** The last heartbeat with a stop verdict for this node. */
+  verdict: Heartbeat | undefined
+  /** The last reply from each connected follower, possibly from an earlier term. */
+  readonly replies = new Map<NodeId, HeartbeatReply>()
+  /** The stop verdicts to send. */
+  readonly verdicts = new Map<NodeId, string>()
+}
+
+/**
+ * Information outside Raft that a node piggybacks on its heartbeat replies: that its disk is nearly full, the held
+ * fast writes that the leader is late in appending, and the revisions that its clients are paging through. The
+ * `LifecycleNotes` travel in both directions.
+ */
+export class HeartbeatNotes {
+  readonly #deps: HeartbeatNotesDeps
+  #scannedRevision: number | undefined
+
+  constructor(deps: HeartbeatNotesDeps) {
+    this.#deps = deps
+  }
+
+  /** A client is paging through this revision, so the leader should not compact it yet. */
+  scanned(revision: number): void {
+    this.#deps.compaction.hold(revision)
+    this.#scannedRevision = Math.min(revision, this.#scannedRevision ?? Infinity)
+  }
+
+  /** Attaches this node's notes to the heartbeats and their replies in `messages`. */
+  addTo(messages: Message[]): void {
+    for (let i = 0; i < messages.length; i++) {
+      const message = messages[i]!
+      if (message.type === 'heartbeat' && message.isNews !== true) {
+        const fullCommit = this.#deps.raft.commitIndex
+        const stopVerdict = this.#deps.lifecycle.verdicts.get(message.to)
+        if (fullCommit > message.leaderCommit) messages[i] = { ...message, fullCommit }
+        if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
+      }
+      if (message.type !== 'heartbeatReply') continue
+      const { departure, isBehind } = this.#deps.lifecycle
+      const condition = departure ?? (isBehind ? 'behind' : undefined)
+      const { lowSpaceBytes } = this.#deps.spaceGuard
+      // From here on, the overdue writes count as returned to the leader.
+      const held = this.#deps.fastWrites.overdue()
+      const scannedRevision = this.#scannedRevision
+      if (held.length === 0 && (lowSpaceBytes ?? scannedRevision ?? condition) === undefined) continue
+      this.#scannedRevision = undefined
+      messages[i] = {
+        ...message,
+        ...(lowSpaceBytes !== undefined && { lowSpaceBytes }),
+        ...(held.length > 0 && { held }),
+        ...(scannedRevision !== undefined && { scannedRevision }),
+        ...(condition !== undefined && { condition }),
+      }
+    }
+  }
+
+  /**
+   * Processes a follower's notes and returns the writes to append. If space is low, the follower keeps them for
+   * later.
+   */
+  take(reply: HeartbeatReply): readonly PendingWrite[] {
+    const { from, lowSpaceBytes, held, scannedRevision } = reply
+    const { compaction, lifecycle, spaceGuard } = this.#deps
+    lifecycle.replies.set(from, reply)
+    spaceGuard.peerReported(from, lowSpaceBytes)
+    if (scannedRevision !== undefined) compaction.hold(scannedRevision)
+    if (held === undefined || spaceGuard.alert) return []
+    // Some may already be in the log. Their sessions detect the duplicates.
+    return held.map((data) => ownEntry(EntryKind.Command, data))
+  }
+}

@@ -1,0 +1,165 @@
+import type { Clock } from '../../clock.ts'
+import { FairQueue } from '../../fair-queue.ts'
+import type { PastRead, RangeRead } from '../../kv/types.ts'
+import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { PendingRead } from '../pending.ts'
+import { tooBusy } from '../refusals.ts'
+import type { CurrentState } from '../state/current-state.ts'
+
+/** How many bytes of history a read scans before yielding to the next read. */
+const SLICE_BYTES = 256 * 1024
+/** The number of slices per event loop turn. */
+const SLICES_PER_TURN = 4
+/** A turn ends early after this long. Each slice is charged at least its share of one millisecond. */
+const TURN_MS = 2
+
+/** The size of a range read's first slice, which is enough for most ranges. */
+const FIRST_SLICE_BYTES = 64 * 1024
+
+/** The maximum number of waiting reads. Connections with only a few reads may exceed it, up to double. */
+const MAX_WAITING = 1000
+const LIGHT_USE_READS = 16
+
+/**
+ * The number of reads that run concurrently. The rest wait, because each running read holds up to 4 MiB of its
+ * response. A connection's first read may exceed the limit, up to double.
+ */
+const MAX_RUNNING = 8
+
+interface ActiveRead {
+  readonly read: PastRead | RangeRead
+  readonly request: PendingRead
+}
+
+export interface LongReadsDeps {
+  readonly state: CurrentState
+  /** A client is paging through this revision. */
+  scanned(revision: number): void
+  /** Called if history cannot be read. The node must then stop. */
+  failed(error: unknown): void
+}
+
+/**
+ * In-progress reads of ranges and of older revisions. Such reads can be slow, so connections take turns, one slice at
+ * a time, and block other work for about a millisecond at most. A revision never changes, so a read needs to be
+ * confirmed only once.
+ */
+export class LongReads {
+  readonly #clock: Clock
+  readonly #deps: LongReadsDeps
+  readonly #running = new FairQueue<ActiveRead>()
+  readonly #queued = new FairQueue<ActiveRead>()
+  /** The number of reads in both queues, per connection. */
+  readonly #counts = new Map<unknown, number>()
+  #scheduled = false
+  #stopError: ErrorDetail | undefined
+
+  constructor(clock: Clock, deps: LongReadsDeps) {
+    this.#clock = clock
+    this.#deps = deps
+  }
+
+  /**
+   * Serves the read, immediately if it is cheap. State machine errors propagate, and leave the request without a
+   * response.
+   */
+  submit(read: PastRead | RangeRead, request: PendingRead): void {
+    const active = { read, request }
+    if (this.#stopError !== undefined) request.fail(this.#stopError)
+    else if (this.#respond(active, read.advance(request.body.range === undefined ? 0 : FIRST_SLICE_BYTES)))
+      return
+    else this.#add(active)
+  }
+
+  /** Resumes reads that were waiting for an entry to finish applying. */
+  resume(): void {
+    this.#schedule()
+  }
+
+  /** Fails all current and future reads. */
+  stop(refusal: ErrorDetail): void {
+    this.#stopError ??= refusal
+    this.interrupt(this.#stopError)
+  }
+
+  /** Fails all current reads, because the state they were reading has been replaced. */
+  interrupt(refusal: ErrorDetail): void {
+    this.#counts.clear()
+    for (const each of [...this.#running.clear(), ...this.#queued.clear()]) each.request.fail(refusal)
+  }
+
+  #add(active: ActiveRead): void {
+    const { connection } = active.request
+    const count = this.#counts.get(connection) ?? 0
+    if (this.#running.size + this.#queued.size >= (count < LIGHT_USE_READS ? 2 : 1) * MAX_WAITING)
+      return active.request.fail(tooBusy())
+    this.#counts.set(connection, count + 1)
+    const queue = this.#running.size < (count === 0 ? 2 : 1) * MAX_RUNNING ? this.#running : this.#queued
+    queue.push(connection, active)
+    this.#schedule()
+  }
+
+  /** Removes a finished read, which makes room for another. */
+  #remove({ request: { connection } }: ActiveRead): void {
+    const count = this.#counts.get(connection) ?? 0
+    if (count > 1) this.#counts.set(connection, count - 1)
+    else this.#counts.delete(connection)
+    if (this.#running.size < MAX_RUNNING && this.#queued.size > 0) {
+      const next = this.#queued.shift()!
+      this.#queued.charge(1)
+      this.#running.push(next.request.connection, next)
+    }
+    // Drop the bookkeeping for connections that are gone.
+    for (const queue of [this.#running, this.#queued]) if (queue.size === 0) queue.clear()
+  }
+
+  #schedule(): void {
+    if (this.#scheduled || this.#running.size === 0) return
+    this.#scheduled = true
+    this.#clock.soon(this.#runTurn)
+  }
+
+  readonly #runTurn = (): void => {
+    this.#scheduled = false
+    if (this.#deps.state.machine.isBusy) return
+    const running = this.#running
+    const deadline = this.#clock.now() + TURN_MS
+    for (let slice = 0, now = 0; slice < SLICES_PER_TURN && running.size > 0 && now < deadline; slice++) {
+      const startedAt = this.#clock.now()
+      const next = running.shift()!
+      const { read, request } = next
+      let result: ReturnType<typeof read.advance>
+      try {
+        // Read nothing for a client that has disconnected or could not receive the response.
+        result = request.congested ? tooBusy() : read.advance(SLICE_BYTES)
+      } catch (error) {
+        // Put it back: stopping the node fails all queued reads.
+        running.push(request.connection, next)
+        return this.#deps.failed(error)
+      }
+      now = this.#clock.now()
+      running.charge(Math.max(now - startedAt, 1 / SLICES_PER_TURN))
+      if (request.account !== undefined) request.account.costMs += now - startedAt
+      if (result === undefined) running.push(request.connection, next)
+      else this.#remove(next)
+      try {
+        this.#respond(next, result)
+      } catch (error) {
+        return this.#deps.failed(error)
+      }
+    }
+    this.#schedule()
+  }
+
+  /** Responds if the read has finished, and returns whether it has. */
+  #respond({ request }: ActiveRead, result: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
+    if (result === undefined) return false
+    if ('code' in result) request.fail(result)
+    else if (request.congested) request.fail(tooBusy())
+    else if ('rest' in result) {
+      if (result.rest.more) this.#deps.scanned(result.revision)
+      request.succeed(result)
+    } else request.succeed({ revision: request.body.revision, entries: result })
+    return true
+  }
+}

@@ -1,0 +1,158 @@
+import type { Clock } from '../clock.ts'
+import type { LeaderHint } from '../errors.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { Caller } from '../rpc/message-stream.ts'
+import type { ResponseBudget } from '../rpc/response-budget.ts'
+import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
+import type { Callers } from './callers.ts'
+import { Forwarder, type ForwarderDeps } from './forwarder.ts'
+import { LargeRead, type LargeReadDeps } from './large-read.ts'
+import type { RequestObserver } from '../telemetry/observer.ts'
+import { type Completion, type Method, Request, type Responder } from './request.ts'
+
+/** The delay before a request checks for a leader again, in milliseconds. */
+const RETRY_DELAY_MS = 25
+
+export interface RouterDeps extends ForwarderDeps {
+  readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
+  readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
+  readonly observer: RequestObserver
+  readonly clock: Clock
+  /** The node's memory budget for large responses. Default: large reads do not wait. */
+  readonly budget?: ResponseBudget
+}
+
+/**
+ * Handles requests from all APIs: authenticates each one, runs it locally or forwards it to the leader, and responds.
+ *
+ * A request forwarded by another node is never forwarded again, so it cannot loop. A write is retried only if it was
+ * definitely not executed.
+ */
+export class Router implements Completion {
+  readonly observer: RequestObserver
+  readonly #deps: RouterDeps
+  readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
+  readonly #forwarder: Forwarder
+  readonly #largeReads: LargeReadDeps | undefined
+
+  constructor(deps: RouterDeps) {
+    this.observer = deps.observer
+    this.#deps = deps
+    this.#node = { store: deps.replica.store, callers: deps.callers }
+    this.#forwarder = new Forwarder(deps, (request) => {
+      request.admission?.release()
+      deps.observer.finished(request)
+    })
+    const { budget, clock } = deps
+    this.#largeReads = budget && { budget, clock, attempt: (request) => this.#attempt(request) }
+  }
+
+  /** `responder` is called once, possibly before this returns. For `id` and `bytes`, see `Request`. */
+  submit<Body, Result>(
+    method: Method<Body, Result>,
+    body: Body,
+    caller: Caller,
+    responder: Responder<Result>,
+    id = 0,
+    bytes?: Uint8Array,
+  ): void {
+    const request: Request = new Request(this, method, body, caller, responder, id, bytes)
+    if (method.mayBeLarge === true && this.#largeReads !== undefined) {
+      const read = request as Request<ReadRequest, ReadResponse>
+      const { pacing } = read.responder
+      if (pacing !== undefined) read.admission = new LargeRead(this.#largeReads, read, pacing)
+    }
+    this.#attempt(request)
+  }
+
+  #attempt(request: Request): void {
+    const { callers, replica } = this.#deps
+    if (request.caller.authorization !== undefined || request.caller.peerName !== undefined)
+      request.authenticatedAt = replica.applied.index
+    const user = callers.userOf(request.caller)
+    if (user instanceof Promise) void user.then((resolvedUser) => this.#route(request, resolvedUser))
+    else this.#route(request, user)
+  }
+
+  #route(request: Request, user: string | undefined): void {
+    const { observer, replica } = this.#deps
+    request.user = user
+    request.leader = undefined
+    observer.attempted(request)
+    request.attempts++
+    const { role, transferring } = replica.status
+    // A command goes straight to the leader, before it is encoded. During a leadership transfer, it waits here
+    // instead.
+    const isRemote = role !== 'leader' && !transferring && request.method.kind === 'command'
+    const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
+    if (leader === undefined) request.method.execute(request, this.#node)
+    else this.#forward(request, leader)
+  }
+
+  #forward(request: Request, leader: LeaderHint): void {
+    request.leader = leader
+    this.#forwarder.forward(request, leader.id)
+  }
+
+  succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
+    const { method, responder, admission } = request
+    if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
+    const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
+    if (error !== undefined) return this.#finish(request, error)
+    if (admission?.isReady(result as ReadResponse) === false) return
+    this.observer.finished(request)
+    if (admission === undefined) responder.succeeded(result, request)
+    else admission.respond(result as ReadResponse)
+  }
+
+  failed(request: Request, error: ErrorDetail): void {
+    const { leader: forwardedTo, method } = request
+    const { code, leader, notExecuted } = error
+    if (forwardedTo === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
+      return this.#forward(request, leader)
+    // The leader changed before it accepted the request. This node may be the leader now.
+    const leaderChanged = forwardedTo !== undefined && notExecuted && (leader?.term ?? 0) > forwardedTo.term
+    if (leaderChanged && request.attempts === 1) return this.#attempt(request)
+    if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
+    if (this.#shouldWaitForLeader(request, error))
+      this.#deps.clock.after(RETRY_DELAY_MS, () => this.#attempt(request))
+    else this.#finish(request, error)
+  }
+
+  #finish(request: Request, error: ErrorDetail): void {
+    request.admission?.release()
+    this.observer.finished(request, error)
+    request.responder.failed(error, request.id)
+  }
+
+  /**
+   * True if a read was authenticated against an older state than it was served from, and authentication would now
+   * give a different result. A lagging node may have accepted a revoked password, or rejected a new one.
+   */
+  #hasUserChanged({ caller, authenticatedAt, confirmedAt, leader, user }: Request): boolean {
+    const { callers, replica } = this.#deps
+    if (confirmedAt === 0 || leader !== undefined) return false
+    if (caller.authorization === undefined && caller.peerName === undefined) return false
+    return replica.applied.index !== authenticatedAt && callers.userOf(caller) !== user
+  }
+
+  #shouldWaitForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
+    const { leaderWaitMs = 0 } = responder
+    if (leaderWaitMs === 0 || !isNoLeaderError(error, method.kind === 'read')) return false
+    const isOverdue = caller.cancelled === true || (caller.deadline ?? Infinity) <= Date.now()
+    return !isOverdue && this.#deps.clock.now() < startedAt + leaderWaitMs
+  }
+}
+
+function mayForward({ caller, responder }: Request): boolean {
+  return caller.forwarded !== true && responder.stream === undefined
+}
+
+/**
+ * True if nothing was done because there is no leader. An error with a reason is final, so there is no point in
+ * waiting.
+ */
+export function isNoLeaderError({ code, reason, notExecuted }: ErrorDetail, isRead: boolean): boolean {
+  return (notExecuted || isRead) && reason === undefined && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
+}

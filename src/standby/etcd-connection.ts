@@ -1,0 +1,178 @@
+import { isIP } from 'node:net'
+import { checkServerIdentity } from 'node:tls'
+import {
+  Client,
+  type ClientDuplexStream,
+  credentials,
+  Metadata,
+  type ServiceError,
+  status,
+} from '@grpc/grpc-js'
+import { dialTls } from '../client/credentials.ts'
+import { timeOfDay } from '../clock.ts'
+import {
+  CompactedError,
+  PermissionDeniedError,
+  ResourceExhaustedError,
+  UnauthenticatedError,
+  UnavailableError,
+} from '../errors.ts'
+import { errors } from '../api/etcd/errors.ts'
+import { loadEtcdProtos, type Method, methodsOf } from '../api/etcd/messages.ts'
+import { splitAddress } from '../rpc/dialed-connection.ts'
+import type { SourceAccess } from './source.ts'
+
+/** The default timeout for a call, in milliseconds. */
+const DEFAULT_TIMEOUT_MS = 8000
+
+const CHANNEL_OPTIONS = Object.freeze({
+  'grpc.max_receive_message_length': 64 * 1024 * 1024,
+  // A new attempt must not inherit the previous one's dead socket or backoff.
+  'grpc.use_local_subchannel_pool': 1,
+  'grpc.enable_http_proxy': 0,
+  'grpc.service_config_disable_resolution': 1,
+})
+
+/** A connection to one etcd member. It authenticates automatically, and calls fail with Balsa errors. */
+export class EtcdConnection {
+  readonly #address: string
+  readonly #client: Client
+  readonly #login: SourceAccess['login']
+  readonly #calls = new Set<{ cancel(): void }>()
+  #token: Promise<string | undefined> | undefined
+
+  /** Throws InvalidArgumentError if the certificates are unusable. */
+  constructor(address: string, { tls, login }: SourceAccess) {
+    const { host } = splitAddress(address)
+    // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
+    // checked against the address.
+    const nameOverride = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
+    const security = tls
+      ? credentials.createFromSecureContext(dialTls(tls).context, {
+          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+        })
+      : credentials.createInsecure()
+    this.#address = address
+    this.#client = new Client(`dns:${address}`, security, { ...CHANNEL_OPTIONS, ...nameOverride })
+    this.#login = login
+  }
+
+  /** Calls a unary method, such as `KV.Range`. */
+  async unary<Response>(method: string, request: object, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Response> {
+    const login = this.#getToken()
+    const token = await login
+    try {
+      return await this.#call(method, request, token, timeoutMs)
+    } catch (error) {
+      if (token === undefined || !(error instanceof UnauthenticatedError)) throw error
+      // The token has expired. Concurrent calls that notice this share one new token.
+      if (this.#token === login) this.#token = undefined
+      return this.#call(method, request, await this.#getToken(), timeoutMs)
+    }
+  }
+
+  /** Opens a `Watch.Watch` stream. The caller must cancel it. */
+  async watch<Response>(): Promise<{
+    send(request: object): void
+    cancel(): void
+    responses: AsyncIterable<Response>
+  }> {
+    const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
+    const metadata = metadataOf(await this.#getToken())
+    const stream = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata)
+    this.#calls.add(stream)
+    // Canceling also emits an error, possibly after the reader has gone.
+    stream.on('error', () => this.#calls.delete(stream))
+    return {
+      send: (request) => void stream.write(request),
+      cancel: () => stream.cancel(),
+      responses: this.#read(stream),
+    }
+  }
+
+  /** Fails all calls in flight. */
+  close(): void {
+    for (const call of this.#calls) call.cancel()
+    this.#client.close()
+  }
+
+  async *#read<Response>(stream: ClientDuplexStream<unknown, unknown>): AsyncIterable<Response> {
+    try {
+      yield* stream as AsyncIterable<Response>
+    } catch (error) {
+      throw this.#translateError(error as ServiceError)
+    }
+  }
+
+  #getToken(): Promise<string | undefined> {
+    return (this.#token ??= this.#logIn())
+  }
+
+  async #logIn(): Promise<string | undefined> {
+    if (this.#login === undefined) return undefined
+    const request = { name: this.#login.user, password: this.#login.password }
+    try {
+      return (
+        await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, DEFAULT_TIMEOUT_MS)
+      ).token
+    } catch (error) {
+      const { cause } = error as { cause?: ServiceError }
+      if (cause?.details === errors.authNotEnabled.message) return undefined
+      throw error
+    }
+  }
+
+  #call<Response>(
+    method: string,
+    request: object,
+    token: string | undefined,
+    timeoutMs: number,
+  ): Promise<Response> {
+    const { path, requestSerialize, responseDeserialize } = methodOf(method)
+    return new Promise((resolve, reject) => {
+      const call = this.#client.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        request,
+        metadataOf(token),
+        { deadline: timeOfDay() + timeoutMs },
+        (error, response) => {
+          this.#calls.delete(call)
+          if (error) reject(this.#translateError(error))
+          else resolve(response as Response)
+        },
+      )
+      this.#calls.add(call)
+    })
+  }
+
+  /** Different etcd errors share a status code, so their exact text is part of etcd's API. */
+  #translateError(cause: ServiceError): Error {
+    const { code, details } = cause
+    const message = `${this.#address}: ${details || cause.message}`.replace(/\.? Resolution note: $/, '')
+    if (details === errors.compacted.message) return new CompactedError(message)
+    if (
+      code === status.UNAUTHENTICATED ||
+      details === errors.authFailed.message ||
+      details === errors.userEmpty.message
+    )
+      return new UnauthenticatedError(message)
+    if (code === status.PERMISSION_DENIED) return new PermissionDeniedError(message)
+    if (code === status.RESOURCE_EXHAUSTED) return new ResourceExhaustedError(message)
+    return new UnavailableError(message, { cause })
+  }
+}
+
+function methodOf(fullName: string): Method {
+  const [service, name] = fullName.split('.') as [string, string]
+  return methodsOf(loadEtcdProtos(), `etcdserverpb.${service}`)[name]!
+}
+
+function metadataOf(token: string | undefined): Metadata {
+  const metadata = new Metadata()
+  // Otherwise a partitioned member would keep a watch open without ever sending events.
+  metadata.set('hasleader', 'true')
+  if (token !== undefined) metadata.set('token', token)
+  return metadata
+}

@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { KeyQueue, BlockingCaller } from '../../../src/api/etcd/coordination/key-queue.ts'
+import type { EtcdNode } from '../../../src/api/etcd/node.ts'
+import { encodedRead, type ReadRequest } from '../../../src/wire/reads.ts'
+import { rangeResponse } from '../../../src/wire/unary/reads.ts'
+
+const PLACE = { key: Buffer.from('q/1f'), revision: 5, lease: 0x1fn }
+
+/**
+ * A node that has applied everything up to a revision, while its leader is further ahead. It records its requests.
+ */
+function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: string[] } {
+  const asked: string[] = []
+  const own = { ...PLACE, value: Buffer.alloc(0), createRevision: 5, modRevision: 5, version: 1 }
+  const read = ({ consistency }: ReadRequest) => {
+    asked.push(consistency)
+    const seen = consistency === 'stale' ? revision : 9
+    const entries = seen < PLACE.revision ? [] : [own]
+    return Promise.resolve(
+      encodedRead(Buffer.from(rangeResponse.encode({ revision: seen, entries, rest: undefined }))),
+    )
+  }
+  return { node: { isCurrent: true, store: { read } } as unknown as EtcdNode, asked }
+}
+
+describe('a queue entry', () => {
+  it('is looked up locally, and on the leader only if this node does not have it yet', async () => {
+    const caller = await BlockingCaller.of({}, { userOf: () => undefined })
+    for (const [revision, seen, reads] of [
+      [5, 5, ['stale']],
+      [4, 9, ['stale', 'linearizable']],
+    ] as const) {
+      const { node, asked } = nodeAt(revision)
+      assert.equal(await new KeyQueue(node, Buffer.from('q')).wait(PLACE, caller), seen)
+      assert.deepEqual(asked, reads)
+    }
+  })
+})

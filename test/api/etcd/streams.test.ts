@@ -1,0 +1,232 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Client, credentials } from '@grpc/grpc-js'
+import type { Caller, IncomingListener } from '../../../src/rpc/message-stream.ts'
+import { keepAliveHandler } from '../../../src/api/etcd/lease.ts'
+import type { EtcdNode } from '../../../src/api/etcd/node.ts'
+import { loadEtcdProtos, methodsOf } from '../../../src/api/etcd/messages.ts'
+import { serverStreamHandler, type EtcdStream, type Send } from '../../../src/api/etcd/calls.ts'
+import { etcdEventFormat, type EtcdEventBatch, WatchStream } from '../../../src/api/etcd/watch.ts'
+import type { WatchSink } from '../../../src/watch/watches.ts'
+import { Turns } from '../../../src/rpc/turns.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { startLiveNode } from '../../support/live-cluster.ts'
+import { ETCD_PROTOS } from './support/etcd-client.ts'
+
+const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!
+
+/** A stream whose client reads nothing. */
+class StalledStream {
+  listener!: IncomingListener
+  unsentBytes = 0
+  isOver = false
+  isPaused = false
+  readonly congested = false
+  readonly context = { headers: new Map<string, string>() }
+
+  sendHeaders(): void {}
+
+  listen(listener: IncomingListener): void {
+    this.listener = listener
+  }
+
+  send(message: Uint8Array): void {
+    this.unsentBytes += message.length
+  }
+
+  pause(): void {
+    this.isPaused = true
+  }
+
+  resume(): void {
+    this.isPaused = false
+  }
+
+  finish(): void {
+    this.isOver = true
+  }
+}
+
+describe("streams of etcd's API", () => {
+  it('reject a malformed request for any method', async () => {
+    await using one = await startLiveNode()
+    const client = new Client(one.clientAddress, credentials.createInsecure())
+    const same = (bytes: Buffer): Buffer => bytes
+    const services = Object.entries(ETCD_PROTOS).filter(([name]) => /pb\.[A-Z][A-Za-z]+$/.test(name))
+    const paths = services.flatMap(([, methods]) =>
+      Object.values(methods as unknown as Record<string, { path?: string }>).flatMap(
+        ({ path }) => path ?? [],
+      ),
+    )
+    assert.ok(paths.includes(OBSERVE.path))
+    for (const path of paths) {
+      const stream = client.makeServerStreamRequest(path, same, same, Buffer.of(7))
+      const code = await new Promise((resolve) => {
+        stream
+          .on('data', () => {})
+          .on('error', (error) => resolve((error as unknown as { code: number }).code))
+      })
+      assert.equal(code, 13, path)
+    }
+    client.close()
+  })
+
+  it('wait for a client that does not read, accept one request, and clean up when it disconnects', async () => {
+    const stream = new StalledStream()
+    const begun: { send: Send; caller: Caller }[] = []
+    const deps = { callers: { userOf: () => undefined } }
+    const handle = serverStreamHandler(deps, OBSERVE, async (_request, caller, send) => {
+      begun.push({ send, caller })
+      await new Promise<void>((resolve) => caller.onCancel!(resolve))
+      await send(Buffer.alloc(1))
+    })
+    handle(stream as unknown as EtcdStream)
+    stream.listener.message(Buffer.alloc(0))
+    // Otherwise each would watch until the node stops, since only the last one is notified of the disconnect.
+    stream.listener.message(Buffer.alloc(0))
+    assert.equal(begun.length, 1)
+    let sent = 0
+    const sending = (async () => {
+      for (; sent < 9; sent++) await begun[0]!.send(Buffer.alloc(512 * 1024))
+    })()
+    await new Promise(setImmediate)
+    assert.equal(sent, 2)
+    stream.unsentBytes = 0
+    stream.listener.left!(0)
+    await new Promise(setImmediate)
+    assert.equal(sent, 5)
+    stream.listener.closed(undefined)
+    await assert.rejects(sending, /request canceled/)
+    await new Promise(setImmediate)
+    assert.ok(stream.isOver)
+  })
+
+  it('accept no more renewals from a client that reads no responses', () => {
+    const stream = new StalledStream()
+    const never = { store: { read: () => new Promise(() => {}) }, header: () => ({}) }
+    const renew = methodsOf(loadEtcdProtos(), 'etcdserverpb.Lease').LeaseKeepAlive!
+    keepAliveHandler(never as unknown as EtcdNode, renew)(stream as unknown as EtcdStream)
+    stream.listener.message(renew.requestSerialize({ ID: '7' }))
+    assert.ok(!stream.isPaused)
+    stream.unsentBytes = 2 ** 21
+    stream.listener.message(renew.requestSerialize({ ID: '7' }))
+    assert.ok(stream.isPaused)
+    stream.unsentBytes = 0
+    stream.listener.left!(2 ** 21)
+    assert.ok(!stream.isPaused)
+  })
+
+  it("end a watch when its client's token expires, before delivering later events", async () => {
+    const stream = new StalledStream()
+    let sink!: WatchSink<EtcdEventBatch>
+    const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
+      sink = watcher
+      return { isLive: true, close() {} }
+    }
+    const rights = { refusalOf: () => undefined }
+    const node = {
+      deps: {},
+      ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
+      replica: { machine: { rights, revision: 1 }, watches: { open, refusalOf() {} } },
+      whenServing() {},
+    } as unknown as EtcdNode
+    let expiresAtMs = Date.now() + 60_000
+    const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
+    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
+    const watch = async (): Promise<void> => {
+      const parts = {
+        node,
+        callers,
+        method,
+        format: etcdEventFormat(node),
+        turns: new Turns(new ManualClock()),
+      }
+      const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
+      new WatchStream(parts, stream as unknown as EtcdStream).message(create)
+      await new Promise(setImmediate)
+      stream.unsentBytes = 0
+      const entry = { key: Buffer.from('k'), value: Buffer.from('v'), lease: 0n }
+      const event = { ...entry, createRevision: 2, modRevision: 2, version: 1 }
+      const news = parts.format.createBuilder()
+      news.add({ entry: event, previous: undefined })
+      sink.send(news.finish(2))
+      await new Promise(setImmediate)
+    }
+    await watch()
+    assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [true, false])
+    expiresAtMs = Date.now()
+    await watch()
+    assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [false, true])
+  })
+
+  it('close their watches over several turns if many end simultaneously', async () => {
+    const clock = new ManualClock()
+    let closed = 0
+    const open = (): object => ({ close: () => (closed++, clock.spend(1)) })
+    const node = {
+      ...{ deps: {}, clock, revision: 1, whenServing() {}, writeHeader() {} },
+      replica: { machine: { rights: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
+    } as unknown as EtcdNode
+    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
+    const callers = { userOf: () => undefined, expiryOf: () => Infinity }
+    const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(clock) }
+    const streams = Array.from(
+      { length: 50 },
+      () => new WatchStream(parts, new StalledStream() as unknown as EtcdStream),
+    )
+    const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
+    for (const stream of streams) stream.message(create)
+    await clock.settle()
+    for (const stream of streams) stream.closed()
+    await new Promise(setImmediate)
+    assert.equal(closed, 4)
+    await clock.settle()
+    assert.equal(closed, 50)
+  })
+
+  it('respond to every progress request with the state at the time it arrived', async () => {
+    const stream = new StalledStream()
+    const told: number[] = []
+    const after: (() => void)[] = []
+    let sink!: WatchSink<EtcdEventBatch>
+    const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
+      sink = watcher
+      return { isLive: false, close() {} }
+    }
+    const machine = { rights: { refusalOf: () => undefined }, revision: 2 }
+    const node = {
+      deps: {},
+      clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },
+      header: (revision?: number) => (revision !== undefined && told.push(revision), {}),
+      replica: { machine, watches: { open, refusalOf() {} } },
+      whenServing() {},
+      writeHeader() {},
+      get revision() {
+        return machine.revision
+      },
+    } as unknown as EtcdNode
+    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
+    const callers = { userOf: () => undefined, expiryOf: () => Infinity }
+    const parts = {
+      node,
+      callers,
+      method,
+      format: etcdEventFormat(node),
+      turns: new Turns(new ManualClock()),
+    }
+    const watches = new WatchStream(parts, stream as unknown as EtcdStream)
+    const ask = async (request: object): Promise<void> => {
+      watches.message(method.requestSerialize(request))
+      await new Promise(setImmediate)
+    }
+    await ask({ create_request: { key: Buffer.from('k'), start_revision: '1' } })
+    await ask({ progress_request: {} })
+    machine.revision = 3
+    await ask({ progress_request: {} })
+    for (const revision of [2, 3]) {
+      sink.send(parts.format.createBuilder().finish(revision))
+      after.shift()!()
+    }
+    assert.deepEqual([told, after], [[2, 3], []])
+  })
+})

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { accessAdvice } from '../../../src/cli/output/access-advice.ts'
+import { startLiveNode } from '../../support/live-cluster.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { balsa } from '../support/balsa.ts'
+
+/** Runs a command that fails. Returns the line below the error. */
+async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
+  const { exitCode, errors } = await balsa('--endpoints', endpoint, '--timeout', '1m', ...args)
+  assert.notEqual(exitCode, 0)
+  return errors.trimEnd().split('\n').at(-1)!
+}
+
+describe('the hint for a denied connection', () => {
+  it('identifies TLS problems', async () => {
+    const [own, other] = [temporaryDirectory(), temporaryDirectory()]
+    for (const dir of [own, other]) {
+      const names = ['--node', 'n1=127.0.0.1', '--client', 'ann']
+      const { exitCode, errors } = await balsa('certs', 'init', ...names, '--dir', dir)
+      assert.equal(exitCode, 0, errors)
+    }
+    const tlsCa = join(own, 'ca.crt')
+    await using node = await startLiveNode({
+      tlsCa,
+      tlsClientAuth: 'on',
+      tlsCert: join(own, 'n1.crt'),
+      tlsKey: join(own, 'n1.key'),
+    })
+    const at = node.clientAddress
+    const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
+    assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Specify the CA.*--tls-ca/)
+    assert.match(
+      await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa),
+      /^Provide a client certificate with --tls-cert/,
+    )
+    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
+  })
+
+  it('distinguishes a missing user, a wrong password, a wrong token and unnecessary TLS', async () => {
+    await using node = await startLiveNode()
+    const at = node.clientAddress
+    for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
+      assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
+    assert.match(await adviceOf(at, 'get', 'k'), /^Set BALSA_USER/)
+    assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
+    assert.match(
+      await adviceOf(at, 'get', 'k', '--token', 'a.1.b'),
+      /^Get a new token with `balsa user token/,
+    )
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Remove https:/)
+  })
+
+  it('is not misled by a key', () => {
+    assert.equal(accessAdvice('get "this port has TLS": no leader is known'), undefined)
+  })
+})

@@ -1,0 +1,86 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { BalsaClient } from '../../../src/client/client.ts'
+import { unaryCall } from '../../../src/client/unary-call.ts'
+import { issueTokenMethod } from '../../../src/wire/services.ts'
+import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
+import { callConsole } from '../../support/console.ts'
+import { until } from '../../support/until.ts'
+import { balsa } from '../support/balsa.ts'
+
+async function rateLimit(node: LiveNode, ...args: string[]): Promise<string> {
+  const { exitCode, text, errors } = await balsa('rate-limit', ...args, '--endpoints', node.clientAddress)
+  assert.equal(exitCode, 0, errors)
+  // A node notices the first limit at its next tick.
+  if (args[0] === 'set')
+    await until('the limit', async () => /^balsa_rate_limit_usage/m.test(await metricsOf(node)))
+  return text
+}
+
+async function metricsOf(node: LiveNode): Promise<string> {
+  return (await fetch(`http://${node.clientAddress}/metrics`)).text()
+}
+
+async function startNode(): Promise<LiveNode> {
+  const node = await startLiveNode()
+  await allFeatures([node])
+  return node
+}
+
+function post(node: LiveNode, path: string, body: object): Promise<Response> {
+  return fetch(`http://${node.clientAddress}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) })
+}
+
+describe('balsa rate-limit', () => {
+  it('makes the library slow down, without losing or reordering writes', async () => {
+    await using node = await startNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 20_000 })
+    await rateLimit(node, 'set', '127.0.0.1', '--requests', '200')
+    const startedAt = performance.now()
+    const results = await Promise.all(Array.from({ length: 300 }, (_, i) => client.put('k', `${i}`)))
+    assert.ok(performance.now() - startedAt >= 500)
+    const revisions = results.map(({ revision }) => revision - results[0]!.revision)
+    assert.deepEqual(revisions, [...revisions.keys()])
+  })
+
+  it('stores addresses as nodes see them, and rejects ports and masks', async () => {
+    await using node = await startNode()
+    assert.match(await rateLimit(node, 'set', '2001:DB8:0:0::1', '--requests', '1'), / for 2001:db8::1:/)
+    assert.match(await rateLimit(node, 'set', '::ffff:192.0.2.1', '--requests', '1'), / for 192\.0\.2\.1:/)
+    for (const subject of ['192.0.2.1:5040', '192.0.2.0/24', '[::1]:5040', '2001:db8::/32']) {
+      const args = ['set', subject, '--requests', '1', '--endpoints', node.clientAddress]
+      assert.match((await balsa('rate-limit', ...args)).errors, /without a port or mask/)
+    }
+  })
+
+  it('refuses every API after a large response, except for renewals and lifting the limit', async () => {
+    await using node = await startNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    await client.put('large', 'x'.repeat(200_000))
+    const lease = await client.lease({ ttlMs: 2000 })
+    await rateLimit(node, 'set', '*', '--bytes', '1KiB')
+    assert.equal((await post(node, 'kv/range', { key: btoa('large') })).status, 200)
+
+    const refused = await post(node, 'kv/put', { key: btoa('k'), value: btoa('v') })
+    assert.equal(refused.status, 429)
+    assert.deepEqual(await refused.json(), { code: 8, message: 'etcdserver: too many requests' })
+    await assert.rejects(unaryCall(node.clientAddress, issueTokenMethod, { ttlSeconds: 0 }, 5000), {
+      reason: 'RATE_LIMITED',
+    })
+    await assert.rejects(callConsole(node.clientAddress, 'raft', {}), { reason: 'RATE_LIMITED' })
+    assert.deepEqual(await callConsole(node.clientAddress, 'killClient', { id: 'n1-0' }), { killed: false })
+    await assert.rejects(client.put('k', 'v', { timeoutMs: 2500 }), {
+      code: 'TIMEOUT',
+      outcomeUnknown: false,
+      message: /rate limit exceeded for 127\.0\.0\.1/,
+    })
+    assert.equal(lease.signal.aborted, false)
+    assert.match(await (await post(node, 'lease/keepalive', { ID: `${lease.id}` })).text(), /"TTL":"2"/)
+    assert.match(await metricsOf(node), /^balsa_rate_limit_exceeded_total\{mode="enforce"\} [1-9]/m)
+
+    assert.match(await rateLimit(node, 'ls'), /\*.*unlimited.*KiB.*enforce/)
+    await rateLimit(node, 'rm', '*')
+    assert.equal(await client.get('k'), undefined)
+    assert.equal(await rateLimit(node, 'ls'), 'No rate limits are set.\n')
+  })
+})

@@ -1,0 +1,211 @@
+import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { PassThrough, Readable } from 'node:stream'
+import { before, describe, it } from 'node:test'
+import { toPairs } from '../../../src/client/arguments.ts'
+import { InvalidArgumentError, OutcomeUnknownError } from '../../../src/errors.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { entry, type FakeMethods, fakeWorld } from '../support/fake-context.ts'
+
+let directory = ''
+before(() => {
+  directory = temporaryDirectory()
+})
+
+const accepting: FakeMethods = {
+  putMany: () => Promise.resolve({ revision: 1 }),
+  transaction: () => Promise.resolve({ revision: 1, succeeded: true, results: [] }),
+}
+
+async function run(name: string, text: string, flags: string[] = [], methods = accepting) {
+  const file = join(directory, name)
+  await writeFile(file, text)
+  const world = fakeWorld({ methods })
+  const code = await world.run('import', file, ...flags)
+  const pairs = world.calls.flatMap(([method, given]) =>
+    method === 'putMany' ? (given as [string, string][]) : [],
+  )
+  return { code, keys: Object.fromEntries(pairs), errors: world.stderr.text, world }
+}
+
+const base64 = (text: string): string => Buffer.from(text).toString('base64')
+const lines = (...records: object[]): string => records.map((each) => `${JSON.stringify(each)}\n`).join('')
+const numbered = (count: number) =>
+  Array.from({ length: count }, (_, at) => ({ key: `k${at + 1}`, value: 'v' }))
+
+describe('balsa import of records', () => {
+  const kvs = [{ key: base64('a'), create_revision: 2, mod_revision: 2, version: 1, value: base64('1') }]
+  const entries = [
+    null,
+    { key: 'a', value: '1', encoding: 'utf8', createRevision: 2, modRevision: 2, version: 1 },
+  ]
+  const header = { cluster_id: 1, revision: 2 }
+
+  for (const [name, content] of Object.entries({
+    'consul kv export': [{ key: 'a', flags: 0, value: base64('1') }],
+    'etcdctl get': { header, kvs, count: 1 },
+    'the kvs of etcdctl get': kvs,
+    'balsa get --json': { revision: 2, entries },
+    'balsa get --json with sorted fields': { entries, revision: 2 },
+  })) {
+    it(`reads ${name}, wherever the input is split`, async () => {
+      const text = JSON.stringify(content, undefined, '\t')
+      const { keys, errors } = await run('dump.json', text)
+      assert.deepEqual([keys, errors], [{ a: '1' }, 'imported 1 key\n'])
+      const world = fakeWorld({ methods: accepting, stdin: Readable.from([...text]) })
+      assert.equal(await world.run('import', '-', '--prefix', 'p/'), 0, world.stderr.text)
+      assert.deepEqual(world.calls[0]![1], [['p/a', '1']])
+    })
+  }
+
+  it('detects records regardless of the file name', async () => {
+    for (const name of ['a.json', 'a.yaml', '.env'])
+      assert.deepEqual((await run(name, '{"key":"a","value":"MQ==","entries":[{}]}')).keys, { a: 'MQ==' })
+  })
+
+  it('lets --format override the fields', async () => {
+    assert.deepEqual((await run('a', '{"key":"YQ==","value":"MQ=="}', ['--format', 'etcd'])).keys, { a: '1' })
+    assert.deepEqual((await run('a', '{"key":"a","value":"1","flags":0}', ['--format', 'balsa'])).keys, {
+      a: '1',
+    })
+  })
+
+  it('writes before the end of the input arrives', async () => {
+    const stdin = new PassThrough()
+    stdin.write(JSON.stringify({ revision: 1, entries: numbered(1001) }).slice(0, -2))
+    const putMany = () => {
+      if (!stdin.writableEnded) stdin.end(']}')
+      return Promise.resolve({ revision: 1 })
+    }
+    const world = fakeWorld({ methods: { putMany }, stdin })
+    await world.run('import', '-')
+    assert.equal(world.stderr.text, 'imported 1001 keys\n')
+  })
+
+  it('keeps the expiry, and skips expired keys', async () => {
+    const { world, errors } = await run(
+      'a',
+      lines(
+        { key: 'a', value: '', ttlMs: 5000 },
+        { key: 'b', value: '', lease: '7', ttlMs: 5000, leftMs: 300 },
+        { key: 'c', value: '', lease: '8', ttlMs: null, leftMs: 0 },
+        { key: 'd', value: '' },
+      ),
+    )
+    const { then } = world.calls[0]![1] as { then: { ttlMs?: number }[] }
+    assert.deepEqual(
+      then.map(({ ttlMs }) => ttlMs),
+      [5000, 300, undefined],
+    )
+    assert.match(errors, /line 3: keys whose lease has expired are skipped/)
+  })
+
+  it('warns once about each thing that it drops', async () => {
+    for (const [record, warning] of [
+      [{ key: 'a', value: '', ttl: 5 }, /line 1: ignoring unknown field "ttl"/g],
+      [{ key: 'a', value: '', flags: 42 }, /Consul flags are not imported/g],
+      [{ ...kvs[0], lease: 7 }, /will not expire/g],
+      [{ ...kvs[0], value: undefined }, /--keys-only/g],
+      [{ header, kvs, more: true }, /incomplete/g],
+    ] as const) {
+      const { code, errors } = await run('a', lines(record, record))
+      assert.deepEqual([code, errors.match(warning)?.length], [0, 1], errors)
+    }
+  })
+
+  it('reports the line of a bad record, and the number of keys written', async () => {
+    for (const bad of [{ key: '' }, { value: 1 }, { encoding: 'base64' }, { ttlMs: '5s' }, { flags: 0 }]) {
+      const { code, errors } = await run('a', lines(...numbered(1001), { key: 'a', value: '!', ...bad }))
+      assert.equal(code, 2)
+      assert.match(errors, /line 1002: .*\(1000 keys were already written\)/)
+    }
+  })
+
+  it('finds the line that the cluster refuses', async () => {
+    const { code, errors } = await run('a', lines(...numbered(9)), [], {
+      putMany: (pairs) =>
+        toPairs(pairs).some(([key]) => Buffer.from(key).toString() === 'k7')
+          ? Promise.reject(new InvalidArgumentError('too large'))
+          : Promise.resolve({ revision: 1 }),
+    })
+    assert.equal(code, 2)
+    assert.match(errors, /line 7: too large \(6 keys were already written\)/)
+  })
+
+  it('reports which lines have an unknown outcome', async () => {
+    const putMany = () => Promise.reject(new OutcomeUnknownError('no response'))
+    const { code, errors, world } = await run('a', lines(...numbered(9)), [], { putMany })
+    assert.deepEqual([code, world.calls.length], [3, 1])
+    assert.match(errors, /lines 1-9: no response \(0 keys were already written, and possibly 9 more\)/)
+  })
+
+  it('only lists the changes in a dry run', async () => {
+    const getMany = () => Promise.resolve([entry('k1', 'v'), entry('k2', 'old'), undefined])
+    const { errors, world } = await run('a', lines(...numbered(3)), ['--dry-run'], { getMany })
+    assert.equal(world.stdout.text, 'update\tk2\tv\ncreate\tk3\tv\n')
+    assert.equal(errors, 'dry run: 2 of 3 keys would change\n')
+  })
+})
+
+describe('balsa import of settings', () => {
+  for (const [name, text, expected] of [
+    [
+      'a.json',
+      '{\n\t"db": {"id": 12345678901234567890, "v": 1.10, "hosts": ["a\\tb", null], "none": {}}, "<<": "\\/"}',
+      {
+        'db/id': '12345678901234567890',
+        'db/v': '1.10',
+        'db/hosts/0': 'a\tb',
+        'db/hosts/1': 'null',
+        'db/none': '{}',
+        '<<': '/',
+      },
+    ],
+    ['entries.json', '{"revision": 1, "entries": ["a"]}', { revision: '1', 'entries/0': 'a' }],
+    [
+      'a.yml',
+      'a: &a {v: 1.10, on: no}\r\nb:\r\n  on: 010 # octal?\r\n  <<: *a\r\nc: |\r\n  x\r\n  y\r\nd:\r\n---\r\n',
+      { 'a/v': '1.10', 'a/on': 'no', 'b/v': '1.10', 'b/on': '010', c: 'x\ny\n', d: '' },
+    ],
+    [
+      '.env.local',
+      '# note\nexport A = 1.10 # note\nB="x\\ny#"\nC=\'\\n\n$D\'\n\nD=\nE= # note\nF=a=b c',
+      { A: '1.10', B: 'x\ny#', C: '\\n\n$D', D: '', E: '', F: 'a=b c' },
+    ],
+  ] as const) {
+    it(`stores each leaf of ${name} as written`, async () => {
+      const { keys, errors } = await run(name, text, ['--prefix', 'app/'])
+      const prefixed = Object.entries(expected).map(([key, value]) => [`app/${key}`, value])
+      assert.deepEqual(keys, Object.fromEntries(prefixed), errors)
+      assert.match((await run(name, text)).errors, /pass --prefix/)
+    })
+  }
+
+  it('writes nothing if a line is invalid or ambiguous', async () => {
+    for (const [format, text, message] of [
+      ['json', '{"a": {"x": 1},\n"a": {"y": 2}}', 'duplicate key "a", first defined on line 1'],
+      ['json', '{"a": {"b": 1},\n"a/b": 2}', 'duplicate key "a/b"'],
+      ['json', '{"a":\nTrue,\n"b": 1}', 'invalid JSON'],
+      ['json', '{"a": 1,\n}\n', 'invalid JSON'],
+      ['json', '{"a":\n[', 'invalid JSON'],
+      ['json', '{\n"a": "\\ud83d"}', 'unpaired surrogate'],
+      ['yaml', 'a: 1\nb: c: d', 'invalid YAML'],
+      ['yaml', 'a: 1\nb: !vault x', 'unsupported tag'],
+      ['yaml', 'a: 1\nb: *c', 'unknown alias'],
+      ['yaml', 'a: 1\nb: &b [*b]', 'nested too deeply'],
+      ['yaml', 'a: 1\nb: {{ c }}', 'a key must be a string'],
+      ['yaml', 'a: 1\n--- {b: 2}', 'a second YAML document'],
+      ['env', 'A=1\nA=2', 'duplicate key "A"'],
+      ['env', 'A=1\nB 2', 'expected NAME=value'],
+      ['env', 'A=1\nB=a#b', 'ambiguous #'],
+      ['env', 'A=1\nB=#fff', 'ambiguous #'],
+      ['env', 'A=1\nB="C:\\temp"', 'ambiguous backslash'],
+      ['env', 'A=1\nB="x\nC="y"', 'the quotes of B'],
+    ] as const) {
+      const { code, keys, errors } = await run('a', text, ['--format', format, '--prefix', ''])
+      assert.deepEqual([code, keys], [2, {}], text)
+      assert.ok(errors.includes(`line 2: ${message}`), errors)
+    }
+  })
+})

@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { chmodSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { Job } from '../../../src/cli/job.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { fakeWorld } from '../support/fake-context.ts'
+
+const canSwitchUser = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
+const skip = canSwitchUser ? false : 'only root can run a command as another user'
+
+describe('terminating a job', () => {
+  it(
+    'does not leave `su` stopped, although it stops itself when its child is stopped',
+    { skip },
+    async () => {
+      const folder = temporaryDirectory()
+      chmodSync(folder, 0o711)
+      const one = async (name: string): Promise<void> => {
+        const ready = join(folder, name)
+        execFileSync('mkfifo', [ready])
+        chmodSync(ready, 0o666)
+        const { context, signals } = fakeWorld()
+        const command = ['su', 'nobody', '-s', '/bin/sh', '-c', `echo >'${ready}'; exec sleep 30`]
+        const { exited } = new Job(command, { context, env: {} })
+        await readFile(ready)
+        signals.emit('SIGTERM')
+        assert.equal((await exited).exitCode, 128 + 15)
+      }
+      await Promise.all(Array.from({ length: 8 }, (_, i) => one(`${i}`)))
+    },
+  )
+})

@@ -1,0 +1,82 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { pino } from 'pino'
+import { resolveConfig } from '../../../src/config/config.ts'
+import { indexBudgetsFor } from '../../../src/config/memory.ts'
+import type { Operation } from '../../../src/kv/types.ts'
+import { SpaceGuard } from '../../../src/replica/health/disk-space.ts'
+import { MemoryGauge } from '../../../src/replica/health/memory.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+const MIB = 1024 * 1024
+const SMALL = indexBudgetsFor(256 * MIB)
+
+const put = (key: string) => ({ type: 'put', key: Buffer.from(key) }) as unknown as Operation
+
+/** The guard of n1, which has the key `old`, and a peer n2. */
+async function guarded(ownBytes: number, peerBytes?: number) {
+  const clock = new ManualClock()
+  const messages: string[] = []
+  const logger = pino({}, { write: (line) => void messages.push((JSON.parse(line) as { msg: string }).msg) })
+  const peer = { id: 'n2', connected: true, memoryBytes: peerBytes }
+  const machine = { indexUsage: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
+  const memory = new MemoryGauge({ id: 'n1', state: { machine }, peers: () => [peer], logger }, ownBytes)
+  const disk = { space: async () => ({ freeBytes: 1, totalBytes: 1 }) }
+  const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', memory }, { minFreeBytes: 0 })
+  await guard.start()
+  const use = async (liveBytes: number, totalBytes = liveBytes): Promise<void> => {
+    machine.indexUsage = { liveBytes, totalBytes }
+    await clock.advance(100)
+  }
+  const refusal = (operation: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)
+  return { messages, peer, use, refusal }
+}
+
+describe('the memory guard', () => {
+  it('warns, then refuses new keys but not overwrites, and recovers', async () => {
+    const { messages, use, refusal } = await guarded(256 * MIB)
+    await use(0.9 * SMALL.liveBytes)
+    assert.match(messages.join(), /memory is filling up/)
+    assert.equal(refusal(put('new')), undefined)
+    await use(SMALL.liveBytes)
+    assert.deepEqual([refusal(put('new'))?.code, refusal(put('new'))?.lasting], ['RESOURCE_EXHAUSTED', true])
+    assert.equal(refusal(put('old')), undefined)
+    const transaction = { type: 'transaction', then: [put('old')], otherwise: [put('new')] }
+    assert.ok(refusal(transaction as unknown as Operation))
+    assert.ok(refusal({ type: 'grantLease', lease: 1n, ttlMs: 1000 }))
+    await use(0.97 * SMALL.liveBytes)
+    assert.ok(refusal(put('new')))
+    await use(0.9 * SMALL.liveBytes)
+    assert.equal(refusal(put('new')), undefined)
+    assert.equal(messages.length, 3)
+  })
+
+  it('refuses overwrites too once history has filled the rest', async () => {
+    const { use, refusal } = await guarded(256 * MIB)
+    await use(1, SMALL.totalBytes)
+    assert.match(refusal(put('old'))!.message, /until history is compacted/)
+  })
+
+  it('respects the smallest connected member', async () => {
+    const { peer, use, refusal } = await guarded(4096 * MIB, 256 * MIB)
+    await use(SMALL.liveBytes)
+    assert.match(refusal(put('new'))!.message, /n2's 256.0 MiB/)
+    peer.connected = false
+    await use(SMALL.liveBytes)
+    assert.equal(refusal(put('new')), undefined)
+  })
+})
+
+describe('the memory limit', () => {
+  it('shrinks defaults, but not explicit settings', () => {
+    const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { cacheBytes: '20MiB' } })
+    const { cacheBytes, maxUnwrittenBytes, responseBytes } = config
+    assert.deepEqual([cacheBytes, maxUnwrittenBytes, responseBytes], [20 * MIB, 16 * MIB, 16 * MIB])
+  })
+
+  it('can be set, and above 4 GiB affects only the number of watches', () => {
+    const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { memory: '4GiB' } })
+    const unlimited = resolveConfig({}).config
+    assert.deepEqual({ ...config, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)
+  })
+})

@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { decodeFeatureLevel, Level } from '../../../src/kv/feature-level.ts'
+import type { StateMachine } from '../../../src/kv/types.ts'
+import { EntryKind, type Role } from '../../../src/raft/types.ts'
+import {
+  BUSY_STAMP_MS,
+  IDLE_STAMP_MS,
+  MAX_STAMP_STEP_MS,
+  ownEntries,
+} from '../../../src/replica/writes/own-entries.ts'
+import { decodeCommand, decodeTimeStamp } from '../../../src/wire/command.ts'
+import { FeatureLevels } from '../../../src/replica/peers/feature-levels.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+/** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
+function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
+  const clock = new ManualClock()
+  const own = ownEntries(clock, { due: () => revision }, levels, (count) => new Uint8Array(count))
+  const applied = { index: 9, term: 3, checksum: 0 }
+  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, mirroring: {}, lineage: {} }
+  const due = (role: Role = 'leader') =>
+    own({ role, term: applied.term, leader: 'n1' }, state as unknown as StateMachine)
+  due()
+  const stamp = (busy: boolean): number | undefined => {
+    if (busy) applied.index++
+    const [first] = due()
+    if (first !== undefined) applied.index++
+    return first && decodeTimeStamp(first.data)
+  }
+  return { due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
+}
+
+describe('the cluster identity', () => {
+  it('is proposed once per term, as soon as a node is leader and all members support the level', () => {
+    const levels = { common: Level.EtcdRules as number }
+    const own = ownEntries(
+      new ManualClock(),
+      { due: () => undefined },
+      levels,
+      (count) => new Uint8Array(count),
+    )
+    const state = { applied: { index: 0, term: 0 }, featureLevel: 0, mirroring: {}, lineage: {} }
+    const kindsIn = (term: number) =>
+      own({ role: 'leader', term, leader: 'n1' }, state as unknown as StateMachine).map(({ kind }) => kind)
+    const both = [EntryKind.FeatureLevel, EntryKind.Mirroring]
+    assert.deepEqual(kindsIn(1), [])
+    levels.common = Level.Identity
+    assert.deepEqual([1, 1, 2].map(kindsIn), [both, [], both])
+    state.lineage = { identity: new Uint8Array(16) }
+    assert.deepEqual(kindsIn(3), [])
+  })
+})
+
+describe("a leader's timestamps", () => {
+  it('continue from the last one in the log, frequently when busy and rarely when idle', () => {
+    const { stamp, pass } = leader(100)
+    pass(BUSY_STAMP_MS)
+    assert.equal(stamp(false), 100 + BUSY_STAMP_MS, 'a new leader takes itself for busy')
+    pass(BUSY_STAMP_MS - 1)
+    assert.equal(stamp(false), undefined)
+    assert.equal(stamp(true), undefined)
+    pass(1)
+    assert.equal(stamp(false), 100 + 2 * BUSY_STAMP_MS, 'there was work meanwhile')
+    pass(IDLE_STAMP_MS)
+    assert.equal(stamp(false), 100 + 2 * BUSY_STAMP_MS + IDLE_STAMP_MS)
+    assert.equal(stamp(false), undefined)
+  })
+
+  it('take one bounded step after a long sleep: sessions must not all expire at once', () => {
+    const { stamp, pass } = leader(100)
+    pass(3_600_000)
+    assert.equal(stamp(true), 100 + MAX_STAMP_STEP_MS)
+    pass(BUSY_STAMP_MS)
+    assert.equal(stamp(true), 100 + MAX_STAMP_STEP_MS + BUSY_STAMP_MS)
+  })
+
+  it('carry compactions that are due, and stop when leadership is lost', () => {
+    const { due, pass } = leader(0, 7)
+    pass(IDLE_STAMP_MS)
+    const [, compaction] = due()
+    assert.deepEqual(decodeCommand(compaction!.data).operation, { type: 'compact', revision: 7 })
+    pass(IDLE_STAMP_MS)
+    assert.deepEqual(due('follower'), [])
+  })
+})
+
+describe('the feature level', () => {
+  it('is raised once when all members support a higher one, and by the next leader if that entry was lost', () => {
+    const n2 = { id: 'n2', connected: true, featureLevel: 0 }
+    const n3 = { id: 'n3', connected: false, featureLevel: 1 }
+    const levels = new FeatureLevels(1, { machine: {} as StateMachine }, () => [n2, n3])
+    const { due, applied, state } = leader(0, undefined, levels)
+    assert.deepEqual(due(), [])
+    n2.featureLevel = 2
+    assert.deepEqual(due(), [], 'n3 may come back with an older release')
+    n3.connected = true
+    assert.deepEqual(due('follower'), [])
+    const raised = (): number[] =>
+      due().map(({ kind, data }) => (assert.equal(kind, EntryKind.FeatureLevel), decodeFeatureLevel(data)))
+    assert.deepEqual(
+      [raised(), raised()],
+      [[1], []],
+      'it is in the log: an idle cluster writes no second one',
+    )
+    applied.term++
+    assert.deepEqual(raised(), [1])
+    state.featureLevel = 1
+    applied.term++
+    assert.deepEqual(raised(), [])
+  })
+})

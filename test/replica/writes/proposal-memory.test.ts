@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import type { ApplyResult } from '../../../src/kv/types.ts'
+import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
+import { Proposals } from '../../../src/replica/writes/proposals.ts'
+
+setFlagsFromString('--expose-gc')
+const collectGarbage = runInNewContext('gc') as () => void
+
+it('a leader releases applied writes although later ones are always pending', async () => {
+  const proposals = new Proposals({ maxWaitingProposals: 10, maxWaitingBytes: 1e6 })
+  const written = Array.from({ length: 20 }, (_, i) => {
+    const data = new Uint8Array(1000)
+    proposals.add({ kind: EntryKind.Command, data })
+    proposals.next()
+    proposals.placed(i + 1)
+    if (i > 0) proposals.applied({ index: i } as LogEntry, {} as ApplyResult)
+    return new WeakRef(data)
+  })
+  // A weak reference holds its target until the end of the turn.
+  await setImmediate()
+  collectGarbage()
+  assert.equal(written.filter((data) => data.deref() !== undefined).length, 1)
+  assert.equal(proposals.waiting, 1)
+})
