@@ -30,7 +30,7 @@ export const LAYERS = {
   cli: ['backup', 'client', 'server', 'config', 'storage', 'tools'],
 }
 
-const COMMON = '^src/(errors|clock|churn-map|fair-queue|text|json|overview)\\.ts$'
+const COMMON = '^src/(errors|clock|churn-map|fair-queue|scheduler|text|json|overview)\\.ts$'
 const RAFT = '^src/raft/'
 
 const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))
@@ -61,8 +61,8 @@ export default {
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
+    allow('^src/scheduler\\.ts$', '^src/(clock|fair-queue)\\.ts$'),
     allow('^src/json\\.ts$', '^src/text\\.ts$'),
-    allowTypes('^src/requests/router\\.ts$', '^src/telemetry/observer\\.ts$'),
     allow('^src/index\\.ts$', '^src/client/'),
     allow('^src/testing/', '^src/index\\.ts$'),
     allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),

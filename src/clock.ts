@@ -61,6 +61,16 @@ export function timeOfDay(clock?: Clock): number {
   return clock?.timeOfDay?.() ?? Date.now()
 }
 
+/** Resolves after this many milliseconds. */
+export function sleep(clock: Clock, milliseconds: number): Promise<void> {
+  return new Promise((resolve) => clock.after(milliseconds, resolve))
+}
+
+/** Resolves at the end of this turn of the event loop. */
+export function nextTurn(clock: Clock): Promise<void> {
+  return new Promise((resolve) => clock.soon(resolve))
+}
+
 /** Waits for `done`, or until the time is up. Rejects if `done` rejects. */
 export async function waitAtMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
   await new Promise<void>((resolve, reject) => {

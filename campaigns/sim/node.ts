@@ -1,4 +1,3 @@
-import { pino } from 'pino'
 import { DamagedDataError, DiskError, DiskFullError, OlderCopyError } from '../../src/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
@@ -7,7 +6,7 @@ import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
-import { Replica } from '../../src/replica/replica.ts'
+import type { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
 import {
   FEATURES,
@@ -16,29 +15,34 @@ import {
   READ_INDEX_FEATURE,
 } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
-import { StreamTransport } from '../../src/transport/stream-transport.ts'
-import { PeerChannels } from '../../src/requests/peer-channels.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { configurationIn } from '../../src/wire/configuration.ts'
-import { forwardMethod } from '../../src/wire/services.ts'
+import { forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
-import { simulatedChannel } from './engine/channel.ts'
 import { Rng } from './engine/rng.ts'
 import { SimulatedDisk, healthyDisk, type Change, type DiskImage } from './engine/disk.ts'
-import { CLIENT_STALL_TIMEOUT_MS, type Network } from './engine/network.ts'
+import type { Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Invariants } from './invariants.ts'
 import { clockRateOf, type Plan } from './plan.ts'
 import { joinerConnector } from './self-repair/connector.ts'
-import { servicesOf } from './services.ts'
 import type { Shadow } from './shadow.ts'
 import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
 import { WatchedMachine, WatchedTransport } from './watched.ts'
+import {
+  type AssembledNode,
+  assembleNode,
+  type Environment,
+  type Instruments,
+} from '../../src/server/assembly.ts'
+import { environmentOf, portOf, SILENT } from './engine/machine.ts'
+import { Callers } from '../../src/requests/callers.ts'
+import { RequestObserver } from '../../src/telemetry/observer.ts'
+import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 
-/** The logger of simulated processes. */
-export const SILENT = pino({ level: 'silent' })
+export { SILENT }
 
 const MiB = 1024 * 1024
 
@@ -96,7 +100,7 @@ export class SimulatedNode {
   readonly #rng: Rng
   readonly #idRng: Rng
   #process: Process | undefined
-  #replica: Replica | undefined
+  #node: AssembledNode | undefined
   /** The rate of its clock when no fault affects it. */
   readonly #normalClockRate: number
   #clockRate: number
@@ -148,16 +152,16 @@ export class SimulatedNode {
   #ioCrashPower = false
 
   get up(): boolean {
-    return this.#replica !== undefined && this.#process?.alive === true
+    return this.#node !== undefined && this.#process?.alive === true
   }
 
   /** The entry point for requests; undefined while the node is down. */
   get store(): Store | undefined {
-    return this.up ? this.#replica!.store : undefined
+    return this.up ? this.#node!.replica.store : undefined
   }
 
   get replica(): Replica | undefined {
-    return this.up ? this.#replica : undefined
+    return this.up ? this.#node!.replica : undefined
   }
 
   /** Starts the node unless it is already running. */
@@ -248,9 +252,8 @@ export class SimulatedNode {
 
   /** A graceful shutdown, as with SIGTERM. A leader transfers leadership first. */
   stop(): void {
-    const { replica } = this
     this.#world.trace.note(this.id, () => 'receives a stop request')
-    void replica?.prepareStop().then(() => replica.stop())
+    if (this.up) void this.#node!.stop()
   }
 
   /** Requests a leadership transfer to `to`, or to the first node that is ready. */
@@ -300,8 +303,11 @@ export class SimulatedNode {
     this.start()
   }
 
-  /** Adds a node's optional components to a replica that is about to start. */
-  protected addComponents?(replica: Replica, process: Process): Promise<void>
+  /** Returns simulated stores for the archive, and sources for a standby. */
+  protected storesOf?(process: Process): Pick<Environment, 'archiveIo' | 'openSource'>
+
+  /** Called before a node starts. */
+  protected assembled?(node: AssembledNode, process: Process): void
 
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
@@ -332,43 +338,30 @@ export class SimulatedNode {
     if (loaded.loadedFrom === 'stale summaries')
       this.#world.broken('stored rows', `the summaries of ${this.id} do not match its rows`)
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
-    const dial = this.#world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
-    const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
-    const replica = this.#assemble(process, loaded, channels)
-    await this.addComponents?.(replica, process)
-    if (!process.alive) return
-    this.#replica = replica
-    await replica.start(peerAddress(this.id))
+    const node = this.#assemble(process, loaded)
+    const { replica } = node
+    this.assembled?.(node, process)
     const { network } = this.#world
-    const services = servicesOf({
-      config: this.#config,
-      process,
-      loaded,
-      replica,
-      channels,
-      logger: SILENT,
-      user: this.#user,
-      watcher: {
-        attempted: (request) => process.alive && this.requests.add(request),
-        finished: (request, error) => {
-          if (!process.alive) return
-          if (!this.requests.delete(request))
-            this.#world.broken('operations end', `${this.id} finished a ${request.method.name} request twice`)
-          if (error === undefined) this.#world.served?.(this, request)
-        },
-        responds: (frame) => invariants?.responded(this.id, frame, replica.machine.revision),
-      },
+    const [forClients, forPeers] = [portOf(node.forClients, false), portOf(node.forPeers, true)]
+    if (this.isOld) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
+    const exchange = forClients.get(exchangeMethod.path)!
+    forClients.set(exchangeMethod.path, (client) => {
+      const send = client.send.bind(client)
+      client.send = (frame) => {
+        invariants?.responded(this.id, frame, replica.machine.revision)
+        send(frame)
+      }
+      exchange(client)
     })
-    if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
-    if (!this.#isHidden) network.listen(clientAddress(this.id), process, services.forClients)
-    network.listen(peerAddress(this.id), process, services.forNodes)
+    if (!this.#isHidden) network.listen(clientAddress(this.id), process, forClients)
+    network.listen(peerAddress(this.id), process, forPeers)
+    this.#node = node
+    await node.start(peerAddress(this.id))
     const addresses = { clientAddress: clientAddress(this.id), peerAddress: peerAddress(this.id) }
     void joiner
       ?.join({ ...addresses, featureLevel: this.#supportedLevel, standing: () => replica.standing() })
       .then((outcome) => (outcome === 'restart' ? replica.stop() : undefined))
-    const reason = await replica.stopped
-    services.close()
-    this.#exited(process, reason)
+    this.#exited(process, await node.stopped)
   }
 
   /** As with the Helm chart, founding is usually turned off once the cluster exists. */
@@ -379,24 +372,8 @@ export class SimulatedNode {
     return new Joiner({ ...this.#config, bootstrap }, { connector, clock: process.clock, logger: SILENT })
   }
 
-  #assemble(process: Process, loaded: LoadedReplica, channels: PeerChannels): Replica {
+  #assemble(process: Process, loaded: LoadedReplica): AssembledNode {
     const { network, invariants, trace } = this.#world
-    const { identity } = loaded.directory
-    const { electionMs } = this.#config
-    const stallTimeoutMs = electionMs * 1.5
-    const features = this.isOld ? OLD_FEATURES : FEATURES
-    const transport = new StreamTransport({
-      features,
-      self: { id: this.id, incarnation: identity.incarnation, clientAddress: clientAddress(this.id) },
-      dial: network.dialer(process, stallTimeoutMs),
-      clusterId: identity.clusterId,
-      peers: loaded.members.others,
-      electionMs,
-      clock: process.clock,
-      logger: SILENT,
-      random: () => this.#rng.unit(),
-    })
-    network.listen(peerAddress(this.id), process, transport.streamHandlers)
     const { id } = this
     const watch = (machine: StateMachine): StateMachine =>
       new WatchedMachine(machine, {
@@ -413,37 +390,65 @@ export class SimulatedNode {
       if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
       return watch(machine)
     }
-    const replica = new Replica(
+    const node = assembleNode(
       this.#config,
       { ...loaded, machine: watch(loaded.machine), restore },
       {
-        transport: new WatchedTransport(transport, {
+        ...environmentOf(this.#config, process, network),
+        ...this.storesOf?.(process),
+        seed: this.#rng.below(2 ** 32),
+        randomBytes: (count) => this.#idRng.bytes(count),
+        featureLevel: this.#supportedLevel,
+        instruments: this.#instrumentsOf(process),
+      },
+    )
+    const { replica } = node
+    replica.events.stepped.subscribe((inputs, output) => {
+      if (!process.alive || this.onOlderCopy) return
+      invariants?.stepped(id, inputs, output, replica.core.view())
+      trace.stepped(id, inputs, output)
+    })
+    return node
+  }
+
+  #instrumentsOf(process: Process): Instruments {
+    const { id, requests } = this
+    const [world, user] = [this.#world, this.#user]
+    const features = this.isOld ? OLD_FEATURES : FEATURES
+    const served = (request: Request): void => world.served?.(this, request)
+    return {
+      transportOptions: { features, random: () => this.#rng.unit() },
+      wrapTransport: (transport) =>
+        new WatchedTransport(transport, {
           features,
           sent: (message) => {
             if (!process.alive) return
-            trace.sent(message)
-            if (!this.onOlderCopy) invariants?.sent(message)
+            world.trace.sent(message)
+            if (!this.onOlderCopy) world.invariants?.sent(message)
           },
           received: ({ type }) => {
             if (this.isOld && (type === 'readIndex' || type === 'readIndexReply'))
               this.#reportUnsupported(type)
           },
         }),
-        peerLost: (peer) => channels.lost(peer),
-        clock: process.clock,
-        logger: SILENT,
-        seed: this.#rng.below(2 ** 32),
-        randomBytes: (count) => this.#idRng.bytes(count),
-        featureLevel: this.#supportedLevel,
-        clientAddress: clientAddress(id),
+      Callers: class extends Callers {
+        override userOf = () => user
       },
-    )
-    replica.events.stepped.subscribe((inputs, output) => {
-      if (!process.alive || this.onOlderCopy) return
-      invariants?.stepped(id, inputs, output, replica.core.view())
-      trace.stepped(id, inputs, output)
-    })
-    return replica
+      RequestObserver: class extends RequestObserver {
+        override attempted(request: Request): void {
+          super.attempted(request)
+          if (process.alive) requests.add(request)
+        }
+
+        override finished(request: Request, error?: ErrorDetail): void {
+          super.finished(request, error)
+          if (!process.alive) return
+          if (!requests.delete(request))
+            world.broken('operations end', `${id} finished a ${request.method.name} request twice`)
+          if (error === undefined) served(request)
+        }
+      },
+    }
   }
 
   #reportUnsupported(what: string): void {
@@ -478,7 +483,7 @@ export class SimulatedNode {
 
   #die(process: Process, power: boolean): void {
     process.kill()
-    this.#replica = undefined
+    this.#node = undefined
     this.requests.clear()
     this.disk.crash(power)
     this.#world.network.died(process, power)

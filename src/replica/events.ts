@@ -1,5 +1,7 @@
-import type { Input, Output } from '../raft/boundary.ts'
+import type { Input, Output, RoleStatus } from '../raft/boundary.ts'
 import type { LogEntry } from '../raft/types.ts'
+import type { StopError } from '../errors.ts'
+import type { ApplyResult } from '../kv/types.ts'
 
 /**
  * An event that optional features subscribe to while they are enabled. Publishers iterate over `listeners` directly.
@@ -15,27 +17,41 @@ export class Topic<Listener> {
   }
 }
 
-/** A replica's events. Listeners run on the write path and must not call the driver. */
+/** A replica's events. Listeners run on the write path. Only those of `ticked` may step the core. */
 export class ReplicaEvents {
   /** The core turned these inputs into this output, which has not been acted on yet. `now` is the driver's clock. */
   readonly stepped = new Topic<(inputs: readonly Input[], output: Output, now: number) => void>()
   /** Like `stepped`, but only for inputs that concern an election or the membership. */
   readonly election = new Topic<(input: Input, output: Output) => void>()
+  /** The state machine is about to apply this entry, or its next part. */
+  readonly applying = new Topic<(entry: LogEntry) => void>()
   /** The state machine has just applied this entry, and nothing after it. */
-  readonly applied = new Topic<(entry: LogEntry) => void>()
+  readonly applied = new Topic<(entry: LogEntry, result: ApplyResult) => void>()
+  /** A batch of entries has been applied. */
+  readonly advanced = new Topic<() => void>()
+  /** A snapshot has replaced the state machine. */
+  readonly replaced = new Topic<() => void>()
+  /** The configurations in the log have changed. */
+  readonly reconfigured = new Topic<(configurations: NonNullable<Output['configurations']>) => void>()
   /**
    * `machine.mirroring` may have changed: a Mirroring entry was applied (fires after `applied`) or a snapshot was
    * installed.
    */
   readonly mirroring = new Topic<() => void>()
-  /** The role, term or leader changed, or the node is stopping. */
-  readonly status = new Topic<() => void>()
+  /** The role, term or leader changed. */
+  readonly status = new Topic<(status: RoleStatus) => void>()
+  /** The cluster's ids or a peer's client address changed. */
+  readonly cluster = new Topic<() => void>()
+  /** The node has begun to stop. */
+  readonly stopping = new Topic<() => void>()
+  /** Fires once if the node fails. It then no longer participates, and its process must exit. */
+  readonly failed = new Topic<(error: StopError) => void>()
   /** The node has caught up and taken its role, or no longer has. See `ReplicaView.notReady`. */
   readonly readiness = new Topic<() => void>()
   /** A synced log write finished, with its duration. */
   readonly synced = new Topic<(milliseconds: number) => void>()
   /** A checkpoint was written, in about this many batches. */
   readonly checkpointed = new Topic<(milliseconds: number, batches: number) => void>()
-  /** The driver ran its periodic maintenance, `lateMs` after its timer was due (negative if early). */
+  /** Periodic work is due, `lateMs` after the driver's timer was due (negative if early). */
   readonly ticked = new Topic<(lateMs: number) => void>()
 }

@@ -21,7 +21,6 @@ import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
 import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
-import { withAuditLog } from './audit.ts'
 import { Members } from './membership/members.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
@@ -84,10 +83,8 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   })
   try {
     const tuning = { ...KV_TUNING, ...options.tuning, cacheBytes: config.cacheBytes }
-    const restore = async (store: StateStore, rows?: StoredRows): Promise<StateMachine> => {
-      const machine = await KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning, rows)
-      return config.audit ? withAuditLog(machine, logger) : machine
-    }
+    const restore = (store: StateStore, rows?: StoredRows): Promise<StateMachine> =>
+      KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning, rows)
     const { machine, loadedFrom } = await loadState(directory, (store, rows) =>
       restore(store, withProgress(store, rows, progress)),
     )

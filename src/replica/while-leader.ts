@@ -49,7 +49,9 @@ export function whileLeader<Setting>(
     signal.addEventListener('abort', unsubscribe)
   }
 
-  const subscriptions = [events.status.subscribe(update), events.mirroring.subscribe(update)]
+  const subscriptions = [events.status, events.mirroring, events.stopping].map((topic) =>
+    topic.subscribe(update),
+  )
   update()
   return () => {
     for (const unsubscribe of subscriptions) unsubscribe()

@@ -33,6 +33,7 @@ function resultOf({ encode, decode }: Response): Codec<CommandResult> {
 function write<Body extends Command>(request: Codec<Body>, response: Response): Write {
   return {
     kind: 'command',
+    class: 'write',
     request,
     response: resultOf(response),
     execute: (pending, { store }) => store.write(pending.body, pending, pending.bytes),
@@ -46,6 +47,7 @@ function sessionChange<Type extends SessionChange['type'], Fields>(
 ): Omit<Method<Fields & { readonly type: Type }, CommandResult>, 'path'> {
   return {
     kind: 'other',
+    class: 'write',
     request: { encode: request.encode, decode: (bytes) => ({ type, ...request.decode(bytes) }) },
     response: resultOf(response),
     execute: (pending, { store }) => store.changeSession(pending.body as unknown as SessionChange, pending),
@@ -53,7 +55,13 @@ function sessionChange<Type extends SessionChange['type'], Fields>(
 }
 
 function read(request: Codec<ReadRequest>, response: Codec<ReadResponse>): Read {
-  return { kind: 'read', request, response, execute: (pending, { store }) => store.read(pending) }
+  return {
+    kind: 'read',
+    class: 'read',
+    request,
+    response,
+    execute: (pending, { store }) => store.read(pending),
+  }
 }
 
 const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
@@ -119,7 +127,7 @@ export const KV_METHODS = withPaths({
   },
   GrantLease: write(leases.grantLeaseRequest, leases.grantLeaseResponse),
   RevokeLease: write(leases.revokeLeaseRequest, leases.revokeLeaseResponse),
-  KeepLeaseAlive: leaseRead(true),
+  KeepLeaseAlive: { ...leaseRead(true), class: 'probe' } satisfies Read,
   LeaseTimeToLive: leaseRead(false),
   ChangeRights: {
     ...write(rights.changeRightsRequest, rights.changeRightsResponse),

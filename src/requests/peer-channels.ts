@@ -4,10 +4,10 @@ import type { Channel } from '../rpc/channel.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
-import { startTimer } from '../rpc/timeouts.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 import { type ErrorDetail, errorIn, refusal } from '../wire/error-detail.ts'
 import type { UnaryMethod } from '../wire/services.ts'
+import { type Clock, systemClock } from '../clock.ts'
 
 /** A channel to another node, over gRPC or a simulated network. */
 export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>
@@ -22,9 +22,15 @@ const UNREACHABLE_ADDRESS = '127.0.0.1:0'
 export class PeerChannels {
   readonly #members: Pick<Members, 'others'>
   readonly #open: (address: string) => PeerChannel
+  readonly #clock: Clock
   readonly #channels = new Map<NodeId, PeerChannel>()
 
-  constructor(members: Pick<Members, 'others'>, open: (address: string) => PeerChannel) {
+  constructor(
+    members: Pick<Members, 'others'>,
+    open: (address: string) => PeerChannel,
+    clock: Clock = systemClock(),
+  ) {
+    this.#clock = clock
     this.#members = members
     this.#open = open
   }
@@ -52,17 +58,17 @@ export class PeerChannels {
   ): Promise<Response> {
     const response = await new Promise<Uint8Array>((resolve, reject) => {
       const fail = (cause: CallStatus): void => {
-        clearTimeout(timer)
+        timer.cancel()
         reject(Object.assign(new Error(cause.details), cause))
       }
       const call = this.to(id).call(method.path, method.requestSerialize(request), timeoutMs, {
         succeeded(bytes) {
-          clearTimeout(timer)
+          timer.cancel()
           resolve(bytes)
         },
         failed: (cause, trailers) => fail(grpcError(errorIn(trailers) ?? unreachableError(cause, id))),
       })
-      const timer = startTimer(timeoutMs, () => {
+      const timer = this.#clock.after(timeoutMs, () => {
         call.abort()
         fail({ code: status.DEADLINE_EXCEEDED, details: `${id} did not respond in time` })
       })

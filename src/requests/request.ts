@@ -10,6 +10,8 @@ import type { ReadResponse } from '../wire/reads.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
+import type { CallClass } from './admission.ts'
+import type { ClientRequest } from '../wire/frames.ts'
 
 /** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
@@ -26,6 +28,7 @@ export interface Method<Body, Result> {
   readonly response: MethodCodec<Result>
   /** A `read` changes nothing, so it can always be retried. The body of a `command` is a Command. */
   readonly kind: 'read' | 'command' | 'other'
+  readonly class: CallClass
   /** True for a read whose response can hold many values. */
   readonly mayBeLarge?: boolean
   /** Runs the request on this node. Fails with NOT_LEADER if it requires the leader and this node is not. */
@@ -83,6 +86,16 @@ export interface ReadAdmission {
 export interface Completion {
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void
   failed(request: Request, error: ErrorDetail): void
+}
+
+/** Sees every request. */
+export interface RequestListener {
+  attempted(request: Request): void
+  finished(request: Request, error?: ErrorDetail): void
+  /** A call failed before it became a request. */
+  rejected(error: ErrorDetail): void
+  /** These requests pass through this node on their way to the leader. */
+  relayed(requests: readonly ClientRequest[], account: ClientAccount): void
 }
 
 /** A single request from any API, from arrival to response. */

@@ -8,8 +8,7 @@ import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderDeps } from './forwarder.ts'
 import { LargeRead, type LargeReadDeps } from './large-read.ts'
-import type { RequestObserver } from '../telemetry/observer.ts'
-import { type Completion, type Method, Request, type Responder } from './request.ts'
+import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
 const RETRY_DELAY_MS = 25
@@ -17,7 +16,7 @@ const RETRY_DELAY_MS = 25
 export interface RouterDeps extends ForwarderDeps {
   readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
-  readonly observer: RequestObserver
+  readonly observer: RequestListener
   readonly clock: Clock
   /** The node's memory budget for large responses. Default: large reads do not wait. */
   readonly budget?: ResponseBudget
@@ -30,7 +29,7 @@ export interface RouterDeps extends ForwarderDeps {
  * definitely not executed.
  */
 export class Router implements Completion {
-  readonly observer: RequestObserver
+  readonly observer: RequestListener
   readonly #deps: RouterDeps
   readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
   readonly #forwarder: Forwarder

@@ -16,11 +16,13 @@ import {
   type MessageReceiver,
   type MessageWriter,
   type OutgoingMessage,
+  sizeOf,
 } from './message-framing.ts'
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
 import { RESPONSE_HEADERS, responseHeaders, trailersOnly, trailers, type CallStatus } from './trailers.ts'
+import { CountedCall } from './counted-call.ts'
 
 const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })
 
@@ -45,7 +47,7 @@ interface StreamContext {
 }
 
 /** The server side of a message stream. */
-export class AcceptedStream implements IncomingStream, StreamListener, MessageReceiver {
+export class AcceptedStream extends CountedCall implements IncomingStream, StreamListener, MessageReceiver {
   readonly context: StreamContext
   readonly #stream: Http2Stream
   readonly #reader: MessageReader
@@ -57,12 +59,16 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
   readonly #messages: Decompressor
 
   constructor(stream: Http2Stream, context: StreamContext) {
+    super()
     this.#stream = stream
     this.context = context
     this.#reader = new MessageReader(context.maxBytes, this)
     this.#messages = new Decompressor(
       context.maxBytes,
-      (message) => this.#listener?.message(message),
+      (message) => {
+        this.receivedBytes += message.length
+        this.#listener?.message(message)
+      },
       (failure) => this.fail(failure),
     )
     this.#messages.encoding = context.headers.get('grpc-encoding') ?? 'identity'
@@ -97,6 +103,10 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     return authorizationIn(this.context.headers)
   }
 
+  get traceHeaders(): Headers {
+    return this.context.headers
+  }
+
   get remoteIp(): string {
     // A dual-stack listener reports IPv4 addresses as IPv6.
     return this.context.peer.replace(/^::ffff:(?=\d+\.)|:\d+$/g, '')
@@ -129,6 +139,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     if (this.#finalStatus !== undefined) return
     this.sendHeaders()
     this.context.account?.touch()
+    this.sentBytes += sizeOf(message)
     this.context.writer.write(this.#stream, message)
   }
 
@@ -161,6 +172,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     this.context.backlog.streams.delete(this)
     clearTimeout(this.#timer)
     this.#stream.reset(ErrorCode.Cancel)
+    this.reportEnd(status.CANCELLED)
   }
 
   pause(): void {
@@ -213,9 +225,10 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageRe
     const listener = this.#listener
     this.#listener = undefined
     const finalStatus = this.#finalStatus
-    if (finalStatus === undefined || (code !== undefined && finalStatus === OK_STATUS))
-      listener?.closed(CONNECTION_LOST)
-    else listener?.closed(finalStatus.code === status.OK ? undefined : finalStatus)
+    const isLost = finalStatus === undefined || (code !== undefined && finalStatus === OK_STATUS)
+    const outcome = isLost ? CONNECTION_LOST : finalStatus
+    this.reportEnd(outcome.code)
+    listener?.closed(outcome.code === status.OK ? undefined : outcome)
   }
 
   #notifyEnded(): void {

@@ -28,8 +28,9 @@ import { status } from './status.ts'
 import { parseTimeout } from './timeouts.ts'
 import type { AcceptedSocket, TlsAcceptor } from './tls/acceptor.ts'
 import { trailersOnly, type CallStatus } from './trailers.ts'
-import type { Turns } from './turns.ts'
-import { AcceptedCall, type UnaryContext, type UnaryHandler } from './unary-call.ts'
+import { AcceptedCall, type UnaryContext } from './unary-call.ts'
+import { Priority, type Scheduler } from '../scheduler.ts'
+import { socketReader } from './socket-reader.ts'
 
 export interface ServerOptions {
   /** Maximum size of a unary request message, in bytes. */
@@ -57,12 +58,14 @@ export interface ServerOptions {
    */
   readonly pages?: HttpServer
   /** Shares time fairly between connections. Default: everything is processed as it arrives. */
-  readonly turns?: Turns
+  readonly scheduler?: Scheduler
   /** Records what each connection uses. Default: nothing is recorded. */
   readonly accounts?: ClientAccounts
   /** Per-connection limits. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
   readonly limits?: ConnectionLimits
 }
+
+type UnaryHandler = UnaryContext['handler']
 
 /** Handles a stream with access to all gRPC features, such as metadata. */
 type AcceptedHandler = (stream: AcceptedStream) => void
@@ -237,7 +240,7 @@ class ClientConnection implements AcceptedConnection {
     unary: ReadonlyMap<string, UnaryHandler>,
     streams: ReadonlyMap<string, AcceptedHandler>,
   ) {
-    const { connections, forwarded = false, turns, windowBytes } = options
+    const { connections, forwarded = false, scheduler, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
     this.#account = options.accounts?.open(incoming.socket)
     this.#number = this.#account?.number ?? nextConnectionNumber()
@@ -252,8 +255,8 @@ class ClientConnection implements AcceptedConnection {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
-      reader: turns && ((socket, receive) => turns.reader(socket, receive, this.#account)),
-      inTurn: turns && ((work) => turns.run(this.#account ?? this, work)),
+      reader: scheduler && ((socket, receive) => socketReader(scheduler, socket, receive, this.#account)),
+      inTurn: scheduler && ((work) => scheduler.run(Priority.Input, this.#account ?? this, work)),
     })
   }
 

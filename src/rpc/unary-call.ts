@@ -10,12 +10,14 @@ import {
   type MessageReceiver,
   type MessageWriter,
   type OutgoingMessage,
+  sizeOf,
 } from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
 import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus } from './trailers.ts'
 import { refusalFor } from '../wire/error-detail.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
+import { CountedCall } from './counted-call.ts'
 
 type Bytes = Uint8Array
 
@@ -57,7 +59,7 @@ export type UnaryHandler = (call: UnaryCall) => void
 /** Properties shared by calls with identical headers on one connection. */
 export interface UnaryContext {
   readonly path: string
-  readonly handler: UnaryHandler
+  readonly handler: (call: AcceptedCall) => void
   /** The call's `grpc-encoding`. */
   readonly encoding: string
   /** The call's timeout, in milliseconds; undefined if it has none. */
@@ -82,7 +84,7 @@ export interface UnaryContext {
 }
 
 /** A unary call on an HTTP/2 stream. */
-export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver {
+export class AcceptedCall extends CountedCall implements UnaryCall, StreamListener, MessageReceiver {
   readonly deadline: number
   readonly address: string | undefined
   readonly account: ClientAccount | undefined
@@ -100,6 +102,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
   #cancelListener: (() => void) | undefined
 
   constructor(stream: Http2Stream, context: UnaryContext) {
+    super()
     this.#stream = stream
     this.#context = context
     this.address = context.address
@@ -159,7 +162,8 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
   }
 
   respond(response: OutgoingMessage, trailers = OK_TRAILERS): void {
-    if (!this.#finish()) return
+    this.sentBytes += sizeOf(response)
+    if (!this.#finish(status.OK)) return
     const stream = this.#stream
     stream.headers(RESPONSE_HEADERS, false)
     this.#context.writer.write(stream, response)
@@ -175,18 +179,19 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
     }
     return {
       write: (bytes) => {
+        this.sentBytes += bytes.length
         if (!this.#isDone) stream.data(NO_BYTES, bytes)
         if (stream.unsentBytes <= HIGH_WATER_BYTES) return undefined
         return new Promise((resolve) => (this.#resume = resolve))
       },
       end: () => {
-        if (this.#finish()) stream.headers(OK_TRAILERS, true)
+        if (this.#finish(status.OK)) stream.headers(OK_TRAILERS, true)
       },
     }
   }
 
   fail(failure: CallStatus): void {
-    if (!this.#finish()) return
+    if (!this.#finish(failure.code)) return
     if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
     // Reset the stream, because trailers would queue behind the data that the client is not reading.
     else if (failure.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
@@ -215,6 +220,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
   take(message: Buffer, isCompressed: boolean): void {
     this.#messages++
     this.request = message
+    this.receivedBytes = message.length
     this.#isCompressed = isCompressed
     if (this.#messages > 1)
       this.#refuse(status.UNIMPLEMENTED, `Received a second request message for ${this.path}`)
@@ -245,7 +251,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
     const cancelListener = this.#cancelListener
     if (!this.#isDone) {
       this.cancelled = true
-      this.#markDone()
+      this.#markDone(status.CANCELLED)
       cancelListener?.()
     }
   }
@@ -257,6 +263,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
       if (decompressed === undefined) this.fail(failure!)
       else {
         this.request = decompressed
+        this.receivedBytes = decompressed.length
         handler(this)
       }
     })
@@ -277,22 +284,23 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageReceiver 
    * Ends the call. Returns true if a response can be sent. A client with too many unread responses is disconnected. A
    * node is not, because it forwards calls for many clients; it only loses this call.
    */
-  #finish(): boolean {
+  #finish(code: number): boolean {
     if (this.#isDone) return false
-    this.#markDone()
+    this.#markDone(code)
     if (!this.#context.backlog.isFull) return true
     if (this.forwarded) this.#stream.reset(ErrorCode.EnhanceYourCalm)
     else this.#context.drop()
     return false
   }
 
-  #markDone(): void {
+  #markDone(code: number): void {
     this.#isDone = true
     this.#cancelListener = undefined
     this.#reader.stop()
     if (this.#timer !== undefined) clearTimeout(this.#timer)
     // The rest of the request is read and discarded.
     this.#stream.listen(undefined)
+    this.reportEnd(code)
   }
 }
 

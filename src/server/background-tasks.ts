@@ -1,14 +1,12 @@
-import type { handleUnaryCall } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
 import type { Clock, Timer } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { Scrubber } from '../replica/health/scrubber.ts'
-import { type StateDigests, StateChecker } from '../replica/health/state-checker.ts'
+import { StateChecker } from '../replica/health/state-checker.ts'
 import type { Members } from '../replica/membership/members.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { PeerChannels } from '../requests/peer-channels.ts'
 import type { DataDirectory } from '../storage/data-directory.ts'
-import type { StateDigestsResponse } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
 import { membersMethod } from '../wire/services.ts'
 
@@ -129,13 +127,4 @@ class AddressReporter {
       logger.info({ moved }, 'recorded new member addresses')
     }
   }
-}
-
-/** `Cluster.StateDigests`: returns the state hashes for other nodes to compare with theirs. */
-export function digestsHandler(
-  id: string,
-  clusterId: Uint8Array,
-  digests: StateDigests,
-): handleUnaryCall<object, StateDigestsResponse> {
-  return (_call, callback) => callback(null, { id, clusterId, digests: digests.list })
 }

@@ -9,7 +9,7 @@ import { NodeBacklog } from '../rpc/backlog.ts'
 import { ClientAccounts } from '../rpc/client-accounts.ts'
 import { OpenConnections, type ConnectionRules } from '../rpc/open-connections.ts'
 import { Server } from '../rpc/server.ts'
-import { Turns } from '../rpc/turns.ts'
+import type { Scheduler } from '../scheduler.ts'
 import type { PeerGuard } from './peer-guard.ts'
 import { PEER_WINDOW_BYTES, peerKeepalive } from '../transport/dialing.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
@@ -48,7 +48,6 @@ export interface ClientPort extends Port {
   readonly certificates: NodeCertificates
   /** Serves non-gRPC requests on this port. */
   readonly pages: HttpServer
-  readonly turns: Turns
   readonly accounts: ClientAccounts
   /** Tracks unread responses on both ports. */
   readonly backlog: NodeBacklog
@@ -63,8 +62,12 @@ export interface ClientPort extends Port {
  * @throws ConfigurationError if the certificates or the address cannot be used, NotReadyError if the address does not
  *   become available
  */
-export async function openClientPort(config: NodeConfig, logger: Logger, peers: number): Promise<ClientPort> {
-  const clock = systemClock()
+export async function openClientPort(
+  config: NodeConfig,
+  { logger, scheduler }: { readonly logger: Logger; readonly scheduler: Scheduler },
+  peers: number,
+): Promise<ClientPort> {
+  const { clock } = scheduler
   const certificates = await NodeCertificates.load(config, { clock, logger })
   const openFiles = openFilesLimit()
   const rules = rulesForClients(config.maxConnections, openFiles, peers)
@@ -75,7 +78,6 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const connections = new OpenConnections(rules, { clock, logger })
   const backlog = new NodeBacklog(config.responseBytes, clock)
   const pages = newPageServer()
-  const turns = new Turns(clock)
   const accounts = new ClientAccounts(clock)
   const server = new Server({
     accounts,
@@ -88,7 +90,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
     windowBytes: CLIENT_WINDOW_BYTES,
     keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_PING_TIMEOUT_MS, clock },
     pages,
-    turns,
+    scheduler,
     tls: certificates.clients?.acceptor,
   })
   const close = (): void => {
@@ -98,7 +100,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   }
   try {
     const address = await listenOn(server, config.listen, '--listen', { logger })
-    return { server, connections, address, certificates, pages, turns, accounts, backlog, close }
+    return { server, connections, address, certificates, pages, accounts, backlog, close }
   } catch (error) {
     close()
     throw error

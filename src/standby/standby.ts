@@ -26,7 +26,7 @@ const MAX_HEADS = 4096
 /** `balsa follow` compares this many keys, to reject a wrong address immediately. The puller compares all of them. */
 const SAMPLE_KEYS = 1000
 
-interface StandbyDeps {
+export interface StandbyDeps {
   readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
   readonly replica: Replica
   readonly clusterId: Uint8Array

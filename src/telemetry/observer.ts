@@ -9,7 +9,9 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { ReadRequest } from '../wire/reads.ts'
 import { ClientActivity } from './clients/client-activity.ts'
 import { RequestMeter } from '../requests/request-meter.ts'
-import type { Request } from '../requests/request.ts'
+import type { Request, RequestListener } from '../requests/request.ts'
+import type { ClientRequest } from '../wire/frames.ts'
+import type { ClientAccount } from '../rpc/client-accounts.ts'
 
 /** The stages of a request, and what it waits for in each. */
 const WAITS_FOR = Object.freeze({
@@ -39,7 +41,7 @@ export interface ObserverDeps {
  * The single point where metrics, the list of clients, the slow log and traces observe requests. Stages are computed only for slow or
  * sampled requests.
  */
-export class RequestObserver {
+export class RequestObserver implements RequestListener {
   readonly meter = new RequestMeter()
   readonly clients: ClientActivity
   readonly #deps: ObserverDeps
@@ -81,6 +83,14 @@ export class RequestObserver {
     // A redirect is not a failure: the request gets its span on the node that it goes to next.
     const isTraced = span !== undefined && span.isSampled && error?.code !== 'NOT_LEADER'
     if (isTraced || ms > log.thresholdMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
+  }
+
+  rejected(error: ErrorDetail): void {
+    this.meter.failed(error)
+  }
+
+  relayed(requests: readonly ClientRequest[], account: ClientAccount): void {
+    this.clients.relayed(requests, account)
   }
 
   #report(request: Request, ms: number, error: ErrorCode | undefined, isTraced: boolean): void {

@@ -1,7 +1,5 @@
-import type { Clock } from '../clock.ts'
+import type { Priority, Scheduler } from '../scheduler.ts'
 
-/** How long a task may block other work, in milliseconds. */
-const TURN_MS = 2
 /** The clock is only checked every this many steps, so that small jobs always finish in one turn. */
 const STEPS_PER_CHECK = 16
 
@@ -13,15 +11,17 @@ export type Steps = Generator<true | typeof NEXT_TURN | void, void, void>
 
 /** Runs a job in short turns, and never concurrently with itself. */
 export class Task {
-  readonly #clock: Clock
+  readonly #scheduler: Scheduler
+  readonly #priority: Priority
   readonly #job: () => Steps
   readonly #onError: (error: unknown) => void
   #steps: Steps | undefined
   #shouldRerun = false
 
   /** @param onError called if the job throws. The task never runs again. */
-  constructor(clock: Clock, job: () => Steps, onError: (error: unknown) => void) {
-    this.#clock = clock
+  constructor(scheduler: Scheduler, priority: Priority, job: () => Steps, onError: (error: unknown) => void) {
+    this.#scheduler = scheduler
+    this.#priority = priority
     this.#job = job
     this.#onError = onError
   }
@@ -36,9 +36,13 @@ export class Task {
     if (this.#start()) this.#turn()
   }
 
-  /** Like `run`, but at the end of this turn of the event loop. */
+  /** Like `run`, but in the next turn. */
   schedule(): void {
-    if (this.#start()) this.#clock.soon(this.#turn)
+    if (this.#start()) this.#continueLater()
+  }
+
+  #continueLater(): void {
+    this.#scheduler.later(this.#priority, this, this.#turn)
   }
 
   #start(): boolean {
@@ -48,7 +52,7 @@ export class Task {
   }
 
   readonly #turn = (): void => {
-    const startedAt = this.#clock.now()
+    const startedAt = this.#scheduler.clock.now()
     try {
       for (let count = 1; ; count++) {
         const { done, value } = this.#steps!.next()
@@ -57,9 +61,9 @@ export class Task {
           if (!this.#shouldRerun) return
           this.#start()
         }
-        if (value === NEXT_TURN) return this.#clock.soon(this.#turn)
+        if (value === NEXT_TURN) return this.#continueLater()
         const mustCheck = value === true || count % STEPS_PER_CHECK === 0
-        if (mustCheck && this.#clock.now() - startedAt >= TURN_MS) return this.#clock.soon(this.#turn)
+        if (mustCheck && !this.#scheduler.spend(this.#priority, startedAt)) return this.#continueLater()
       }
     } catch (error) {
       this.#onError(error)

@@ -9,6 +9,7 @@ import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor } from './e
 import { comparePositions, type Deliver, type PassMember, Pass, type WatchPosition } from './pass.ts'
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
+import { Priority, type Scheduler } from '../scheduler.ts'
 
 /** A step for live watchers reads about this many bytes. Only a large deletion produces more in one step. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
@@ -24,6 +25,7 @@ export interface WatchesDeps {
   /** The current state machine. Installing a snapshot replaces it. */
   readonly state: { readonly machine: StateMachine }
   readonly clock: Clock
+  readonly scheduler: Scheduler
   /** The limit for `refusalOf`. Default: none. */
   readonly maxWatches?: number | undefined
   /** True if this node knows a leader, and so would learn of new changes. */
@@ -120,10 +122,11 @@ export class Watches {
     this.#deps = deps
     this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
     this.#accessControl = deps.state.machine.rights
-    const task = (job: () => Steps): Task => new Task(deps.clock, job, (error) => deps.failed(error))
+    const task = (job: () => Steps, priority: Priority = Priority.Response): Task =>
+      new Task(deps.scheduler, priority, job, (error) => deps.failed(error))
     this.#tasks = {
       live: task(() => this.#deliverLive()),
-      catchUp: task(() => this.#catchUp()),
+      catchUp: task(() => this.#catchUp(), Priority.Background),
       move: task(() => this.#move()),
       access: task(() => this.#recheckAccess()),
       progress: task(() => this.#sendProgress()),

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind, LOG_START, type LogEntry } from '../../src/raft/types.ts'
-import { Applier } from '../../src/replica/driver.ts'
+import { Applier } from '../../src/replica/state/applier.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { endOf } from '../support/entries.ts'
 import { DriverFixture, RecordedWrite } from './support/driven.ts'
+import { Scheduler } from '../../src/scheduler.ts'
 
 function entries(count: number): readonly LogEntry[] {
   const { data } = new RecordedWrite('k')
@@ -28,11 +29,11 @@ function slow({ machine, clock }: DriverFixture, milliseconds: number, first = (
 }
 
 describe('applying entries', () => {
-  it('runs in time slices of at least one entry, in log order', () => {
+  it('runs in time slices of at least one entry, in log order', async () => {
     const clock = new ManualClock()
     const applied: number[] = []
-    let milliseconds = 8
-    const applying = new Applier(clock, ({ index }) => {
+    let milliseconds = 4
+    const applying = new Applier(new Scheduler(clock), ({ index }) => {
       clock.spend(milliseconds)
       applied.push(index)
       return true
@@ -46,6 +47,7 @@ describe('applying entries', () => {
     )
     milliseconds = 1000
     assert.equal(applying.runTurn()?.index, 4)
+    await clock.settle()
     milliseconds = 0
     assert.deepEqual([applying.runTurn()?.index, applying.waiting], [6, false])
     assert.deepEqual(applied, [1, 2, 3, 4, 5, 6])
@@ -63,7 +65,7 @@ describe('applying entries', () => {
       seen.push(answered())
       if (answered() < 5) driven.clock.soon(look)
     }
-    slow(driven, 10, () => driven.clock.soon(look))
+    slow(driven, 5, () => driven.clock.soon(look))
     for (const write of writes) driven.driver.write(write)
     await driven.clock.settle()
     assert.ok(writes.every(({ succeeded }) => succeeded))

@@ -11,6 +11,7 @@ import { encodeCommand } from '../../src/wire/command.ts'
 import { bytes, LogMaker, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { DriverFixture, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { Scheduler } from '../../src/scheduler.ts'
 
 /** Each turn deletes 1000 keys. */
 const KEYS = 5000
@@ -107,7 +108,7 @@ describe('a deletion of many keys', () => {
     await store.open()
     const machine = await KvStateMachine.restore(store)
     const settings = { checkpointIntervalMs: 0, checkpointBytes: 0 }
-    const checkpointer = new Checkpointer({ machine }, store, new ManualClock(), settings)
+    const checkpointer = new Checkpointer({ machine }, store, new Scheduler(new ManualClock()), settings)
     const log = new LogMaker()
     machine.apply(log.command(putMany('k')))
     await checkpointer.writeIfDue()
@@ -165,7 +166,7 @@ describe('a long cleanup', () => {
       clock.spend(10)
       return true
     })
-    assert.equal(new Checkpointer({ machine }, store, clock, settings).cleanUp(), true)
+    assert.equal(new Checkpointer({ machine }, store, new Scheduler(clock, settings).cleanUp()), true)
     assert.equal(mock.callCount(), 1)
   })
 

@@ -4,7 +4,7 @@ import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import type { PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
-import { currentEntries } from '../../src/replica/reads/waiting-reads.ts'
+import { currentEntries } from '../../src/replica/reads/executor.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { MAX_REQUEST_ITEMS, RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
 

@@ -12,6 +12,7 @@ import * as messages from '../raft/support/messages.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { RecordedWrite } from './support/driven.ts'
+import { Scheduler } from '../../src/scheduler.ts'
 
 /** A disk that can be switched so that all writes fail, or one fails and the rest hang. */
 class BreakableDisk extends MemoryDisk {
@@ -74,6 +75,7 @@ class Fixture {
       },
       clock,
       logger,
+      scheduler: new Scheduler(clock),
       seed: 1,
       clientAddress: 'n1:7001',
     })

@@ -8,6 +8,8 @@ import type { Replica } from '../../src/replica/replica.ts'
 import type { RetentionHold } from '../../src/replica/state/compaction-schedule.ts'
 import { whileLeader } from '../../src/replica/while-leader.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import type { RoleStatus } from '../../src/raft/boundary.ts'
+import type { ApplyResult } from '../../src/kv/types.ts'
 
 /** A follower in term 1 without an archive. */
 function fakeReplica() {
@@ -31,11 +33,13 @@ function fakeReplica() {
     holds,
     become(role: string, term: number, isStopping = false): void {
       Object.assign(fields, { status: { role, term }, isStopping })
-      for (const listener of events.status.listeners) listener()
+      if (isStopping) for (const listener of events.stopping.listeners) listener()
+      else for (const listener of events.status.listeners) listener({ role, term } as RoleStatus)
     },
     apply(term: number): void {
       machine.applied = { index: machine.applied.index + 1, term }
-      for (const listener of events.applied.listeners) listener(machine.applied as LogEntry)
+      for (const listener of events.applied.listeners)
+        listener(machine.applied as LogEntry, {} as ApplyResult)
     },
     setArchive(location: string | undefined): void {
       machine.mirroring = { archive: location && { location } }

@@ -7,7 +7,6 @@ import { Store } from '../../src/replica/store.ts'
 import type { PendingRead, PendingWrite } from '../../src/replica/pending.ts'
 import { KV_METHODS } from '../../src/requests/kv-methods.ts'
 import type { Method } from '../../src/requests/request.ts'
-import { unaryHandlers } from '../../src/api/balsa/unary-service.ts'
 import type { ServerOptions } from '../../src/rpc/server.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { NODE_HEADER, nodeHeaderOf } from '../../src/transport/hello.ts'
@@ -19,7 +18,7 @@ import { putRequest } from '../../src/wire/unary/writes.ts'
 import { testServer } from '../rpc/support.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
-import { routerOf } from './support/router.ts'
+import { routerOf, unaryHandlers } from './support/router.ts'
 
 /** A message without fields. */
 const EMPTY = { encode: () => Buffer.alloc(0), decode: () => ({}) }
@@ -194,6 +193,7 @@ describe('a request that a follower forwards', () => {
   it('does not wait for this node if it wrote nothing', async () => {
     const method: Method<object, object> = {
       ...{ path: transferMethod.path, request: EMPTY, response: EMPTY, kind: 'other' as const },
+      class: 'control',
       execute: (request) => request.succeed({}),
     }
     const answers: (Buffer | undefined)[] = []

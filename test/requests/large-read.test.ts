@@ -5,14 +5,13 @@ import { NodeBacklog } from '../../src/rpc/backlog.ts'
 import type { IncomingListener, IncomingStream } from '../../src/rpc/message-stream.ts'
 import { ResponseBudget, STALL_MS } from '../../src/rpc/response-budget.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
-import { ExchangeService } from '../../src/api/balsa/exchange-service.ts'
+import { ExchangeService } from '../../src/api/balsa/exchange/service.ts'
 import { KV_METHODS } from '../../src/requests/kv-methods.ts'
-import { unaryHandlers } from '../../src/api/balsa/unary-service.ts'
 import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../src/wire/frames.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { EncodedEntries, type ReadRequest } from '../../src/wire/reads.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { CLUSTER, hostOf } from './support/router.ts'
+import { CLUSTER, hostOf, unaryHandlers } from './support/router.ts'
 
 const KEY = Buffer.from('k')
 const ENTRY = {

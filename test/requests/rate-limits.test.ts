@@ -8,6 +8,7 @@ import { encodeCommand } from '../../src/wire/command.ts'
 import type { ClientRequest } from '../../src/wire/frames.ts'
 import type { RateLimit } from '../../src/wire/limits.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { Admission } from '../../src/requests/admission.ts'
 
 const CALLER = { address: '10.0.0.1:5000' }
 
@@ -146,11 +147,11 @@ describe('rate limits on an Exchange stream', () => {
     const { clock, limiter } = setUp([{ requestsPerSecond: 2 }])
     const refused: number[] = []
     const notHeld: number[] = []
-    const gate = new StreamGate(limiter, CALLER, {
+    const gate = new StreamGate(new Admission({ userOf: () => undefined }, limiter), CALLER, {
       failed: (_error, id) => void refused.push(id),
       held: (_holding, id) => void notHeld.push(id),
     })
-    const send = (...requests: ClientRequest[]) => gate.filter(requests, 100, undefined).map(({ id }) => id)
+    const send = (...requests: ClientRequest[]) => gate.filter(requests, 100).map(({ id }) => id)
     return { clock, notHeld, refused, send }
   }
   function put(sequence: number, firstUnacked = 1, type: 'command' | 'hold' = 'command'): ClientRequest {

@@ -12,7 +12,7 @@ import type {
 } from '../../src/rpc/message-stream.ts'
 import { status } from '../../src/rpc/status.ts'
 import { Callers } from '../../src/requests/callers.ts'
-import { ExchangeService } from '../../src/api/balsa/exchange-service.ts'
+import { ExchangeService } from '../../src/api/balsa/exchange/service.ts'
 import { KV_METHODS, methodOfWrite } from '../../src/requests/kv-methods.ts'
 import type { PeerChannel } from '../../src/requests/peer-channels.ts'
 import type { Responder } from '../../src/requests/request.ts'
@@ -27,6 +27,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
 import { CLUSTER, hostOf, routerOf } from './support/router.ts'
+import type { RequestObserver } from '../../src/telemetry/observer.ts'
 
 const LEADER: LeaderHint = { id: 'n1', clientAddress: '', term: 3 }
 const DONE: CommandResult = { revision: 9, succeeded: true, current: undefined, session: 0 }
@@ -134,7 +135,8 @@ class Pair {
   }
 }
 
-function failuresAt({ observer }: Router): string[] {
+function failuresAt(router: Router): string[] {
+  const observer = router.observer as RequestObserver
   return [...observer.meter.failures].flatMap(([code, { notExecuted, unknown }]) =>
     Array<string>(notExecuted + unknown).fill(code),
   )
@@ -179,7 +181,7 @@ describe('writes that a follower forwards', () => {
     await pair.clock.advance(10_000)
     assert.deepEqual([responses, pair.failures], [['ok'], []])
     for (const { observer } of [pair.leader.router, pair.follower])
-      assert.equal(observer.meter.countOf('Put'), 1)
+      assert.equal((observer as RequestObserver).meter.countOf('Put'), 1)
   })
 
   it('time out once if the follower does not apply them', async () => {
@@ -211,7 +213,7 @@ describe('writes that a follower forwards', () => {
       [sent, retried, impatient.responses],
       [['UNAVAILABLE, unknown'], ['ok'], ['UNAVAILABLE, not executed']],
     )
-    assert.equal(pair.follower.observer.meter.countOf('Put'), 3)
+    assert.equal((pair.follower.observer as RequestObserver).meter.countOf('Put'), 3)
     assert.deepEqual(pair.failures, ['UNAVAILABLE', 'UNAVAILABLE'])
   })
 
@@ -300,7 +302,7 @@ describe('a read at a follower that was behind when it authenticated the caller'
     const caller = { authorization: `Basic ${btoa('ann:right')}` }
     router.submit(KV_METHODS.Get, { keys: [key], consistency: 'linearizable', revision: 0 }, caller, outcome)
     await until('a response', () => outcome.responses.length > 0)
-    assert.equal(router.observer.meter.countOf('Get'), 1)
+    assert.equal((router.observer as RequestObserver).meter.countOf('Get'), 1)
     return [users, outcome.responses, failuresAt(router)]
   }
 

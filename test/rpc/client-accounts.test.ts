@@ -3,8 +3,9 @@ import { EventEmitter } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
 import { type ClientAccount, ClientAccounts } from '../../src/rpc/client-accounts.ts'
-import { Turns } from '../../src/rpc/turns.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { Scheduler, Priority } from '../../src/scheduler.ts'
+import { socketReader } from '../../src/rpc/socket-reader.ts'
 
 class FakeSocket extends EventEmitter {
   bytesRead = 0
@@ -50,12 +51,12 @@ describe('a client account', () => {
   it('is charged once for its turns, whether they are nested or queued', async () => {
     const { clock, accounts, account } = setUp()
     const other = accounts.open(new FakeSocket())
-    const [outer, inner] = [new Turns(clock), new Turns(clock)]
-    outer.run(account, () => {
+    const scheduler = new Scheduler(clock)
+    scheduler.run(Priority.Input, account, () => {
       clock.spend(2)
-      inner.run(account, () => clock.spend(3))
+      scheduler.run(Priority.Input, account, () => clock.spend(3))
     })
-    outer.run(other, () => clock.spend(1))
+    scheduler.run(Priority.Input, other, () => clock.spend(1))
     assert.deepEqual([account.costMs, other.costMs], [5, 0])
     await clock.settle()
     assert.deepEqual([account.costMs, other.costMs], [5, 1])
@@ -63,7 +64,7 @@ describe('a client account', () => {
 
   it('is not charged for a pause of the process during a small request', () => {
     const { clock, account } = setUp()
-    new Turns(clock).reader(new PassThrough(), () => clock.spend(80), account)(Buffer.alloc(256))
+    socketReader(new Scheduler(clock), new PassThrough(), () => clock.spend(80), account)(Buffer.alloc(256))
     assert.equal(account.costMs, 0.5)
   })
 

@@ -7,6 +7,7 @@ import { type OpenWatch, PROGRESS_MS, Watches } from '../../src/watch/watches.ts
 import { type WatchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { Scheduler } from '../../src/scheduler.ts'
 
 /** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {
@@ -55,6 +56,7 @@ class Fixture {
   private constructor(replica: Replica) {
     this.replica = replica
     this.watches = new Watches({
+      scheduler: new Scheduler(this.clock),
       mayServe: () => true,
       maxWatches: 1000,
       state: this,

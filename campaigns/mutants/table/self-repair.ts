@@ -80,9 +80,9 @@ export const SELF_REPAIR: readonly Mutant[] = [
     mistake: 'A node that was recovered alone is ready while the other nodes still run the old cluster',
     edits: [
       {
-        file: 'src/replica/replica.ts',
-        find: 'this.#readiness.check() ?? this.#peers.rivals.notReady',
-        replace: 'this.#readiness.check()',
+        file: 'src/replica/lifecycle/readiness.ts',
+        find: 'this.#advance() ?? peers.rivals.notReady',
+        replace: 'this.#advance() ?? (peers.rivals && undefined)',
       },
     ],
     caughtBy: selfRepair(40),

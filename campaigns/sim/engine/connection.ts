@@ -137,6 +137,11 @@ export class End implements IncomingStream {
     this.#link = connection.network.link(host, to)
   }
 
+  /** Of the other side. */
+  get address(): string {
+    return `${this.#to}:50000`
+  }
+
   get congested(): boolean {
     return this.#connection.path === watchMethod.path && this.unsentBytes > SLOW_BYTES
   }

@@ -2,11 +2,12 @@ import { needsLeader } from '../../../src/rpc/caller-headers.ts'
 import type { CallListener } from '../../../src/rpc/channel.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders, type Field, HeaderDecoder } from '../../../src/rpc/http2/hpack.ts'
-import { concatParts } from '../../../src/rpc/message-framing.ts'
-import type { Dial, MessageStream, StreamHandler } from '../../../src/rpc/message-stream.ts'
+import { concatParts, type OutgoingMessage } from '../../../src/rpc/message-framing.ts'
+import type { Dial, MessageStream, StreamHandler, IncomingStream } from '../../../src/rpc/message-stream.ts'
 import { status } from '../../../src/rpc/status.ts'
-import { OK_TRAILERS, trailers } from '../../../src/rpc/trailers.ts'
-import type { UnaryHandler } from '../../../src/rpc/unary-call.ts'
+import { OK_TRAILERS, trailers, type CallStatus } from '../../../src/rpc/trailers.ts'
+import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
+import { CountedCall } from '../../../src/rpc/counted-call.ts'
 
 // Each unary call uses its own connection, with one frame in each direction, so calls can overtake each other and
 // fail independently.
@@ -45,40 +46,70 @@ export function callOver(
  *
  * @param forwarded true on the peer port
  */
-export function serveCalls(path: string, handler: UnaryHandler, forwarded: boolean): StreamHandler {
+export function serveCalls(
+  path: string,
+  handler: (call: UnaryCall & CountedCall) => void,
+  forwarded: boolean,
+): StreamHandler {
   return (stream) => {
-    let isDone = false
-    let onCancel: (() => void) | undefined
-    const respond = (last: Buffer, response: Uint8Array): void => {
-      if (isDone) return
-      isDone = true
-      stream.send(pack(last, response))
-      stream.end()
-    }
+    let call: SimulatedCall | undefined
     stream.listen({
-      message(frame) {
-        const [headers, request] = unpack(frame)
-        handler({
-          path,
-          request,
-          forwarded,
-          deadline: Infinity,
-          needsLeader: needsLeader(headers),
-          get congested() {
-            return isDone
-          },
-          respond: (response, last = OK_TRAILERS) => respond(last, concatParts(response)),
-          fail: (reason) => respond(trailers(reason), NO_BYTES),
-          onCancel: (run) => void (onCancel = run),
-        })
-      },
+      message: (frame) => handler((call = new SimulatedCall(stream, path, frame, forwarded))),
       ended() {},
-      closed() {
-        if (isDone) return
-        isDone = true
-        onCancel?.()
-      },
+      closed: () => call?.cancel(),
     })
+  }
+}
+
+class SimulatedCall extends CountedCall implements UnaryCall {
+  readonly path: string
+  readonly forwarded: boolean
+  readonly deadline = Infinity
+  readonly needsLeader: boolean
+  readonly address: string | undefined
+  request: Uint8Array
+  /** True once the call has ended. */
+  congested = false
+  readonly #stream: IncomingStream
+  #cancelListener: (() => void) | undefined
+
+  constructor(stream: IncomingStream, path: string, frame: Uint8Array, forwarded: boolean) {
+    super()
+    const [headers, request] = unpack(frame)
+    this.#stream = stream
+    this.path = path
+    this.request = request
+    this.forwarded = forwarded
+    this.address = forwarded ? undefined : stream.address
+    this.needsLeader = needsLeader(headers)
+  }
+
+  respond(response: OutgoingMessage, last = OK_TRAILERS): void {
+    this.#finish(status.OK, last, concatParts(response))
+  }
+
+  fail(reason: CallStatus): void {
+    this.#finish(reason.code, trailers(reason), NO_BYTES)
+  }
+
+  onCancel(listener: () => void): void {
+    this.#cancelListener = listener
+  }
+
+  cancel(): void {
+    if (this.congested) return
+    this.congested = true
+    this.reportEnd(status.CANCELLED)
+    this.#cancelListener?.()
+  }
+
+  #finish(code: number, last: Buffer, response: Uint8Array): void {
+    if (this.congested) return
+    this.congested = true
+    this.sentBytes = response.length
+    this.reportEnd(code)
+    this.#stream.send(pack(last, response))
+    this.#stream.end()
   }
 }
 

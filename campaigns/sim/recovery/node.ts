@@ -1,20 +1,21 @@
 import { Archiver } from '../../../src/backup/archive/writer/archiver.ts'
-import { ArchiveManager } from '../../../src/backup/archive/writer/archive-manager.ts'
+import type { ArchiveManager } from '../../../src/backup/archive/writer/archive-manager.ts'
 import { journalPage, type JournalStore } from '../../../src/backup/archive/writer/journal-file.ts'
 import { tryTarget } from '../../../src/backup/archive/writer/target.ts'
 import type { BaseAuthor } from '../../../src/backup/archive/writer/base.ts'
-import { Standby } from '../../../src/standby/standby.ts'
+import type { Standby } from '../../../src/standby/standby.ts'
 import { Level } from '../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../src/kv/access-control.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
-import { SILENT, SimulatedNode } from '../node.ts'
+import { SimulatedNode } from '../node.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'
 import type { Cluster } from './cluster.ts'
 import { openSource } from './source.ts'
 import { NO_COMPRESSION } from './target.ts'
+import type { AssembledNode, Environment } from '../../../src/server/assembly.ts'
 
 /** The components of a running node that operator commands use. */
 export interface Services {
@@ -25,7 +26,7 @@ export interface Services {
   readonly standby: Standby
 }
 
-/** A node with archive and standby support, wired as in `src/server/node.ts`. */
+/** A node whose archive and standby use simulated stores and sources. */
 export class RecoveryNode extends SimulatedNode {
   readonly #cluster: Cluster
   readonly #rng: Rng
@@ -54,20 +55,9 @@ export class RecoveryNode extends SimulatedNode {
     return super.crash(power)
   }
 
-  override stop(): void {
-    const { services } = this
-    void services?.archiving.flush().then(() => services.process.alive && super.stop())
-  }
-
-  protected override async addComponents(replica: Replica, process: Process): Promise<void> {
-    const { world, name } = this.#cluster
-    const { clusterId } = replica.cluster
-    const deps = { replica, clock: process.clock, logger: SILENT }
-    const author = { clusterId, clusterName: name, nodeId: this.id, version: 'simulated' }
-    const archiving = new ArchiveManager({
-      ...deps,
-      author,
-      dataDir: `/data/${this.id}`,
+  protected override storesOf(process: Process): Pick<Environment, 'archiveIo' | 'openSource'> {
+    const { world } = this.#cluster
+    const archiveIo: NonNullable<Environment['archiveIo']> = {
       journal: this.#journalOf(process),
       load: async () => ({
         Archiver,
@@ -83,28 +73,37 @@ export class RecoveryNode extends SimulatedNode {
         },
         openStore: async (_location, options) => world.target.open(process, options?.signal),
       }),
-    })
-    const standby = new Standby({
-      ...deps,
-      clusterId,
+    }
+    return {
+      archiveIo,
       openSource: async (site, prefix) => openSource(world, process, site, prefix, this.#rng),
-    })
-    this.#services = { process, replica, author, archiving, standby }
+    }
+  }
+
+  protected override assembled({ features, replica }: AssembledNode, process: Process): void {
+    const { world, name } = this.#cluster
+    const author = {
+      clusterId: replica.cluster.clusterId,
+      clusterName: name,
+      nodeId: this.id,
+      version: 'simulated',
+    }
+    this.#services = {
+      process,
+      replica,
+      author,
+      archiving: features.archive.manager,
+      standby: features.standby.manager,
+    }
     const loaded = replica.machine
     let hasLed = false
-    replica.onChange(({ role }) => {
+    replica.events.status.subscribe(({ role }) => {
       if (hasLed || role !== 'leader' || replica.machine === loaded) return
       hasLed = true
       world.count('nodes: leaders after a snapshot')
     })
     if (this.isOld) world.count('nodes: starts at level 6')
-    void replica.stopped.then(() => {
-      standby.stop()
-      return archiving.stop()
-    })
-    await archiving.start()
-    standby.start()
-    if (process.alive) this.#cluster.loaded(replica.machine)
+    this.#cluster.loaded(replica.machine)
   }
 
   #journalOf(process: Process): JournalStore {

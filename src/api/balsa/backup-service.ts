@@ -12,9 +12,9 @@ import { rangeRequest, rangeResponse } from '../../wire/unary/reads.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import { grpcError } from '../../rpc/grpc-errors.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { ROOT } from '../../kv/access-control.ts'
+import { ROOT, ADMIN_ONLY } from '../../kv/access-control.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import type { Callers } from '../../requests/callers.ts'
+import type { Admission } from '../../requests/admission.ts'
 
 type Call = ServerWritableStream<object, BackupResponse> & Caller
 
@@ -42,7 +42,7 @@ export type BackupAuthor = Pick<BackupHead, 'clusterId' | 'clusterName' | 'nodeI
 
 export interface BackupHandlerDeps {
   readonly replica: Replica
-  readonly callers: Pick<Callers, 'refusalOf'>
+  readonly admission: Admission
   readonly channels: PeerChannels
   readonly author: BackupAuthor
   readonly clock: Clock
@@ -72,8 +72,9 @@ export function backupHandler(deps: BackupHandlerDeps): (call: Call) => void {
 }
 
 async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
-  const { author, callers, clock, replica } = deps
-  const denied = await callers.refusalOf(call)
+  const { admission, author, clock, replica } = deps
+  const { user } = await admission.admit(call, 'bulk', 0)
+  const denied = replica.rights.refusalOf(user, ADMIN_ONLY)
   if (denied !== undefined) {
     call.emit('error', grpcError(denied))
     return

@@ -134,6 +134,7 @@ function method<Body, Result>(
   return {
     ...codecs,
     kind: 'other',
+    class: 'control',
     execute(request) {
       run(request.body, request.caller).then(
         (result) => request.succeed(result),

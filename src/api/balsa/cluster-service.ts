@@ -1,5 +1,4 @@
 import { resolve } from 'node:path'
-import type { handleUnaryCall } from '@grpc/grpc-js'
 import { waitAtMost, type Clock } from '../../clock.ts'
 import { BalsaError } from '../../errors.ts'
 import {
@@ -80,11 +79,6 @@ export function statusReaders(
   }
 }
 
-/** `Cluster.Status`. Never forwarded. */
-export function statusHandler(read: ReadStatus): handleUnaryCall<StatusRequest, StatusResponse> {
-  return ({ request }, callback) => void read(request).then((status) => callback(null, status))
-}
-
 /** `Cluster.TransferLeadership`: the leader hands leadership to another node. */
 export function transferAtLeader(
   replica: Pick<Replica, 'leaderHint' | 'leadership' | 'status'>,
@@ -95,6 +89,7 @@ export function transferAtLeader(
     request: transferRequest,
     response: transferResponse,
     kind: 'other',
+    class: 'control',
     execute(request) {
       const { to } = request.body
       const leader = replica.leaderHint()

@@ -47,6 +47,7 @@ const USAGE: Method<UsageRequest, UsageReport> = {
   request: usageRequest,
   response: usageReport,
   kind: 'read',
+  class: 'read',
   execute(request, { store }) {
     const problem = usageProblem(request.body)
     if (problem !== undefined) return request.fail(problem)
@@ -65,6 +66,7 @@ const LOCKS: Method<LocksRequest, LocksResponse> = {
   request: locksRequest,
   response: locksResponse,
   kind: 'read',
+  class: 'read',
   execute(request, { store }) {
     const { body } = request
     const problem = rangeProblem('limit', body.limit, 1) ?? rangeProblem('waiters', body.waiters, 0)
@@ -88,6 +90,7 @@ const LEASES: Method<LeaseListRequest, LeaseListResponse> = {
   request: leaseListRequest,
   response: leaseListResponse,
   kind: 'read',
+  class: 'read',
   execute(request, { store }) {
     const { body } = request
     const problem = rangeProblem('limit', body.limit, 1)

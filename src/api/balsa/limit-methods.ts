@@ -38,6 +38,7 @@ export function limitMethods(replica: Replica, callers: Callers): Method<unknown
     request: emptyMessage,
     response: limitsResponse,
     kind: 'other',
+    class: 'control',
     execute(request) {
       if (replica.status.role !== 'leader')
         return request.fail(notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? ''))

@@ -22,6 +22,7 @@ export function localLogLevel(
     request: logLevelRequest,
     response: logLevelResponse,
     kind: 'other',
+    class: 'probe',
     execute(request) {
       const { level, node } = request.body
       if (node !== '' && node !== id) return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))

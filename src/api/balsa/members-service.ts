@@ -31,6 +31,7 @@ export function membersAtLeader(
     request: membersRequest,
     response: membersResponse,
     kind: 'other',
+    class: 'control',
     execute(request) {
       if (replica.status.role !== 'leader') {
         const addressOf = (): string => replica.leaderHint()?.clientAddress ?? ''

@@ -29,6 +29,7 @@ export function operatorMethod<Request, Result extends object>(
   return {
     ...method,
     kind: 'other',
+    class: 'control',
     execute(request) {
       void handle(request.body, request.caller)
         .catch((error: unknown) =>

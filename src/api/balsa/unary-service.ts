@@ -1,21 +1,22 @@
 import type { AppliedLog } from '../../replica/applied-log.ts'
 import { grpcError } from '../../rpc/grpc-errors.ts'
 import { encodeHeaders } from '../../rpc/http2/hpack.ts'
-import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
+import type { UnaryCall } from '../../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
 import { WireError } from '../../wire/protobuf.ts'
 import { APPLIED_TRAILER } from '../../requests/forwarder.ts'
 import type { Method, Pacing, Request, Responder } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
+import type { UnaryRoute } from '../../requests/interceptors.ts'
 
 type Applied = Pick<AppliedLog, 'index'>
 
-/** Returns the handlers for unary methods, keyed by path. */
-export function unaryHandlers(
+/** Returns the routes of unary methods, keyed by path. */
+export function unaryRoutes(
   router: Router,
   applied: Applied,
   methods: readonly Method<unknown, unknown>[],
-): ReadonlyMap<string, UnaryHandler> {
+): ReadonlyMap<string, UnaryRoute> {
   const handlerOf = (method: Method<unknown, unknown>) => (call: UnaryCall) => {
     let body: unknown
     try {
@@ -23,12 +24,12 @@ export function unaryHandlers(
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       const detail = invalid(error.message)
-      router.observer.meter.failed(detail)
+      router.observer.rejected(detail)
       return call.fail(grpcError(detail))
     }
     router.submit(method, body, call, new UnaryResponder(call, applied))
   }
-  return new Map(methods.map((method) => [method.path, handlerOf(method)]))
+  return new Map(methods.map((method) => [method.path, { class: method.class, handle: handlerOf(method) }]))
 }
 
 class UnaryResponder implements Responder<unknown>, Pacing<unknown> {

@@ -8,14 +8,13 @@ import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
 import type { Callers } from '../../requests/callers.ts'
-import type { RateLimiter } from '../../requests/rate-limits/limiter.ts'
+import type { Admission } from '../../requests/admission.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
-  readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
+  readonly callers: Pick<Callers, 'expiryOf'>
   readonly limits: RequestLimits
-  /** Default: no rate limits. */
-  readonly limiter?: RateLimiter | undefined
+  readonly admission: Admission
   /** Returns the ids of this node's cluster. */
   readonly cluster: () => ClusterIds
 }
@@ -61,14 +60,11 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   async #open(request: WatchRequest): Promise<void> {
-    const { callers, limiter, watches } = this.#deps
-    const user = callers.userOf(this.#client)
-    this.user = user instanceof Promise ? await user : user
-    if (limiter?.isActive) {
-      // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
-      const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
-      await limiter.admitWatch(this.#client, this.user, keepWaiting)
-    }
+    const { admission, callers, watches } = this.#deps
+    // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
+    const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
+    const ticket = admission.admit(this.#client, 'read', 0, keepWaiting)
+    this.user = (ticket instanceof Promise ? await ticket : ticket).user
     this.#expiresAtMs = callers.expiryOf(this.#client)
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)

@@ -9,14 +9,11 @@ import { toError } from '../../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
 import type { ConsoleCaller, ConsoleDeps } from './method.ts'
-import { consoleMethods } from './methods.ts'
+import { CLASSES, consoleMethods } from './methods.ts'
 
 const API = '/console/api/'
 
 const PUBLIC_METHODS: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
-
-/** What the Clients page needs. No rate limit applies to these for a caller who may change limits. */
-const OPERATOR_METHODS: ReadonlySet<string> = new Set<keyof Api>(['session', 'clients', 'killClient'])
 
 /** The HTTP status for each error code. All others map to 503. */
 const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
@@ -56,20 +53,16 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       return fail(response, { code: 'PERMISSION_DENIED', message: 'missing Origin header' })
     const span = deps.tracer && startSpan(deps.tracer, name, request)
     try {
-      const caller = await callerOf(request, response, span, deps)
+      const unknown = callerOf(request, response, span)
+      const { account, user, ...ticket } = await deps.admission.admit(unknown, CLASSES[name as keyof Api], 0)
+      const caller = { ...unknown, user }
       const { servingGuard, rights } = deps.replica
       // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
+        (await ticket.refusal) ??
         servingGuard.refusal ??
         (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
-      const { limiter } = deps
-      const isExempt = OPERATOR_METHODS.has(name) && limiter.isOperator(caller, caller.user)
-      const account = isExempt ? undefined : limiter.accountOf(caller, caller.user)
-      if (account !== undefined && !limiter.admit(account, 0)) {
-        await limiter.delayRefusal(account)
-        throw toError(limiter.refusalOf(account), { write: false })
-      }
       const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
       account?.bytes.take(sentBytes)
       span?.end(grpcStatus.OK)
@@ -87,12 +80,11 @@ function startSpan(tracer: Tracer, name: string, request: PlainRequest): Span {
   return tracer.startSpan('console', `balsa.Console/${name}`, caller)
 }
 
-async function callerOf(
+function callerOf(
   request: PlainRequest,
   response: PlainResponse,
   span: Span | undefined,
-  { callers }: ConsoleDeps,
-): Promise<ConsoleCaller> {
+): Omit<ConsoleCaller, 'user'> {
   const controller = new AbortController()
   const { signal } = controller
   response.once('close', () => {
@@ -102,14 +94,12 @@ async function callerOf(
   const isSecure = isLoopback || request.headers.origin!.startsWith('https://')
   const authorization = isSecure ? request.headers.authorization : undefined
   const account = accountOf(request)
-  const user = await callers.userOf({ account, authorization })
   let onCanceled: (() => void) | undefined
   signal.addEventListener('abort', () => onCanceled?.())
   return {
     account,
     address: account?.address,
     authorization,
-    user,
     isSecure,
     isLoopback,
     isLocal: isLoopback && isOwnLocalPage(request),

@@ -7,11 +7,11 @@ import type { NodeDescription, ReadStatus } from '../balsa/cluster-service.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Tracer } from '../../rpc/tracer.ts'
-import type { RateLimiter } from '../../requests/rate-limits/limiter.ts'
 import type { Router } from '../../requests/router.ts'
 import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
+import type { Admission } from '../../requests/admission.ts'
 
 /** The node components that the console's methods depend on. */
 export interface ConsoleDeps {
@@ -23,7 +23,7 @@ export interface ConsoleDeps {
   /** Undefined unless the node belongs to a local cluster. */
   readonly controlNode: ControlNode | undefined
   readonly router: Router
-  readonly limiter: RateLimiter
+  readonly admission: Admission
   readonly callers: Callers
   readonly clients: ClientDirectory
   readonly channels: PeerChannels

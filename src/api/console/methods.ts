@@ -6,6 +6,32 @@ import { lockMethods } from './locks/methods.ts'
 import type { ConsoleDeps, Methods } from './method.ts'
 import { raftMethods } from './raft/methods.ts'
 import { sessionMethods } from './session.ts'
+import type { CallClass } from '../../requests/admission.ts'
+import type { Api } from './api.ts'
+
+export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
+  session: 'control',
+  login: 'read',
+  cluster: 'read',
+  transferLeader: 'control',
+  raft: 'read',
+  controlNode: 'control',
+  listKeys: 'read',
+  searchKeys: 'read',
+  measureKeys: 'read',
+  readKey: 'read',
+  keyHistory: 'read',
+  keyChange: 'read',
+  leaseTimes: 'read',
+  saveKey: 'write',
+  deleteKey: 'write',
+  countTree: 'read',
+  deleteTree: 'write',
+  copyTree: 'write',
+  clients: 'control',
+  killClient: 'control',
+  locks: 'read',
+})
 
 /** Returns all of the console's API methods. */
 export function consoleMethods(deps: ConsoleDeps): Methods {

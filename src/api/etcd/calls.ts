@@ -5,9 +5,9 @@ import type { UnaryHandler } from '../../rpc/unary-call.ts'
 import type { Account } from '../../requests/rate-limits/account.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { Method } from './messages.ts'
-import type { EtcdNodeDeps } from './node.ts'
 import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../../rpc/message-stream.ts'
+import type { Admission, CallClass } from '../../requests/admission.ts'
 
 /**
  * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
@@ -71,8 +71,9 @@ export type Send = (response: OutgoingMessage) => Promise<void>
 
 /** Creates the handler for a server-streaming method: one request, any number of responses. */
 export function serverStreamHandler<Request>(
-  deps: Pick<EtcdNodeDeps, 'callers' | 'limiter'>,
+  admission: Admission,
   method: Method,
+  callClass: CallClass,
   respond: (request: Request, caller: Caller, send: Send) => Promise<void>,
 ): (stream: EtcdStream) => void {
   return (stream) => {
@@ -97,14 +98,11 @@ export function serverStreamHandler<Request>(
       if (stream.unsentBytes > HIGH_WATER_BYTES) await new Promise<void>((resolve) => (resume = resolve))
     }
     const handle = async (bytes: Uint8Array): Promise<void> => {
-      const { callers, limiter } = deps
-      if (limiter?.isActive) {
-        account = limiter.accountOf(stream, await callers.userOf(stream))
+      if (admission.limiter.isActive) {
+        const ticket = await admission.admit(stream, callClass, bytes.length)
+        if ((await ticket.refusal) !== undefined) throw errors.tooManyRequests
         if (isClosed) return
-        if (account !== undefined && !limiter.admit(account, bytes.length)) {
-          await limiter.delayRefusal(account)
-          throw errors.tooManyRequests
-        }
+        account = ticket.account
       }
       await respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
     }

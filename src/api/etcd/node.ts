@@ -4,10 +4,8 @@ import type { NodeId } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { type RequiredPermissions, ANY_USER } from '../../kv/access-control.ts'
 import type { Callers } from '../../requests/callers.ts'
-import { NodeBacklog } from '../../rpc/backlog.ts'
-import { ResponseBudget } from '../../rpc/response-budget.ts'
+import type { ResponseBudget } from '../../rpc/response-budget.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import type { RateLimiter } from '../../requests/rate-limits/limiter.ts'
 import type { Method } from '../../requests/request.ts'
 import type { TransferLeadershipRequest, TransferLeadershipResponse } from '../../wire/cluster.ts'
 import { writeLease } from '../../wire/leases.ts'
@@ -16,6 +14,7 @@ import { Writer } from '../../wire/protobuf.ts'
 import { errorOf, errors } from './errors.ts'
 import { type EtcdStore, hasCredentials } from './store.ts'
 import type { Header } from './messages.ts'
+import type { Admission } from '../../requests/admission.ts'
 
 /**
  * How long a request waits for this node to receive the cluster's data, and the polling interval, in milliseconds.
@@ -39,10 +38,9 @@ export interface EtcdNodeDeps {
   readonly maxRequestBytes: number
   /** Maximum number of conditions in a transaction, and of operations in each branch. */
   readonly maxTxnOps: number
-  /** The node's memory budget for large responses. Default: a separate budget for the etcd API. */
-  readonly budget?: ResponseBudget
-  /** Default: no rate limits. */
-  readonly limiter?: RateLimiter | undefined
+  /** The node's memory budget for large responses. */
+  readonly budget: ResponseBudget
+  readonly admission: Admission
 }
 
 /** A node as seen through the etcd API: its response headers, and the state that the services share. */
@@ -65,7 +63,7 @@ export class EtcdNode {
     this.store = deps.store
     this.replica = deps.replica
     this.clock = deps.clock
-    this.budget = deps.budget ?? new ResponseBudget(deps.clock, new NodeBacklog())
+    this.budget = deps.budget
     this.#clusterId = int63Of(deps.clusterId)
     this.#memberId = BigInt(memberIdOf(deps.id))
     const writer = new Writer(32)

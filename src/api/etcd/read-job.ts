@@ -13,9 +13,6 @@ const SLICE_BYTES = 256 * 1024
 /** gRPC encodes a message's length in four bytes. */
 const MAX_MESSAGE_BYTES = 2 ** 32 - 1
 
-/** A job yields to other work after this many milliseconds. */
-const TURN_MS = 1
-
 /** Maximum number of times a job restarts because the revision it chose was compacted. */
 const MAX_RESTARTS = 3
 
@@ -96,7 +93,8 @@ export class ReadJob implements BudgetUser {
   #stopError: EtcdError | undefined
   #interrupt: ((error: EtcdError) => void) | undefined
   #cancelRead: (() => void) | undefined
-  #turnStartedAt: number
+  /** Undefined until its first step, which never waits: most jobs have no other. */
+  #resumedAt: number | undefined
   /** True if a revision that the job chose itself has been compacted. */
   #wasCompacted = false
   /** The highest revision returned by a read of the latest state. */
@@ -105,7 +103,6 @@ export class ReadJob implements BudgetUser {
   private constructor(node: EtcdNode, caller: Caller) {
     this.node = node
     this.connection = caller.connection
-    this.#turnStartedAt = node.clock.now()
     this.caller = {
       peerName: caller.peerName,
       authorization: caller.authorization,
@@ -180,13 +177,11 @@ export class ReadJob implements BudgetUser {
     }
   }
 
-  /** Yields to other work if this job has used up its turn. */
+  /** Yields to other work if the turn has no time left. */
   async pause(): Promise<void> {
-    const { clock } = this.node
-    if (clock.now() - this.#turnStartedAt >= TURN_MS) {
-      await new Promise<void>((resolve) => clock.soon(resolve))
-      this.#turnStartedAt = clock.now()
-    }
+    const { scheduler } = this.node.replica
+    this.#resumedAt =
+      this.#resumedAt === undefined ? scheduler.clock.now() : await scheduler.pause(this.#resumedAt)
     if (this.#stopError !== undefined) throw this.#stopError
   }
 

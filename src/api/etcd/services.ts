@@ -1,8 +1,6 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
-import { Turns } from '../../rpc/turns.ts'
-import type { UnaryHandler } from '../../rpc/unary-call.ts'
 import type { Callers } from '../../requests/callers.ts'
-import { limitCalls } from '../../requests/rate-limits/calls.ts'
+import type { Api, UnaryRoute } from '../../requests/interceptors.ts'
 import type { Router } from '../../requests/router.ts'
 import type { MemberStatus } from '../../wire/members.ts'
 import { Writer } from '../../wire/protobuf.ts'
@@ -15,13 +13,14 @@ import { kvMethods } from './kv/kv.ts'
 import { keepAliveHandler, leaseMethods } from './lease.ts'
 import { lockMethods } from './coordination/lock.ts'
 import { maintenanceMethods } from './admin/maintenance.ts'
-import { type RangeRequest, loadEtcdProtos, methodsOf, type Method } from './messages.ts'
+import { type RangeRequest, loadEtcdProtos, methodsOf } from './messages.ts'
 import { EtcdNode, memberIdOf, type EtcdNodeDeps } from './node.ts'
 import { simpleGetHandler, simplePutHandler } from './kv/transcoding.ts'
 import { streamRange } from './kv/range.ts'
 import { EtcdStore } from './store.ts'
 import { unaryHandler, type MethodHandler, serverStreamHandler, statusOf, type EtcdStream } from './calls.ts'
 import { etcdEventFormat, WatchStream } from './watch.ts'
+import type { CallClass } from '../../requests/admission.ts'
 
 export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'> {
   readonly router: Router
@@ -32,13 +31,36 @@ export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'
 }
 
 /** The etcd API services. */
-export interface EtcdServices {
+export interface EtcdServices extends Api<EtcdStream> {
   readonly protos: PackageDefinition
   readonly node: EtcdNode
-  /** The handlers by path. */
-  readonly unary: ReadonlyMap<string, UnaryHandler>
-  readonly streams: ReadonlyMap<string, (stream: EtcdStream) => void>
 }
+
+/** The class of each unary method. */
+const CLASSES = Object.entries({
+  probe: ['Status', 'Alarm'],
+  control: [
+    'MemberList',
+    'MemberAdd',
+    'MemberRemove',
+    'MemberPromote',
+    'MemberUpdate',
+    'MoveLeader',
+    'Downgrade',
+  ],
+  read: [
+    ...['Range', 'LeaseTimeToLive', 'LeaseLeases', 'Leader', 'Hash', 'HashKV'],
+    ...['AuthStatus', 'Authenticate', 'UserGet', 'UserList', 'RoleGet', 'RoleList'],
+  ],
+  write: [
+    ...['Put', 'DeleteRange', 'Txn', 'Compact', 'Defragment', 'LeaseGrant', 'LeaseRevoke'],
+    ...['Lock', 'Unlock', 'Campaign', 'Proclaim', 'Resign', 'AuthEnable', 'AuthDisable'],
+    ...['UserAdd', 'UserChangePassword', 'UserDelete', 'UserGrantRole', 'UserRevokeRole'],
+    ...['RoleAdd', 'RoleDelete', 'RoleGrantPermission', 'RoleRevokePermission'],
+  ],
+}) as [CallClass, string[]][]
+
+type Users = Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'>
 
 /** Creates all etcd API services (see docs/etcd.md), as a translation layer over Balsa's store. */
 export function etcdServices({
@@ -51,7 +73,7 @@ export function etcdServices({
   const protos = loadEtcdProtos()
   const store = new EtcdStore(router, callers)
   // Some clients only watch or request the status. Their tokens must be kept alive too.
-  const users: Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'> = {
+  const users: Users = {
     userOf(caller) {
       store.touchToken(caller)
       return callers.userOf(caller)
@@ -61,6 +83,21 @@ export function etcdServices({
     expiryOf: (caller, ifRenewed) => callers.expiryOf(caller, ifRenewed),
   }
   const node = new EtcdNode({ ...deps, callers: users, store })
+  return {
+    protos,
+    node,
+    unary: unaryRoutes(protos, node, users, tls),
+    streams: streamHandlers(protos, node, users, writeSnapshot),
+    statusOf: () => statusOf(errors.tooManyRequests),
+  }
+}
+
+function unaryRoutes(
+  protos: PackageDefinition,
+  node: EtcdNode,
+  users: Users,
+  tls: EtcdServicesDeps['tls'],
+): EtcdServices['unary'] {
   const url = (isSecure: boolean, address: string): string[] =>
     address === '' ? [] : [`${isSecure ? 'https' : 'http'}://${address}`]
   const toEtcdMember = ({ id, peerAddress, clientAddress, voter }: MemberStatus): object => ({
@@ -80,53 +117,48 @@ export function etcdServices({
     'v3lockpb.Lock': lockMethods(node, users),
     'v3electionpb.Election': electionMethods(node, users),
   }
-  const unary = Object.entries(methodsByService).flatMap(([service, byName]) => {
-    const methods = methodsOf(protos, service)
-    return Object.entries(byName).map(([name, handler]): [string, UnaryHandler] => {
-      const method = methods[name]!
-      return [method.path, unaryHandler(method, handler)]
-    })
-  })
-  const handlers = new Map(unary)
-  const { Range, Put } = methodsOf(protos, 'etcdserverpb.KV')
-  handlers.set(Range!.path, simpleGetHandler(node, handlers.get(Range!.path)!))
-  handlers.set(Put!.path, simplePutHandler(node, handlers.get(Put!.path)!))
-  const format = etcdEventFormat(node)
-  const turns = new Turns(node.clock)
-  const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
-  const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
-    [
-      methodsOf(protos, 'etcdserverpb.Watch').Watch!,
-      (stream, method) =>
-        stream.listen(new WatchStream({ node, callers: users, method, format, turns }, stream)),
-    ],
-    [
-      methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!,
-      (stream, method) => keepAliveHandler(node, method)(stream),
-    ],
-    [
-      methodsOf(protos, 'v3electionpb.Election').Observe!,
-      (stream, method) => observeHandler(node, users, method)(stream),
-    ],
-    [
-      methodsOf(protos, 'etcdserverpb.KV').RangeStream!,
-      (stream, method) =>
-        serverStreamHandler(node.deps, method, (request: RangeRequest, caller, send) =>
-          streamRange(node, request, caller, (response) => send(wrapRangeResponse(response))),
-        )(stream),
-    ],
-    [snapshot, serverStreamHandler(node.deps, snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
-  ]
-  return {
-    protos,
-    node,
-    unary: deps.limiter
-      ? limitCalls(deps.limiter, callers, handlers, () => statusOf(errors.tooManyRequests))
-      : handlers,
-    streams: new Map(
-      streams.map(([method, handle]) => [method.path, (stream: EtcdStream) => handle(stream, method)]),
-    ),
+  const routes = new Map<string, UnaryRoute>()
+  for (const [service, handlers] of Object.entries(methodsByService)) {
+    for (const [name, handler] of Object.entries(handlers)) {
+      const method = methodsOf(protos, service)[name]!
+      const [callClass] = CLASSES.find(([, names]) => names.includes(name))!
+      const handle = unaryHandler(method, handler)
+      const shortcut = name === 'Range' ? simpleGetHandler : name === 'Put' ? simplePutHandler : undefined
+      routes.set(method.path, { class: callClass, handle: shortcut?.(node, handle) ?? handle })
+    }
   }
+  return routes
+}
+
+function streamHandlers(
+  protos: PackageDefinition,
+  node: EtcdNode,
+  callers: Users,
+  writeSnapshot: WriteSnapshot,
+): EtcdServices['streams'] {
+  const { admission } = node.deps
+  const watch = methodsOf(protos, 'etcdserverpb.Watch').Watch!
+  const keepAlive = methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!
+  const observe = methodsOf(protos, 'v3electionpb.Election').Observe!
+  const range = methodsOf(protos, 'etcdserverpb.KV').RangeStream!
+  const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
+  const { scheduler } = node.replica
+  const watchDeps = { node, admission, callers, scheduler, method: watch, format: etcdEventFormat(node) }
+  return new Map<string, (stream: EtcdStream) => void>([
+    [watch.path, (stream) => stream.listen(new WatchStream(watchDeps, stream))],
+    [keepAlive.path, keepAliveHandler(node, keepAlive)],
+    [observe.path, observeHandler(node, callers, observe)],
+    [
+      range.path,
+      serverStreamHandler(admission, range, 'read', (request: RangeRequest, caller, send) =>
+        streamRange(node, request, caller, (response) => send(wrapRangeResponse(response))),
+      ),
+    ],
+    [
+      snapshot.path,
+      serverStreamHandler(admission, snapshot, 'bulk', snapshotResponder(node, snapshot, writeSnapshot)),
+    ],
+  ])
 }
 
 /** Wraps a RangeResponse in a RangeStreamResponse. */

@@ -2,7 +2,7 @@ import type { Timer } from '../../clock.ts'
 import type { IncomingListener } from '../../rpc/message-stream.ts'
 import { needsLeader } from '../../rpc/caller-headers.ts'
 import { statusName } from '../../rpc/status.ts'
-import type { Turns } from '../../rpc/turns.ts'
+import { Priority, type Scheduler } from '../../scheduler.ts'
 import type { Callers } from '../../requests/callers.ts'
 import { errorOf, errors, type EtcdError } from './errors.ts'
 import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
@@ -17,6 +17,7 @@ import type { KeyRange } from '../../wire/range.ts'
 import { keyEntrySize } from '../../wire/reads.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { WatchEvent } from '../../wire/watch.ts'
+import type { Admission } from '../../requests/admission.ts'
 
 /** The watch ID that means no watch, or every watch on the stream. */
 const NO_ID = '-1'
@@ -50,7 +51,8 @@ const FULL_DELAY_MS = 2
 
 export interface WatchStreamDeps {
   /** Requests are handled after the turn in which they arrive, so they need their own turns. */
-  readonly turns: Pick<Turns, 'result'>
+  readonly scheduler: Scheduler
+  readonly admission: Admission
   readonly node: EtcdNode
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly method: Method
@@ -136,7 +138,7 @@ export class WatchStream implements IncomingListener {
     if (this.#isClosed) return
     this.#isClosed = true
     for (const timer of this.#timers) timer.cancel()
-    // Deferred, because this may be called during a turn, and turns do not nest.
+    // Deferred, because this may be called while a change is being delivered.
     queueMicrotask(() => void this.#closeWatchers())
   }
 
@@ -152,15 +154,19 @@ export class WatchStream implements IncomingListener {
     }
     // Even the first batch needs a turn, because thousands of streams can end simultaneously.
     for (let hasMore = true; hasMore;)
-      hasMore = await this.#deps.turns.result(this.#stream.account ?? this.#stream.connection, closeSome)
+      hasMore = await this.#deps.scheduler.result(
+        Priority.Input,
+        this.#stream.account ?? this.#stream.connection,
+        closeSome,
+      )
     this.#watchers.clear()
   }
 
   async #handle(bytes: Uint8Array): Promise<void> {
     if (this.#isClosed) return
-    const { node, callers, method, turns } = this.#deps
+    const { admission, node, method, scheduler } = this.#deps
     const connection = this.#stream.account ?? this.#stream.connection
-    const create = await turns.result(connection, () => {
+    const create = await scheduler.result(Priority.Input, connection, () => {
       const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
       if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
       else if (request.progress_request && !request.create_request) this.#requestProgress()
@@ -168,10 +174,9 @@ export class WatchStream implements IncomingListener {
     })
     if (!create) return
     await node.whenServing()
-    const user = await callers.userOf(this.#stream)
-    const { limiter } = node.deps
-    if (limiter?.isActive) await limiter.admitWatch(this.#stream, user, () => !this.#isClosed)
-    await turns.result(connection, () => this.#create(create, user))
+    node.store.touchToken(this.#stream)
+    const { user } = await admission.admit(this.#stream, 'read', 0, () => !this.#isClosed)
+    await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
   }
 
   #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {

@@ -6,7 +6,7 @@ import type { SpaceGuard } from '../health/disk-space.ts'
 import type { CompactionSchedule } from '../state/compaction-schedule.ts'
 import type { FastWrites } from '../writes/fast-writes.ts'
 
-interface HeartbeatNotesDeps {
+export interface HeartbeatNotesDeps {
   readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'lowSpaceBytes' | 'peerReported'>
   readonly fastWrites: Pick<FastWrites, 'overdue'>
   readonly compaction: Pick<CompactionSchedule, 'hold'>
@@ -37,10 +37,12 @@ export class LifecycleNotes {
  * `LifecycleNotes` travel in both directions.
  */
 export class HeartbeatNotes {
+  readonly lifecycle: LifecycleNotes
   readonly #deps: HeartbeatNotesDeps
   #scannedRevision: number | undefined
 
   constructor(deps: HeartbeatNotesDeps) {
+    this.lifecycle = deps.lifecycle
     this.#deps = deps
   }
 

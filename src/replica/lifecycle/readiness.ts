@@ -8,6 +8,7 @@ import type { Members } from '../membership/members.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import { Lag } from './lag.ts'
+import type { ReplicaEvents } from '../events.ts'
 
 /** What the parts of a node's lifecycle observe. */
 export interface LifecycleDeps {
@@ -20,25 +21,56 @@ export interface LifecycleDeps {
   readonly state: CurrentState
 }
 
+interface ReadinessDeps extends LifecycleDeps {
+  readonly peers: Pick<Peers, 'has' | 'rivals' | 'view'>
+  readonly events: ReplicaEvents
+}
+
+const NO_COMMIT_INDEX = "waiting for the leader's commit index"
+
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
 
 /** Decides whether this node has taken its place in the cluster, so that a rollout may move on to the next one. */
 export class Readiness {
   readonly #settings: ReadinessSettings
-  readonly #deps: LifecycleDeps
+  readonly #deps: ReadinessDeps
   readonly #lag: Lag
+  #notReady: string | undefined = NO_COMMIT_INDEX
+  #unsubscribe: () => void
   #needsVote: boolean
   #firstLeaderAt = Infinity
 
-  constructor(settings: ReadinessSettings, deps: LifecycleDeps) {
+  constructor(settings: ReadinessSettings, deps: ReadinessDeps) {
     this.#settings = settings
     this.#deps = deps
     this.#lag = new Lag(settings.electionMs)
     this.#needsVote = settings.join !== undefined && settings.joinAs === 'voter'
+    this.#unsubscribe = this.#followApplying()
   }
 
-  /** Returns why the node is not ready, or undefined if it is. Must be called at least once per election timeout. */
-  check(): string | undefined {
+  /** Why the node was not ready at the last update, or undefined if it was. */
+  get notReady(): string | undefined {
+    return this.#notReady
+  }
+
+  /** Must be called at least once per election timeout. Publishes any change. */
+  update(): void {
+    const { events, peers } = this.#deps
+    const wasReady = this.#notReady === undefined
+    this.#notReady = this.#advance() ?? peers.rivals.notReady
+    if (wasReady === (this.#notReady === undefined)) return
+    if (wasReady) this.#unsubscribe = this.#followApplying()
+    else this.#unsubscribe()
+    for (const listener of events.readiness.listeners) listener()
+  }
+
+  /** A node that is catching up becomes ready with the entry that it lacked, rather than at the next tick. */
+  #followApplying(): () => void {
+    return this.#deps.events.advanced.subscribe(() => this.update())
+  }
+
+  /** Records the node's progress, and returns what it still lacks. */
+  #advance(): string | undefined {
     const { clock, driver, members, notes, peers, raft, state } = this.#deps
     const { electionMs, selfRepair } = this.#settings
     const { leader, term } = driver.status
@@ -60,7 +92,7 @@ export class Readiness {
     if (notes.isBehind)
       return commit > applied.index
         ? `catching up: ${commit - applied.index} log entries behind the leader`
-        : "waiting for the leader's commit index"
+        : NO_COMMIT_INDEX
     if (!this.#needsVote) return undefined
     if (!members.configuration.voters.includes(members.self)) return 'caught up, but not a voter yet'
     // Without self-repair, nothing undoes a later demotion, so the node is then a deliberate learner.

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import { Priority, type Scheduler } from '../../scheduler.ts'
 import { FairQueue } from '../../fair-queue.ts'
 import type { PastRead, RangeRead } from '../../kv/types.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
@@ -8,10 +8,8 @@ import type { CurrentState } from '../state/current-state.ts'
 
 /** How many bytes of history a read scans before yielding to the next read. */
 const SLICE_BYTES = 256 * 1024
-/** The number of slices per event loop turn. */
+/** The maximum number of slices per turn. Each is charged at least its share of one millisecond. */
 const SLICES_PER_TURN = 4
-/** A turn ends early after this long. Each slice is charged at least its share of one millisecond. */
-const TURN_MS = 2
 
 /** The size of a range read's first slice, which is enough for most ranges. */
 const FIRST_SLICE_BYTES = 64 * 1024
@@ -33,6 +31,7 @@ interface ActiveRead {
 
 export interface LongReadsDeps {
   readonly state: CurrentState
+  readonly scheduler: Scheduler
   /** A client is paging through this revision. */
   scanned(revision: number): void
   /** Called if history cannot be read. The node must then stop. */
@@ -41,11 +40,10 @@ export interface LongReadsDeps {
 
 /**
  * In-progress reads of ranges and of older revisions. Such reads can be slow, so connections take turns, one slice at
- * a time, and block other work for about a millisecond at most. A revision never changes, so a read needs to be
+ * a time. A revision never changes, so a read needs to be
  * confirmed only once.
  */
 export class LongReads {
-  readonly #clock: Clock
   readonly #deps: LongReadsDeps
   readonly #running = new FairQueue<ActiveRead>()
   readonly #queued = new FairQueue<ActiveRead>()
@@ -54,8 +52,7 @@ export class LongReads {
   #scheduled = false
   #stopError: ErrorDetail | undefined
 
-  constructor(clock: Clock, deps: LongReadsDeps) {
-    this.#clock = clock
+  constructor(deps: LongReadsDeps) {
     this.#deps = deps
   }
 
@@ -116,16 +113,16 @@ export class LongReads {
   #schedule(): void {
     if (this.#scheduled || this.#running.size === 0) return
     this.#scheduled = true
-    this.#clock.soon(this.#runTurn)
+    this.#deps.scheduler.later(Priority.Background, this, this.#runTurn)
   }
 
   readonly #runTurn = (): void => {
     this.#scheduled = false
     if (this.#deps.state.machine.isBusy) return
     const running = this.#running
-    const deadline = this.#clock.now() + TURN_MS
-    for (let slice = 0, now = 0; slice < SLICES_PER_TURN && running.size > 0 && now < deadline; slice++) {
-      const startedAt = this.#clock.now()
+    const { scheduler } = this.#deps
+    for (let slice = 0; slice < SLICES_PER_TURN && running.size > 0; slice++) {
+      const startedAt = scheduler.clock.now()
       const next = running.shift()!
       const { read, request } = next
       let result: ReturnType<typeof read.advance>
@@ -137,7 +134,7 @@ export class LongReads {
         running.push(request.connection, next)
         return this.#deps.failed(error)
       }
-      now = this.#clock.now()
+      const now = scheduler.clock.now()
       running.charge(Math.max(now - startedAt, 1 / SLICES_PER_TURN))
       if (request.account !== undefined) request.account.costMs += now - startedAt
       if (result === undefined) running.push(request.connection, next)
@@ -147,6 +144,7 @@ export class LongReads {
       } catch (error) {
         return this.#deps.failed(error)
       }
+      if (!scheduler.spend(Priority.Background, startedAt)) break
     }
     this.#schedule()
   }

@@ -6,12 +6,10 @@ import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
 import type { ReplicaEvents } from '../events.ts'
 import type { CurrentState } from './current-state.ts'
+import { Priority, type Scheduler } from '../../scheduler.ts'
 
-/** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
+/** The state machine cleans up in steps of about a millisecond, or ten in a large store. At most this many run per call. */
 const CLEANUP_STEPS = 3
-
-/** In a large store, a step may take ten times as long. No further one starts after this many milliseconds. */
-const CLEANUP_TURN_MS = 5
 
 /**
  * The number of batches in which a checkpoint of `checkpointBytes` or more is written. Each batch waits for the disk.
@@ -55,6 +53,7 @@ const SPARE_BYTES = 8 * 1024 * 1024
 export class Checkpointer {
   readonly #state: CurrentState
   #store: StateStore
+  readonly #scheduler: Scheduler
   readonly #clock: Clock
   readonly #settings: CheckpointSettings
   #writing: Promise<void> | undefined
@@ -73,7 +72,9 @@ export class Checkpointer {
   #writtenAt: number
   #index: LogIndex
 
-  constructor(state: CurrentState, store: StateStore, clock: Clock, settings: CheckpointSettings) {
+  constructor(state: CurrentState, store: StateStore, scheduler: Scheduler, settings: CheckpointSettings) {
+    const { clock } = scheduler
+    this.#scheduler = scheduler
     this.#state = state
     this.#store = store
     this.#clock = clock
@@ -128,14 +129,15 @@ export class Checkpointer {
   /** Does a few milliseconds of cleanup. Returns whether more can be done now. Throws DamagedDataError. */
   cleanUp(): boolean {
     if (this.#writing !== undefined || this.#paused) return false
-    const deadline = this.#clock.now() + CLEANUP_TURN_MS
+    const startedAt = this.#clock.now()
     for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++) {
       this.#prefetching ??= this.#state.machine.prefetchCleanup()?.then(() => {
         this.#prefetching = undefined
       })
       if (this.#prefetching !== undefined) break
       this.needsCleanup = this.#state.machine.tidy()
-      if (this.#clock.now() >= deadline) break
+      // It must keep up with the writes, so it is not background work.
+      if (!this.#scheduler.spend(Priority.Apply, startedAt)) break
     }
     return this.needsCleanup
   }

@@ -27,12 +27,7 @@ export interface RateLimiterDeps {
   readonly logger: Pick<Logger, 'warn'>
 }
 
-/**
- * Enforces the cluster's rate limits on the clients that are connected to this node.
- *
- * Each API consults it where a call arrives, rather than in the router. A call there is still encoded, so refusing it
- * is cheap, and one that takes several steps in the store is never refused halfway.
- */
+/** Keeps the rate limit accounts of the clients that are connected to this node. `Admission` decides what is charged. */
 export class RateLimiter {
   /** True if any limit is set. Updated with each tick of the replica, so that reading it costs requests nothing. */
   isActive = false
@@ -115,11 +110,6 @@ export class RateLimiter {
   refusalOf({ subject, waitMs }: Account): ErrorDetail {
     const retryAfterMs = Math.min(Math.max(MIN_RETRY_MS, Math.ceil(waitMs)), MAX_RETRY_MS)
     return { ...refusalFor('RATE_LIMITED', `rate limit exceeded for ${subject}`), retryAfterMs }
-  }
-
-  /** Resolves when it is the turn of a call that was not admitted to be refused. */
-  delayRefusal(account: Account): Promise<void> {
-    return new Promise((resolve) => this.clock.after(account.refusalDelayMs(REFUSAL_MS.call), resolve))
   }
 
   /**

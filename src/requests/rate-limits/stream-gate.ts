@@ -6,6 +6,8 @@ import { WireError } from '../../wire/protobuf.ts'
 import type { Command } from '../../wire/types.ts'
 import { type Account, REFUSAL_MS } from './account.ts'
 import type { RateLimiter } from './limiter.ts'
+import type { Admission } from '../admission.ts'
+import { methodOfRead } from '../kv-methods.ts'
 
 /** How long later writes wait for the retry of a refused one, in milliseconds. Covers the longest delay and hint. */
 const RETRY_WAIT_MS = 4000
@@ -31,13 +33,14 @@ interface Gap {
 }
 
 /**
- * Applies rate limits to the requests on a client's Exchange stream. The stream is never paused, so lease renewals
- * pass at once.
+ * Admission for the requests on a client's Exchange stream, a frame at a time. The stream is never paused, so probes
+ * pass immediately.
  *
  * After a refused write, the session's later writes are refused until it is retried or abandoned. Otherwise one that
  * was already on its way could get the next token, and overtake it.
  */
 export class StreamGate {
+  readonly #admission: Admission
   readonly #limiter: RateLimiter
   readonly #caller: Caller
   readonly #stream: Refuser
@@ -47,21 +50,31 @@ export class StreamGate {
   /** The approximate size of the refusals that have not left yet. */
   #refusalBytes = 0
 
-  constructor(limiter: RateLimiter, caller: Caller, stream: Refuser) {
-    this.#limiter = limiter
+  constructor(admission: Admission, caller: Caller, stream: Refuser) {
+    this.#admission = admission
+    this.#limiter = admission.limiter
     this.#caller = caller
     this.#stream = stream
   }
 
+  /** False while `filter` would let everything pass. */
+  get isActive(): boolean {
+    return this.#limiter.isActive && this.#caller.forwarded !== true
+  }
+
   /** Returns the requests of a frame that may run, and responds to the others. */
-  filter(requests: ClientRequest[], frameBytes: number, user: string | undefined): ClientRequest[] {
+  filter(requests: ClientRequest[], frameBytes: number): ClientRequest[] {
     const limiter = this.#limiter
-    const account = (this.#account = limiter.accountOf(this.#caller, user))
+    const user = this.#admission.callers.userOf(this.#caller)
+    const account = (this.#account = limiter.accountOf(
+      this.#caller,
+      user instanceof Promise ? undefined : user,
+    ))
     if (account === undefined) return requests
     const bytes = frameBytes / requests.length
     const refused: number[] = []
     const admitted = requests.filter(({ id, body }) => {
-      if (body.type === 'read' && body.leases?.renew === true) return true
+      if (body.type === 'read' && methodOfRead(body).class === 'probe') return true
       if (body.type === 'hold') {
         // An empty copy is a ping.
         if (body.command.length === 0 || limiter.admit(account, body.command.length)) return true

@@ -18,6 +18,7 @@ import type { DataDirectory } from '../../storage/data-directory.ts'
 import { randomIncarnation, newIdentity } from '../../storage/identity.ts'
 import { MemoryLogStore, MemoryStateStore } from '../../storage/memory-stores.ts'
 import { SnapshotError } from '../../storage/snapshot/snapshot.ts'
+import { Scheduler } from '../../scheduler.ts'
 
 const CLUSTER_NAME = 'maelstrom'
 
@@ -74,12 +75,13 @@ export async function createMember(options: MemberOptions): Promise<Member> {
     {
       transport,
       clock,
+      scheduler: new Scheduler(clock),
       logger,
       seed: randomInt(2 ** 32),
       clientAddress: '',
     },
   )
-  replica.onChange(options.onChange)
+  replica.events.status.subscribe(options.onChange)
   return { replica, transport }
 }
 

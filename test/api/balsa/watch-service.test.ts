@@ -11,6 +11,8 @@ import { watchRequest, type WatchResponse, watchResponse } from '../../../src/wi
 import { Replica } from '../../kv/support.ts'
 import { testServer } from '../../rpc/support.ts'
 import { until } from '../../support/until.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
+import { admissionOf } from '../../requests/support/router.ts'
 
 const LIMITS = { maxKeyBytes: 1000, maxValueBytes: 2 ** 20, maxRequestBytes: 2 ** 21 }
 const EVERYTHING = { from: Buffer.alloc(0), to: undefined, revision: 1, previous: false }
@@ -35,6 +37,7 @@ class Fixture implements AsyncDisposable {
       state: { machine: replica.machine },
       // Nothing here may depend on a later retry.
       clock: { ...systemClock(), after: () => ({ cancel() {} }) },
+      scheduler: new Scheduler(systemClock()),
       isCurrent: () => true,
       failed: (error) => assert.fail(String(error)),
     })
@@ -45,7 +48,8 @@ class Fixture implements AsyncDisposable {
     const setting = new Fixture(await Replica.create())
     const handle = watchHandler({
       watches: setting.watches,
-      callers: { userOf: () => undefined, expiryOf: () => expiresAtMs },
+      admission: admissionOf(),
+      callers: { expiryOf: () => expiresAtMs },
       limits: LIMITS,
       cluster: () => CLUSTER,
     })

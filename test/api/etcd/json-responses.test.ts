@@ -8,8 +8,8 @@ import { type Field, JsonCodec } from '../../../src/api/etcd/json/codec.ts'
 import { type Chunk, JsonResponses } from '../../../src/api/etcd/json/responses.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../../../src/api/etcd/messages.ts'
 import type { PlainResponse } from '../../../src/rpc/plain-request.ts'
-import { Turns } from '../../../src/rpc/turns.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const protos = loadEtcdProtos()
 const codec = new JsonCodec(protos)
@@ -106,7 +106,7 @@ describe('JSON responses', () => {
       highWaterMark: 1,
       write: (_bytes, _encoding, done) => void writes.push(done),
     })
-    const pool = { turns: new Turns(new ManualClock()), waitingBytes: 0 }
+    const pool = { scheduler: new Scheduler(new ManualClock()), waitingBytes: 0 }
     let produced = 0
     function* chunks(): Generator<string> {
       for (;;) yield 'x'.repeat(65_536 + produced++)

@@ -8,10 +8,11 @@ import { loadEtcdProtos, methodsOf } from '../../../src/api/etcd/messages.ts'
 import { serverStreamHandler, type EtcdStream, type Send } from '../../../src/api/etcd/calls.ts'
 import { etcdEventFormat, type EtcdEventBatch, WatchStream } from '../../../src/api/etcd/watch.ts'
 import type { WatchSink } from '../../../src/watch/watches.ts'
-import { Turns } from '../../../src/rpc/turns.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
+import { admissionOf } from '../../requests/support/router.ts'
 
 const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!
 
@@ -74,8 +75,7 @@ describe("streams of etcd's API", () => {
   it('wait for a client that does not read, accept one request, and clean up when it disconnects', async () => {
     const stream = new StalledStream()
     const begun: { send: Send; caller: Caller }[] = []
-    const deps = { callers: { userOf: () => undefined } }
-    const handle = serverStreamHandler(deps, OBSERVE, async (_request, caller, send) => {
+    const handle = serverStreamHandler(admissionOf(), OBSERVE, 'read', async (_request, caller, send) => {
       begun.push({ send, caller })
       await new Promise<void>((resolve) => caller.onCancel!(resolve))
       await send(Buffer.alloc(1))
@@ -125,7 +125,7 @@ describe("streams of etcd's API", () => {
     }
     const rights = { refusalOf: () => undefined }
     const node = {
-      deps: {},
+      store: { touchToken() {} },
       ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
       replica: { machine: { rights, revision: 1 }, watches: { open, refusalOf() {} } },
       whenServing() {},
@@ -139,7 +139,8 @@ describe("streams of etcd's API", () => {
         callers,
         method,
         format: etcdEventFormat(node),
-        turns: new Turns(new ManualClock()),
+        admission: admissionOf(callers),
+        scheduler: new Scheduler(new ManualClock()),
       }
       const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
       new WatchStream(parts, stream as unknown as EtcdStream).message(create)
@@ -164,12 +165,19 @@ describe("streams of etcd's API", () => {
     let closed = 0
     const open = (): object => ({ close: () => (closed++, clock.spend(1)) })
     const node = {
-      ...{ deps: {}, clock, revision: 1, whenServing() {}, writeHeader() {} },
+      ...{ store: { touchToken() {} }, clock, revision: 1, whenServing() {}, writeHeader() {} },
       replica: { machine: { rights: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
-    const parts = { node, callers, method, format: etcdEventFormat(node), turns: new Turns(clock) }
+    const parts = {
+      node,
+      callers,
+      method,
+      format: etcdEventFormat(node),
+      admission: admissionOf(callers),
+      scheduler: new Scheduler(clock),
+    }
     const streams = Array.from(
       { length: 50 },
       () => new WatchStream(parts, new StalledStream() as unknown as EtcdStream),
@@ -195,7 +203,7 @@ describe("streams of etcd's API", () => {
     }
     const machine = { rights: { refusalOf: () => undefined }, revision: 2 }
     const node = {
-      deps: {},
+      store: { touchToken() {} },
       clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },
       header: (revision?: number) => (revision !== undefined && told.push(revision), {}),
       replica: { machine, watches: { open, refusalOf() {} } },
@@ -212,7 +220,8 @@ describe("streams of etcd's API", () => {
       callers,
       method,
       format: etcdEventFormat(node),
-      turns: new Turns(new ManualClock()),
+      admission: admissionOf(callers),
+      scheduler: new Scheduler(new ManualClock()),
     }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)
     const ask = async (request: object): Promise<void> => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { MAX_CLOCK_DRIFT } from '../../../src/clock.ts'
-import { leaseMsOf } from '../../../src/replica/replica.ts'
+import { leaseMsOf } from '../../../src/replica/wiring/core-options.ts'
 
 describe('a lease', () => {
   it("expires before the promise does, even if the leader's clock is as slow as allowed", () => {

@@ -7,6 +7,7 @@ import { stateReplaced, tooBusy } from '../../../src/replica/refusals.ts'
 import { WaitingReads } from '../../../src/replica/reads/waiting-reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { NO_MIRRORING } from '../../../src/wire/mirroring.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
@@ -30,7 +31,7 @@ class Fixture {
   readonly log: string[] = []
   readonly reads = new WaitingReads({
     state: { machine: new Machine() as unknown as StateMachine },
-    clock: this.clock,
+    scheduler: new Scheduler(this.clock),
     maxResponseBytes: 1000,
     leases: { serveQuery: () => void this.log.push('renewal') },
     entryBefore: () => 0,
@@ -83,13 +84,14 @@ describe('confirmed reads', () => {
   it('that are slow are served in order over several turns, each after all other work', async () => {
     const stage = new Fixture()
     const { clock, reads } = stage
-    stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
+    stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 3)))
     assert.deepEqual(stage.take(), ['a', 'b', 'c'])
-    assert.deepEqual([reads.count, reads.ready], [4, 4])
+    assert.deepEqual([reads.count, reads.ready.size], [4, 4])
     // A read that arrives meanwhile waits its turn.
-    reads.serve(stage.call('stale', 0))
+    reads.ready.push(stage.call('stale', 0))
+    reads.ready.serve()
     stage.confirmed(stage.call('h', 2))
-    assert.deepEqual([stage.take(), reads.ready], [[], 6])
+    assert.deepEqual([stage.take(), reads.ready.size], [[], 6])
     clock.soon(() => stage.log.push('something else'))
     await clock.settle()
     assert.deepEqual(stage.take(), ['d', 'e', 'f', 'something else', 'g', 'stale', 'h'])
@@ -99,7 +101,7 @@ describe('confirmed reads', () => {
   it("from a light connection bypass a heavy one's backlog, and renewals do not wait at all", async () => {
     const stage = new Fixture()
     const from = (connection: number, name: string, ms: number) => ({ ...stage.call(name, ms), connection })
-    stage.confirmed(...[1, 2, 3, 4, 5].map((n) => from(1, `h${n}`, 3)))
+    stage.confirmed(...[1, 2, 3, 4, 5].map((n) => from(1, `h${n}`, 4)))
     const leases = { leases: [1n], keys: false, renew: true }
     const renewal = {
       ...from(1, '', 0),
@@ -107,7 +109,7 @@ describe('confirmed reads', () => {
     } as const
     const light = from(2, 'light', 0)
     assert.deepEqual(
-      [from(1, '', 0), light, renewal].map((read) => stage.reads.mayExceedLimit(read)),
+      [from(1, '', 0), light, renewal].map((read) => stage.reads.ready.mayExceedLimit(read)),
       [false, true, true],
     )
     stage.confirmed(light, renewal)
@@ -138,7 +140,7 @@ describe('confirmed reads', () => {
     const stage = new Fixture()
     stage.confirmed(stage.call('past', 0, undefined, 5), stage.call('present', 0))
     assert.deepEqual(stage.take(), ['present'])
-    stage.reads.stateReplaced()
+    stage.reads.ready.stateReplaced()
     assert.deepEqual(stage.take(), [`past: ${stateReplaced().message}`])
   })
 

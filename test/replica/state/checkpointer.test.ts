@@ -8,6 +8,7 @@ import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { MemoryStateStore } from '../../../src/storage/memory-stores.ts'
 import { verifySnapshot } from '../../../src/storage/snapshot/builder.ts'
 import { LogMaker, put } from '../../kv/support.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 /** A store whose writes complete when the test says so. */
 class GatedStore extends MemoryStateStore {
@@ -25,7 +26,7 @@ async function setUp() {
   const machine = await KvStateMachine.restore(store)
   const log = new LogMaker()
   const settings = { checkpointIntervalMs: 0, checkpointBytes: 0 }
-  const checkpointer = new Checkpointer({ machine }, store, systemClock(), settings)
+  const checkpointer = new Checkpointer({ machine }, store, new Scheduler(systemClock()), settings)
   return { store, machine, checkpointer, apply: (key: string) => machine.apply(log.command(put(key, '1'))) }
 }
 
@@ -139,7 +140,7 @@ describe('the space used by deleted rows', () => {
     const machine = await KvStateMachine.restore(store)
     const log = new LogMaker()
     const due = { checkpointIntervalMs: 3_600_000, checkpointBytes: 10_000, ...settings }
-    const checkpointer = new Checkpointer({ machine }, store, systemClock(), due)
+    const checkpointer = new Checkpointer({ machine }, store, new Scheduler(systemClock()), due)
     const put10K = async (key: string): Promise<void> => {
       machine.apply(log.command(put(key, 'x'.repeat(10_000))))
       await checkpointer.writeIfDue()
@@ -215,7 +216,7 @@ describe('checkpoints on nodes that apply the same entries', () => {
     let now = 0
     const clock = { ...systemClock(), now: () => now }
     const settings = { checkpointIntervalMs: 1000, checkpointBytes: 30_000, headStart }
-    const checkpointer = new Checkpointer({ machine }, store, clock, settings)
+    const checkpointer = new Checkpointer({ machine }, store, new Scheduler(clock), settings)
     const written: number[] = []
     for (let i = 1; i <= writes; i++, now += everyMs) {
       machine.apply(log.command(put(`key${i}`, 'x'.repeat(1000))))
@@ -251,7 +252,7 @@ describe('checkpoints on nodes that apply the same entries', () => {
     const machine = await KvStateMachine.restore(store)
     const log = new LogMaker()
     const settings = { checkpointIntervalMs: 1000, checkpointBytes: 32_000 }
-    const checkpointer = new Checkpointer({ machine }, store, systemClock(), settings)
+    const checkpointer = new Checkpointer({ machine }, store, new Scheduler(systemClock()), settings)
     machine.apply(log.command(put('key', 'x'.repeat(1000))))
     await checkpointer.flush()
     assert.deepEqual(pieces, [4000])
@@ -272,7 +273,7 @@ describe('checkpoints on nodes that apply the same entries', () => {
     const machine = await KvStateMachine.restore(store)
     const log = new LogMaker()
     const settings = { checkpointIntervalMs: 3_600_000, checkpointBytes: 300_000, maxUnwrittenBytes: 300_000 }
-    const checkpointer = new Checkpointer({ machine }, store, systemClock(), settings)
+    const checkpointer = new Checkpointer({ machine }, store, new Scheduler(systemClock()), settings)
     let most = 0
     for (let key = 0; key < 10_000; key++) {
       machine.apply(log.command(put(`key${key}`, '')))
@@ -289,7 +290,12 @@ describe('checkpoints on nodes that apply the same entries', () => {
     const log = new LogMaker()
     let now = 0
     const settings = { checkpointIntervalMs: 1000, checkpointBytes: 30_000, headStart: 0.5 }
-    const checkpointer = new Checkpointer({ machine }, store, { ...systemClock(), now: () => now }, settings)
+    const checkpointer = new Checkpointer(
+      { machine },
+      store,
+      new Scheduler({ ...systemClock(), now: () => now }),
+      settings,
+    )
     const bytesWritten: number[] = []
     const write = async (): Promise<void> => {
       machine.apply(log.command(put(`key${now}`, 'x'.repeat(1000))))

@@ -14,6 +14,7 @@ import { type ErrorDetail, refusal } from '../../../src/wire/error-detail.ts'
 import type { ReadResponse } from '../../../src/wire/reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { DriverFixture, RecordedWrite } from '../support/driven.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
@@ -57,7 +58,8 @@ function queue() {
   return {
     clock,
     failures,
-    reads: new LongReads(clock, {
+    reads: new LongReads({
+      scheduler: new Scheduler(clock),
       state: { machine: { isBusy: false } as StateMachine },
       scanned() {},
       failed: (error) => failures.push(error),

@@ -1,35 +1,22 @@
 // A program that prints the function calls of single requests as JSON, for call-budget.test.ts. It needs its own process,
 // because coverage names files only if they are not bundled.
 import { Session } from 'node:inspector'
-import { pino } from 'pino'
 import type { Clock } from '../../../src/clock.ts'
 import { resolveConfig } from '../../../src/config/config.ts'
-import { RaftRecorder } from '../../../src/api/console/raft/recorder.ts'
-import { etcdServices, type EtcdServices } from '../../../src/api/etcd/services.ts'
-import { Diagnosis } from '../../../src/telemetry/diagnosis.ts'
-import { SlowLog } from '../../../src/telemetry/slow-log.ts'
 import { loadReplica } from '../../../src/replica/loading.ts'
-import { Replica } from '../../../src/replica/replica.ts'
 import { ClientAccount } from '../../../src/rpc/client-accounts.ts'
-import { Callers } from '../../../src/requests/callers.ts'
-import { transferAtLeader } from '../../../src/api/balsa/cluster-service.ts'
-import { ExchangeService } from '../../../src/api/balsa/exchange-service.ts'
-import { membersAtLeader } from '../../../src/api/balsa/members-service.ts'
-import { RequestObserver } from '../../../src/telemetry/observer.ts'
-import { PeerChannels } from '../../../src/requests/peer-channels.ts'
-import { RateLimiter } from '../../../src/requests/rate-limits/limiter.ts'
-import { Router } from '../../../src/requests/router.ts'
-import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { Writer } from '../../../src/wire/protobuf.ts'
-import { forwardMethod } from '../../../src/wire/services.ts'
-import { clientAddress, peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
-import { simulatedChannel } from '../../../campaigns/sim/engine/channel.ts'
+import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { SimulatedDisk, healthyDisk } from '../../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../../campaigns/sim/engine/events.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { Network } from '../../../campaigns/sim/engine/network.ts'
 import { Process } from '../../../campaigns/sim/engine/process.ts'
+import { type AssembledNode, assembleNode } from '../../../src/server/assembly.ts'
+import { environmentOf, portOf, SILENT } from '../../../campaigns/sim/engine/machine.ts'
+import { CountedCall } from '../../../src/rpc/counted-call.ts'
+import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 
 /** Numbers of calls, by `path/below/src.ts function`. */
 export type Calls = Record<string, number>
@@ -48,79 +35,27 @@ const SYNC_MS = 0.5
 const REQUEST_MS = 20
 const WARM_UP_MS = 5
 
-interface Node {
-  readonly id: string
-  readonly replica: Replica
-  readonly etcd: EtcdServices
-}
+type Node = AssembledNode & { readonly id: string }
 
-/** Assembles the parts that a request passes through, as src/server/node.ts does, with the default settings. */
+/** Starts a node with the default settings. */
 async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): Promise<Node> {
   const id = process.name
-  const logger = pino({ level: 'silent' })
   const peers = new Map(IDS.map((peer) => [peer, peerAddress(peer)]))
   const config = { ...resolveConfig({}).config, id, peers }
   const loaded = await loadReplica(config, {
     disk: disk.mount(process),
     clock,
-    logger,
+    logger: SILENT,
     pickIncarnation: () => 1,
   })
-  const { identity } = loaded.directory
-  const { clusterId, incarnation } = identity
-  const dial = network.dialer(process, config.electionMs)
-  const transport = new StreamTransport({
-    self: { id, incarnation, clientAddress: clientAddress(id) },
-    clusterId,
-    electionMs: config.electionMs,
-    logger,
-    dial,
-    peers: loaded.members.others,
-    clock,
-    random: () => 0.5,
-  })
-  const replica = new Replica(config, loaded, {
-    transport,
-    logger,
-    clientAddress: clientAddress(id),
-    clock,
+  const node = assembleNode(config, loaded, {
+    ...environmentOf(config, process, network, clock),
     seed: IDS.indexOf(id),
+    instruments: { transportOptions: { random: () => 0.5 } },
   })
-  const callers = new Callers(replica)
-  const { core, events } = replica
-  const log = new SlowLog(logger, clock, config.slowMs)
-  const diagnosis = new Diagnosis({ id, core, events, log, cpuMs: () => 0 })
-  const observer = new RequestObserver({ id, clock, log, diagnosis })
-  new RaftRecorder(core, events, () => clock.now())
-  const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
-  const router = new Router({ replica, callers, channels, observer, clock })
-  const limiter = new RateLimiter({ replica, clock, logger })
-  const exchanges = new ExchangeService({ id, replica, router, limiter, callers, channels, clock })
-  const etcd = etcdServices({
-    id,
-    clusterId,
-    router,
-    limiter,
-    atLeader: {
-      members: membersAtLeader(replica, callers, identity),
-      transfer: transferAtLeader(replica, callers),
-    },
-    callers,
-    replica,
-    clock,
-    maxRequestBytes: config.maxValueBytes,
-    maxTxnOps: config.maxTxnOps,
-    writeSnapshot: unexpected,
-    tls: { clients: false, nodes: false },
-  })
-  network.listen(peerAddress(id), process, transport.streamHandlers)
-  network.listen(peerAddress(id), process, new Map([[forwardMethod.path, exchanges.handleForwarded]]))
-  await replica.start(peerAddress(id))
-  return { id, replica, etcd }
-}
-
-function unexpected(): never {
-  throw new Error('a request left the plain path')
+  network.listen(peerAddress(id), process, portOf(node.forPeers, true))
+  await node.start(peerAddress(id))
+  return { ...node, id }
 }
 
 /** Reads V8's precise coverage whenever another node starts to run, which attributes each call to one node. */
@@ -236,7 +171,7 @@ function send(node: Node, method: string, request: Uint8Array, milliseconds = RE
   let isAnswered = false
   events.after(0, () => {
     counter.switchTo(node.id)
-    node.etcd.unary.get(path)!({
+    const call: UnaryCall = {
       path,
       request,
       account,
@@ -249,7 +184,10 @@ function send(node: Node, method: string, request: Uint8Array, milliseconds = RE
         throw new Error(`${method} failed: ${details}`)
       },
       onCancel: ignore,
-    })
+    }
+    node.forClients.find(({ unary }) => unary.has(path))!.unary.get(path)!(
+      Object.assign(new CountedCall(), call),
+    )
   })
   runFor(milliseconds)
   if (!isAnswered) throw new Error(`${method} got no response`)

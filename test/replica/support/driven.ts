@@ -10,8 +10,8 @@ import type { RoleStatus, Write } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { Pending, PendingRead, PendingWrite } from '../../../src/replica/pending.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
-import { AppliedLog } from '../../../src/replica/applied-log.ts'
-import { Driver, type DriverSettings } from '../../../src/replica/driver.ts'
+import type { Driver } from '../../../src/replica/driver.ts'
+import { type DriverConfig, wireDriver } from '../../../src/replica/wiring/driver.ts'
 import type { StopError } from '../../../src/errors.ts'
 import { FastWrites } from '../../../src/replica/writes/fast-writes.ts'
 import type { HeldChanges } from '../../../src/wire/fast-writes.ts'
@@ -28,10 +28,11 @@ import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import type { ReadResponse, ReadRequest } from '../../../src/wire/reads.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 export const TICK_MS = 10
 
-const SETTINGS: DriverSettings = {
+const SETTINGS: DriverConfig = {
   tickMs: TICK_MS,
   maxWaitingProposals: 100,
   maxWaitingBytes: 1024 * 1024,
@@ -230,17 +231,17 @@ export class DriverFixture {
     this.diagnosis = new Diagnosis({ id: 'n1', core: this.#raft, events, log, cpuMs: () => this.cpuMs })
     this.fastWrites.reconfigured(this.#raft.view().configurations)
     const limits = { checkpointIntervalMs: 1000, checkpointBytes: 1024 * 1024 }
-    this.driver = new Driver(
+    const scheduler = new Scheduler(this.clock)
+    const { driver } = wireDriver(
       {
         raft: this.#raft,
         log: this.log,
         state,
-        applied: new AppliedLog(state),
+        scheduler,
         randomBytes: (count) => new Uint8Array(count),
-        lineageChanged() {},
         servingGuard: { refusal: undefined },
         fastWrites: this.fastWrites,
-        checkpointer: new Checkpointer({ machine }, store, this.clock, limits),
+        checkpointer: new Checkpointer({ machine }, store, scheduler, limits),
         transport: {
           start: async () => {},
           send: (messages) => void this.#sent.push(...messages),
@@ -254,7 +255,7 @@ export class DriverFixture {
         events,
         lifecycle: new LifecycleNotes(),
         leaderLookup: (id) => `${id}:7001`,
-        snapshots: {
+        snapshotSender: {
           send: async () => undefined,
           cancel: () => {},
           heldIndex: Infinity,
@@ -264,20 +265,20 @@ export class DriverFixture {
         peers: { view: () => [], has: (_id, feature) => this.peerFeatures.has(feature) },
         levels: { common: 0, allows: () => true },
         spaceGuard: this.guard,
-        members: { changed() {} },
         digests: { add() {} },
       },
       { ...SETTINGS, ...settings },
     )
-    this.driver.onStatusChange((status) => void this.statuses.push(status))
-    this.driver.onFailure((error) => void this.failures.push(error))
+    this.driver = driver
+    events.status.subscribe((status) => void this.statuses.push(status))
+    events.failed.subscribe((error) => void this.failures.push(error))
     this.driver.start()
   }
 
   /** Creates a driver for n1, by default in a single-node cluster. */
   static async create(
     voters: readonly NodeId[] = ['n1'],
-    settings: Partial<DriverSettings> = {},
+    settings: Partial<DriverConfig> = {},
   ): Promise<DriverFixture> {
     const store = new MemoryStateStore()
     await store.open()
@@ -287,10 +288,7 @@ export class DriverFixture {
   }
 
   /** Like `create`, but waits until the node is leader and has applied its first commit. */
-  static async leading(
-    voters?: readonly NodeId[],
-    settings?: Partial<DriverSettings>,
-  ): Promise<DriverFixture> {
+  static async leading(voters?: readonly NodeId[], settings?: Partial<DriverConfig>): Promise<DriverFixture> {
     const driven = await DriverFixture.create(voters, settings)
     for (let i = 0; i < 40 && driven.#raft.view().lastApplied === 0; i++) {
       await driven.clock.advance(TICK_MS)

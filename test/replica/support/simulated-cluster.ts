@@ -13,6 +13,7 @@ import { Replica } from '../../../src/replica/replica.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { decodeCommand } from '../../../src/wire/command.ts'
 import { RecordedWrite } from './driven.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const ignore = (): void => {}
 
@@ -127,6 +128,7 @@ export class SimulatedCluster {
       transport,
       logger,
       clock,
+      scheduler: new Scheduler(clock),
       seed: this.ids.indexOf(id),
     })
     this.network.listen(peerAddress(id), process, transport.streamHandlers)

@@ -4,10 +4,18 @@ import { type Clock, systemClock } from '../../../src/clock.ts'
 import type { LeaderHint } from '../../../src/errors.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
 import type { Store } from '../../../src/replica/store.ts'
-import { type ClientHost, ExchangeService } from '../../../src/api/balsa/exchange-service.ts'
+import { ExchangeService } from '../../../src/api/balsa/exchange/service.ts'
 import { RequestObserver } from '../../../src/telemetry/observer.ts'
 import { Router, type RouterDeps } from '../../../src/requests/router.ts'
 import { TestLog } from './applied.ts'
+import type { ExchangeHost } from '../../../src/api/balsa/exchange/host.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
+import { Admission } from '../../../src/requests/admission.ts'
+import { AccessControl } from '../../../src/kv/access-control.ts'
+import { ReplicaEvents } from '../../../src/replica/events.ts'
+import { RateLimiter } from '../../../src/requests/rate-limits/limiter.ts'
+import { unaryRoutes } from '../../../src/api/balsa/unary-service.ts'
+import type { UnaryHandler } from '../../../src/rpc/unary-call.ts'
 
 export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
 
@@ -15,6 +23,7 @@ export const CLUSTER = Buffer.from('cluster')
 
 /** The node that hosts a router. By default it is n1, has no users, and knows no leader or other node. */
 export interface NodeDeps extends Partial<Omit<RouterDeps, 'replica'>> {
+  readonly observer?: RequestObserver
   readonly id?: string
   readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
   readonly applied?: TestLog
@@ -30,7 +39,9 @@ function observerOf(id: string, clock: Clock): RequestObserver {
 }
 
 /** Builds the dependencies of a node's router and streams. */
-export function hostOf(deps: NodeDeps): ClientHost & { readonly router: Router } {
+export function hostOf(
+  deps: NodeDeps,
+): ExchangeHost & { readonly router: Router; readonly observer: RequestObserver } {
   const {
     id = 'n1',
     clock = systemClock(),
@@ -43,7 +54,7 @@ export function hostOf(deps: NodeDeps): ClientHost & { readonly router: Router }
     store: deps.store as Store,
     applied: deps.applied ?? new TestLog(),
     cluster: { clusterId: CLUSTER, ancestors: deps.ancestors ?? [] },
-    memberChanges: { clientAddresses: () => [] } as unknown as ClientHost['replica']['memberChanges'],
+    memberChanges: { clientAddresses: () => [] } as unknown as ExchangeHost['replica']['memberChanges'],
     leaderHint: leader,
     peerHas: deps.peerHas ?? (() => false),
     learnCommit: deps.learnCommit ?? (() => {}),
@@ -64,7 +75,15 @@ export function hostOf(deps: NodeDeps): ClientHost & { readonly router: Router }
     clock,
     ...(deps.budget && { budget: deps.budget }),
   })
-  return { id, replica, router, callers, channels, clock }
+  return {
+    id,
+    replica,
+    router,
+    observer,
+    channels,
+    admission: admissionOf(callers),
+    scheduler: new Scheduler(clock),
+  }
 }
 
 export function routerOf(deps: NodeDeps): Router {
@@ -73,4 +92,18 @@ export function routerOf(deps: NodeDeps): Router {
 
 export function exchangesOf(deps: NodeDeps): ExchangeService {
   return new ExchangeService(hostOf(deps))
+}
+
+/** Admission without rate limits. */
+export function admissionOf(callers: Admission['callers'] = { userOf: () => undefined }): Admission {
+  const replica = { rights: AccessControl.NONE, events: new ReplicaEvents() }
+  return new Admission(
+    callers,
+    new RateLimiter({ replica, clock: systemClock(), logger: pino({ level: 'silent' }) }),
+  )
+}
+
+/** The handlers of unary methods, without interceptors. */
+export function unaryHandlers(...args: Parameters<typeof unaryRoutes>): Map<string, UnaryHandler> {
+  return new Map([...unaryRoutes(...args)].map(([path, { handle }]) => [path, handle]))
 }

@@ -83,22 +83,27 @@ export function observeHandler(
   callers: Pick<Callers, 'userOf'>,
   method: Method,
 ): (stream: EtcdStream) => void {
-  return serverStreamHandler(node.deps, method, async ({ name }: ElectionRequest, caller, send) => {
-    const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
-      send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
-    const blockingCaller = await BlockingCaller.of(caller, callers)
-    const queue = new KeyQueue(node, name)
-    for (let previous: number | undefined; ;) {
-      const { entry: leader, revision } = await queue.head(blockingCaller, previous)
-      previous = leader?.createRevision
-      if (leader !== undefined) await sendLeader(leader, revision)
-      for await (const { entry } of queue.changes(revision + 1, blockingCaller)) {
-        const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0
-        if (leader === undefined || (isLeader && !isWaiter(entry))) break
-        if (isLeader) await sendLeader(entry, entry.modRevision)
+  return serverStreamHandler(
+    node.deps.admission,
+    method,
+    'read',
+    async ({ name }: ElectionRequest, caller, send) => {
+      const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
+        send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
+      const blockingCaller = await BlockingCaller.of(caller, callers)
+      const queue = new KeyQueue(node, name)
+      for (let previous: number | undefined; ;) {
+        const { entry: leader, revision } = await queue.head(blockingCaller, previous)
+        previous = leader?.createRevision
+        if (leader !== undefined) await sendLeader(leader, revision)
+        for await (const { entry } of queue.changes(revision + 1, blockingCaller)) {
+          const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0
+          if (leader === undefined || (isLeader && !isWaiter(entry))) break
+          if (isLeader) await sendLeader(entry, entry.modRevision)
+        }
       }
-    }
-  })
+    },
+  )
 }
 
 function waiterOf(leader: LeaderKey | null): Waiter {

@@ -1,5 +1,5 @@
 import type { PlainResponse } from '../../../rpc/plain-request.ts'
-import type { Turns } from '../../../rpc/turns.ts'
+import { Priority, type Scheduler } from '../../../scheduler.ts'
 import type { Chunk } from './responses.ts'
 
 /** Small chunks are coalesced into writes of up to this many bytes. */
@@ -15,7 +15,7 @@ const SMALL_BACKLOG_BYTES = 16 * 1024
 
 /** State shared by all response bodies on a node. */
 export interface BodyPool {
-  readonly turns: Pick<Turns, 'result'>
+  readonly scheduler: Scheduler
   /** Total size of all queued messages, in bytes. */
   waitingBytes: number
 }
@@ -93,7 +93,9 @@ export class BodyWriter {
   async #writeAll(): Promise<void> {
     this.#isWriting = true
     while (this.#queue.size > 0) {
-      const { drained } = await this.#pool.turns.result(this.#connection, () => this.#writeSome())
+      const { drained } = await this.#pool.scheduler.result(Priority.Response, this.#connection, () =>
+        this.#writeSome(),
+      )
       await drained
       if (!this.#isClosed) this.#onProgress()
     }

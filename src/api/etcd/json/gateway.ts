@@ -4,7 +4,7 @@ import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../.
 import { authorizationIn, needsLeader, traceIn } from '../../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../../rpc/trailers.ts'
 import { type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
-import { Turns } from '../../../rpc/turns.ts'
+import { Priority } from '../../../scheduler.ts'
 import type { ResponseBody, UnaryCall } from '../../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
@@ -14,6 +14,8 @@ import { JsonCodec, JsonError } from './codec.ts'
 import { type Chunk, JsonResponses } from './responses.ts'
 import type { Caller, IncomingListener } from '../../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
+import { CountedCall } from '../../../rpc/counted-call.ts'
+import type { Handlers } from '../../../requests/interceptors.ts'
 
 /** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
@@ -65,14 +67,16 @@ interface Route {
 export type JsonGateway = (path: string, request: PlainRequest, response: PlainResponse) => boolean
 
 /** etcd's API for clients without gRPC: `POST /v3/…` with JSON, as in grpc-gateway, plus `/version` and `/health`. */
-export function jsonGateway(services: EtcdServices): JsonGateway {
-  const { protos, node } = services
+export function jsonGateway(
+  { protos, node }: EtcdServices,
+  services: Handlers<EtcdStream & CountedCall>,
+): JsonGateway {
   const codec = new JsonCodec(protos)
   // Leave room for base64 and field names.
   const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.deps.maxRequestBytes + 1024 * node.deps.maxTxnOps)
   const routes = routesOf(protos)
   const responses = new JsonResponses(codec)
-  const pool: BodyPool = { turns: new Turns(node.clock), waitingBytes: 0 }
+  const pool: BodyPool = { scheduler: node.replica.scheduler, waitingBytes: 0 }
 
   /**
    * Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError.
@@ -87,7 +91,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
       if (done !== true) requests.push(method.requestSerialize(value))
       return done !== true
     }
-    while (await pool.turns.result(account, readNext));
+    while (await pool.scheduler.result(Priority.Input, account, readNext));
     return requests
   }
 
@@ -263,8 +267,9 @@ export function headersOf({ headers }: PlainRequest): EtcdStream['context']['hea
 }
 
 /** A stream for a JSON client: all requests arrive in one body, and each response is one line. */
-class JsonStream implements EtcdStream {
+class JsonStream extends CountedCall implements EtcdStream {
   readonly context: EtcdStream['context']
+  readonly traceHeaders: EtcdStream['context']['headers']
   readonly authorization: string | undefined
   readonly connection: Caller['connection']
   readonly address: string | undefined
@@ -287,7 +292,9 @@ class JsonStream implements EtcdStream {
     pool: BodyPool,
     toLine: (message: OutgoingMessage) => Iterator<Chunk, void>,
   ) {
-    this.context = { headers: headersOf(request) }
+    super()
+    this.traceHeaders = headersOf(request)
+    this.context = { headers: this.traceHeaders }
     this.authorization = authorization
     this.#response = response
     this.connection = connection
@@ -295,12 +302,16 @@ class JsonStream implements EtcdStream {
     this.account = account
     this.#toLine = toLine
     this.#body = new BodyWriter(response, pool, account, () => this.#listener?.left?.(0))
-    response.on('close', () => this.#listener?.closed(undefined))
+    response.on('close', () => {
+      this.reportEnd(status.CANCELLED)
+      this.#listener?.closed(undefined)
+    })
   }
 
   /** Delivers the requests to the service, which may pause delivery. */
   deliverRequests(requests: readonly Uint8Array[]): void {
     this.#requests = requests
+    this.receivedBytes = sizeOf(requests)
     this.#deliver()
   }
 
@@ -338,13 +349,13 @@ class JsonStream implements EtcdStream {
 
   send(message: OutgoingMessage): void {
     this.account?.touch()
+    this.sentBytes += sizeOf(message)
     this.#writeHead(200)
     this.#body.addAsSingleChunk(this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
-    this.#writeHead(200)
-    this.#body.end()
+    this.finish({ code: status.OK, details: '' })
   }
 
   fail(failure: CallStatus): void {
@@ -352,6 +363,7 @@ class JsonStream implements EtcdStream {
   }
 
   finish({ code, details }: CallStatus): void {
+    this.reportEnd(code)
     this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
       this.#body.addAsSingleChunk([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
@@ -374,10 +386,12 @@ class JsonStream implements EtcdStream {
   }
 }
 
+type CallCallbacks = Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>
+
 /** A unary call made in-process on behalf of a caller that used another protocol. */
-class LocalCall implements UnaryCall {
+class LocalCall extends CountedCall implements UnaryCall {
   readonly path: string
-  readonly request: Uint8Array
+  request: Uint8Array
   readonly forwarded = false
   readonly isNode = false
   readonly congested = false
@@ -390,18 +404,14 @@ class LocalCall implements UnaryCall {
   readonly authorization: string | undefined
   readonly trace: Caller['trace']
   readonly traceHeaders: Caller['traceHeaders']
-  readonly respond: (response: OutgoingMessage) => void
-  readonly respondInSlices: (length: number) => ResponseBody
-  readonly fail: (failure: CallStatus) => void
+  readonly #callbacks: CallCallbacks
+  #cancelListener: (() => void) | undefined
   readonly #caller: Caller
 
   /** @param callbacks the functions that complete the call */
-  constructor(
-    path: string,
-    request: Uint8Array,
-    caller: Caller,
-    callbacks: Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>,
-  ) {
+  constructor(path: string, request: Uint8Array, caller: Caller, callbacks: CallCallbacks) {
+    super()
+    this.receivedBytes = request.length
     this.path = path
     this.request = request
     this.connection = caller.connection
@@ -413,10 +423,37 @@ class LocalCall implements UnaryCall {
     this.authorization = caller.authorization
     this.trace = caller.trace
     this.traceHeaders = caller.traceHeaders
-    this.respond = callbacks.respond
-    this.respondInSlices = callbacks.respondInSlices
-    this.fail = callbacks.fail
+    this.#callbacks = callbacks
     this.#caller = caller
+    caller.onCancel?.(() => {
+      this.reportEnd(status.CANCELLED)
+      this.#cancelListener?.()
+    })
+  }
+
+  respond(response: OutgoingMessage): void {
+    this.sentBytes += sizeOf(response)
+    this.reportEnd(status.OK)
+    this.#callbacks.respond(response)
+  }
+
+  respondInSlices(length: number): ResponseBody {
+    const body = this.#callbacks.respondInSlices(length)
+    return {
+      write: (bytes) => {
+        this.sentBytes += bytes.length
+        return body.write(bytes)
+      },
+      end: () => {
+        this.reportEnd(status.OK)
+        body.end()
+      },
+    }
+  }
+
+  fail(failure: CallStatus): void {
+    this.reportEnd(failure.code)
+    this.#callbacks.fail(failure)
   }
 
   get cancelled(): boolean {
@@ -424,6 +461,6 @@ class LocalCall implements UnaryCall {
   }
 
   onCancel(listener: () => void): void {
-    this.#caller.onCancel?.(listener)
+    this.#cancelListener = listener
   }
 }

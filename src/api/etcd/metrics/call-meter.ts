@@ -1,12 +1,9 @@
 import type { Clock } from '../../../clock.ts'
-import type { EtcdStream } from '../calls.ts'
-import { methodsOf } from '../messages.ts'
-import type { EtcdServices } from '../services.ts'
-import { type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
+import { methodsOf, loadEtcdProtos } from '../messages.ts'
 import { status } from '../../../rpc/status.ts'
-import type { UnaryHandler } from '../../../rpc/unary-call.ts'
 import type { HistogramMetric, NumberMetric } from '../../../telemetry/metrics.ts'
-import { onCallEnd, onStreamEnd } from '../call-ends.ts'
+import type { CallObserver } from '../../../requests/interceptors.ts'
+import type { CountedCall } from '../../../rpc/counted-call.ts'
 
 /** Go's names for the gRPC status codes, in numeric order. */
 const CODE_NAMES = Object.freeze([
@@ -62,7 +59,10 @@ interface MethodTally {
  */
 export class EtcdCallMeter {
   readonly #clock: Clock
-  readonly #methods: MethodTally[] = []
+  readonly #methods = new Map<string, MethodTally>()
+  /** A stream may stay open for days, so its bytes must show before it ends. */
+  readonly #openStreams = new Set<CountedCall>()
+  /** The bytes of the calls that have ended. */
   #receivedBytes = 0
   #sentBytes = 0
 
@@ -70,27 +70,29 @@ export class EtcdCallMeter {
     this.#clock = clock
   }
 
-  /** Returns the same services, with handlers that count their calls. */
-  measure(services: EtcdServices): EtcdServices {
-    const tallyOf = (path: string): MethodTally => {
-      const [, service, name] = path.split('/') as [string, string, string]
-      const { requestStream, responseStream } = methodsOf(services.protos, service)[name]!
-      const type = requestStream ? 'bidi_stream' : responseStream ? 'server_stream' : 'unary'
-      const durations = type === 'unary' && !UNTIMED.has(name) ? new Buckets(CALL_BOUNDS_MS) : undefined
-      const labels = [service, name, type] as const
-      const tally = { labels, started: 0, handled: CODE_NAMES.map(() => 0), durations }
-      this.#methods.push(tally)
-      return tally
-    }
-    return {
-      ...services,
-      unary: new Map([...services.unary].map(([path, run]) => [path, this.#unary(tallyOf(path), run)])),
-      streams: new Map([...services.streams].map(([path, run]) => [path, this.#stream(tallyOf(path), run)])),
+  readonly observer: CallObserver = (api, path) => {
+    if (api === 'balsa') return undefined
+    const tally = this.#methods.get(path) ?? newTally(path)
+    this.#methods.set(path, tally)
+    const isStream = tally.labels[2] !== 'unary'
+    return (call) => {
+      const startedAt = this.#clock.now()
+      tally.started++
+      if (isStream) this.#openStreams.add(call)
+      call.onEnd((code) => {
+        if (isStream) this.#openStreams.delete(call)
+        tally.handled[code]!++
+        tally.durations?.add(this.#clock.now() - startedAt)
+        this.#receivedBytes += call.receivedBytes
+        this.#sentBytes += call.sentBytes
+      })
     }
   }
 
   get metrics(): readonly (NumberMetric | HistogramMetric)[] {
-    const methods = this.#methods
+    const methods = [...this.#methods.values()]
+    const open = (bytes: 'receivedBytes' | 'sentBytes'): number =>
+      [...this.#openStreams].reduce((sum, stream) => sum + stream[bytes], 0)
     return [
       {
         name: 'grpc_server_started_total',
@@ -132,72 +134,22 @@ export class EtcdCallMeter {
         name: 'etcd_network_client_grpc_received_bytes_total',
         type: 'counter',
         help: 'Bytes of messages received through the etcd API',
-        read: () => this.#receivedBytes,
+        read: () => this.#receivedBytes + open('receivedBytes'),
       },
       {
         name: 'etcd_network_client_grpc_sent_bytes_total',
         type: 'counter',
         help: 'Bytes of messages sent through the etcd API',
-        read: () => this.#sentBytes,
+        read: () => this.#sentBytes + open('sentBytes'),
       },
     ]
   }
+}
 
-  /** Returns a function that ends the call. Only its first invocation counts. */
-  #start(tally: MethodTally): (code: number) => void {
-    const startedAt = this.#clock.now()
-    let hasEnded = false
-    tally.started++
-    return (code) => {
-      if (hasEnded) return
-      hasEnded = true
-      tally.handled[code]!++
-      tally.durations?.add(this.#clock.now() - startedAt)
-    }
-  }
-
-  #unary(tally: MethodTally, handle: UnaryHandler): UnaryHandler {
-    return (call) => {
-      onCallEnd(call, this.#start(tally))
-      const respond = call.respond.bind(call)
-      const respondInSlices = call.respondInSlices?.bind(call)
-      this.#receivedBytes += call.request.length
-      call.respond = (response, trailers) => {
-        this.#sentBytes += sizeOf(response)
-        respond(response, trailers)
-      }
-      if (respondInSlices !== undefined)
-        call.respondInSlices = (length) => {
-          const body = respondInSlices(length)
-          return {
-            write: (bytes) => {
-              this.#sentBytes += bytes.length
-              return body.write(bytes)
-            },
-            end: () => body.end(),
-          }
-        }
-      handle(call)
-    }
-  }
-
-  #stream(tally: MethodTally, handle: (stream: EtcdStream) => void): (stream: EtcdStream) => void {
-    return (stream) => {
-      onStreamEnd(stream, this.#start(tally))
-      const [send, listen] = [stream.send.bind(stream), stream.listen.bind(stream)]
-      stream.send = (message: OutgoingMessage) => {
-        this.#sentBytes += sizeOf(message)
-        send(message)
-      }
-      stream.listen = (listener) => {
-        const message = listener.message.bind(listener)
-        listener.message = (bytes) => {
-          this.#receivedBytes += bytes.length
-          message(bytes)
-        }
-        listen(listener)
-      }
-      handle(stream)
-    }
-  }
+function newTally(path: string): MethodTally {
+  const [, service, name] = path.split('/') as [string, string, string]
+  const { requestStream, responseStream } = methodsOf(loadEtcdProtos(), service)[name]!
+  const type = requestStream ? 'bidi_stream' : responseStream ? 'server_stream' : 'unary'
+  const durations = type === 'unary' && !UNTIMED.has(name) ? new Buckets(CALL_BOUNDS_MS) : undefined
+  return { labels: [service, name, type], started: 0, handled: CODE_NAMES.map(() => 0), durations }
 }

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock, timeOfDay } from '../../../clock.ts'
+import { waitAtMost, type Clock, timeOfDay, nextTurn } from '../../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../../errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
@@ -21,9 +21,6 @@ import { PeriodicTask } from './periodic-task.ts'
 const SEGMENT_BYTES = 8 * 1024 * 1024
 const CHANGE_BYTES = 256
 
-/** The approximate time spent reading history per event loop turn. */
-const TURN_MS = 4
-
 /** The maximum interval between catalog checks. */
 const MAINTENANCE_MS = 60_000
 /** How long stopping waits for the last changes to be written. */
@@ -32,7 +29,10 @@ const FLUSH_MS = 3000
 const REMINDER_MS = 10 * 60_000
 
 export interface ArchiverDeps {
-  readonly replica: Pick<Replica, 'diskStatus' | 'machine' | 'randomBytes' | 'snapshot' | 'store'>
+  readonly replica: Pick<
+    Replica,
+    'diskStatus' | 'machine' | 'randomBytes' | 'scheduler' | 'snapshot' | 'store'
+  >
   readonly author: BaseAuthor
   readonly clock: Clock
   readonly logger: Logger
@@ -71,7 +71,6 @@ export class Archiver {
   #losses = 0
   /** The last damage that merging reported. */
   #damage = ''
-  #turnEndsAt = 0
   #baseAtMs = 0
   /** The revision of the newest base, which may still be uploading; Infinity while its snapshot is taken. */
   #baseRevision = 0
@@ -79,6 +78,7 @@ export class Archiver {
   #keyedBase = ''
   #description = { endpoint: '', credentials: '' }
   #warning = ''
+  #resumedAt = 0
   #errorLoggedAt: number | undefined
 
   constructor(settings: ArchiveSettings, journal: Journal, signal: AbortSignal, deps: ArchiverDeps) {
@@ -289,11 +289,8 @@ export class Archiver {
   /** Yields to the event loop regularly, so that requests are not starved. */
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
     const { clock, replica } = this.#deps
-    while (clock.now() >= this.#turnEndsAt || replica.machine.isBusy) {
-      await new Promise<void>((resolve) => clock.soon(resolve))
-      this.#signal.throwIfAborted()
-      this.#turnEndsAt = clock.now() + TURN_MS
-    }
+    this.#resumedAt = await replica.scheduler.pause(this.#resumedAt)
+    while (replica.machine.isBusy && !this.#signal.aborted) await nextTurn(clock)
     // Nothing that happens after a change of keys may be written with the old ones.
     this.#signal.throwIfAborted()
     return feed.read(replica.machine, upTo)

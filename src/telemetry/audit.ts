@@ -11,6 +11,7 @@ import { decodeExpiry } from '../wire/expiry.ts'
 import type { RightsChange } from '../wire/access-control.ts'
 import { keyString } from '../wire/transaction.ts'
 import { mirroringChange } from '../wire/mirroring.ts'
+import type { Replica } from '../replica/replica.ts'
 
 /** The maximum number of keys per log line, and the maximum length of each string in it. */
 const MAX_LOGGED_KEYS = 20
@@ -31,12 +32,22 @@ interface AuditRecord {
 type ExpiringLease = AuditRecord & { readonly lease: string; readonly isLarge?: boolean }
 
 /**
- * Makes a state machine log every change it applies, along with the requesting user. Every node applies every change,
- * so any one node's audit log is complete and contains only what really happened.
- *
- * Replaces the machine's `applyPart`, so that auditing costs nothing when it is off.
+ * Logs every change that a replica applies, along with the requesting user. Every node applies every change, so any one
+ * node's audit log is complete and contains only what really happened.
  */
-export function withAuditLog(machine: StateMachine, logger: Logger): StateMachine {
+export function startAuditLog(replica: Pick<Replica, 'events' | 'machine'>, logger: Logger): void {
+  let auditor = auditorOf(replica.machine, logger)
+  replica.events.replaced.subscribe(() => (auditor = auditorOf(replica.machine, logger)))
+  replica.events.applying.subscribe((entry) => auditor.applying(entry))
+  replica.events.applied.subscribe((entry, result) => auditor.applied(entry, result))
+}
+
+interface Auditor {
+  applying(entry: LogEntry): void
+  applied(entry: LogEntry, result: ApplyResult): void
+}
+
+function auditorOf(machine: StateMachine, logger: Logger): Auditor {
   // Audit lines are written regardless of the node's log level.
   const log = logger.child({ audit: true })
   // Not passed as an option to `child`: if it equaled the parent's level, the child would follow `balsa log-level`
@@ -44,18 +55,16 @@ export function withAuditLog(machine: StateMachine, logger: Logger): StateMachin
   log.level = 'info'
   const { applied, revision } = machine
   log.info({ index: applied.index, revision }, 'audit log started: it covers every change after this entry')
-  const apply = machine.applyPart.bind(machine)
   const changes = machine.changesFrom(revision + 1)!
   let before = mutableStateOf(machine)
   let expiring: readonly ExpiringLease[] = []
-  return Object.assign(machine, {
-    applyPart(entry: LogEntry): ApplyResult | undefined {
-      if (!machine.isBusy) {
-        before = mutableStateOf(machine)
-        expiring = entry.kind === EntryKind.Expiry ? expiringLeases(entry, machine) : []
-      }
-      const result = apply(entry)
-      if (result === undefined) return undefined
+  return {
+    applying(entry) {
+      if (machine.isBusy) return
+      before = mutableStateOf(machine)
+      expiring = entry.kind === EntryKind.Expiry ? expiringLeases(entry, machine) : []
+    },
+    applied(entry, result) {
       const keys: string[] = []
       let more = changes.next <= machine.revision
       while (more && keys.length < MAX_READ_KEYS)
@@ -73,9 +82,8 @@ export function withAuditLog(machine: StateMachine, logger: Logger): StateMachin
       const position = { index: entry.index, revision: machine.revision }
       for (const line of lines)
         log.info({ ...position, address, ...line }, 'code' in result ? 'refused' : 'changed')
-      return result
     },
-  })
+  }
 }
 
 /**

@@ -4,7 +4,7 @@ import { pino } from 'pino'
 import type { Operation } from '../../src/kv/types.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { withAuditLog } from '../../src/replica/audit.ts'
+import { startAuditLog } from '../../src/telemetry/audit.ts'
 import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
@@ -12,6 +12,7 @@ import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { mirroringChange } from '../../src/wire/mirroring.ts'
 import type { RightsChange } from '../../src/wire/access-control.ts'
 import { bytes, put, refusal, Replica, succeeded } from '../kv/support.ts'
+import { ReplicaEvents } from '../../src/replica/events.ts'
 
 /** Text that must never appear in the log. `HASH` embeds it in a well-formed password hash. */
 const SECRET = 'geheimnis'
@@ -68,7 +69,17 @@ async function auditedReplica() {
   const text: string[] = []
   const replica = await Replica.create()
   const logger = pino({ level: 'silent', base: null, timestamp: false }, { write: (line) => text.push(line) })
-  withAuditLog(replica.machine, logger)
+  const { machine } = replica
+  const events = new ReplicaEvents()
+  startAuditLog({ events, machine }, logger)
+  // Stands in for the driver.
+  const applyPart = machine.applyPart.bind(machine)
+  machine.applyPart = (entry) => {
+    for (const listener of events.applying.listeners) listener(entry)
+    const result = applyPart(entry)
+    if (result !== undefined) for (const listener of events.applied.listeners) listener(entry, result)
+    return result
+  }
   /** Applies an operation on behalf of a user. */
   const applyAs = (operation: Operation, user?: string, session = 0, sequence = 0) => {
     const command = { session, sequence, firstUnacked: session === 0 ? 0 : 1, operation }

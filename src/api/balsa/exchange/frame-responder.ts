@@ -1,0 +1,183 @@
+import type { IncomingStream } from '../../../rpc/message-stream.ts'
+import { status } from '../../../rpc/status.ts'
+import { invalid, type ErrorDetail } from '../../../wire/error-detail.ts'
+import type { Holding } from '../../../wire/fast-writes.ts'
+import {
+  decodeClientFrame,
+  encodeApplied,
+  ServerFrameWriter,
+  type ClientFrame,
+} from '../../../wire/frames.ts'
+import { WireError } from '../../../wire/protobuf.ts'
+import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../../../wire/reads.ts'
+import type { CommandResult } from '../../../wire/types.ts'
+import type { Pacing, Request, Responder } from '../../../requests/request.ts'
+import type { ExchangeHost } from './host.ts'
+
+/** A frame is flushed early once it reaches this many bytes. */
+const FRAME_BYTES = 256 * 1024
+
+/**
+ * The sending side of a stream of batched requests. All responses from one event loop turn (one commit, or one round of
+ * reads) are sent in a single frame.
+ */
+export class FrameResponder implements Responder<CommandResult | ReadResponse> {
+  readonly stream: 'client' | 'node'
+  /** The number of requests awaiting a response. */
+  pendingCount = 0
+  /** True if the relaying node waits until it has applied the acknowledged writes. */
+  wantsApplied = false
+  isClosed = false
+  readonly #host: ExchangeHost
+  readonly #client: IncomingStream
+  readonly #owner: ResponderOwner
+  readonly #responses = new ServerFrameWriter()
+  #flushing = false
+  /** True if the buffered responses include writes. */
+  #hasWritten = false
+  #endsWhenDone = false
+  /** The number of bytes flushed so far, and the large responses that count as sent once it reaches their `end`. */
+  #flushedBytes = 0
+  readonly #sending: { readonly end: number; readonly sent: () => void }[] = []
+  readonly #goneListeners = new Set<() => void>()
+
+  constructor(host: ExchangeHost, client: IncomingStream, stream: 'client' | 'node', owner: ResponderOwner) {
+    this.stream = stream
+    this.#host = host
+    this.#client = client
+    this.#owner = owner
+  }
+
+  /** Decodes a frame, and responds to its invalid requests. A malformed frame ends the stream, and has no requests. */
+  receive(bytes: Uint8Array): ClientFrame | undefined {
+    let frame: ClientFrame
+    try {
+      frame = decodeClientFrame(bytes)
+    } catch (error) {
+      return void this.refuseMalformed(error)
+    }
+    this.pendingCount += frame.requests.length + frame.refused.length
+    for (const { id, error } of frame.refused) this.reject(id, error)
+    return frame
+  }
+
+  reject(id: number, { message }: WireError): void {
+    const error = invalid(message)
+    this.#host.router.observer.rejected(error)
+    this.failed(error, id)
+  }
+
+  refuseMalformed(error: unknown): void {
+    if (!(error instanceof WireError)) throw error
+    this.refuse(`malformed frame: ${error.message}`)
+  }
+
+  /** Ends the stream because the client has violated the protocol. */
+  refuse(details: string): void {
+    this.#owner.closed()
+    this.#client.fail({ code: status.INVALID_ARGUMENT, details })
+  }
+
+  /** Call once no more requests can arrive. */
+  endWhenDone(): void {
+    this.#endsWhenDone = true
+    if (this.pendingCount === 0) queueMicrotask(this.#flush)
+  }
+
+  /** Call when bytes have left this process. */
+  left(bytes: number): void {
+    this.#flushedBytes += bytes
+    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#flushedBytes)
+      this.#sending.shift()!.sent()
+  }
+
+  close(): void {
+    this.isClosed = true
+    // Newest first: the newer reads are still queued, and must not be admitted as the older ones are released.
+    for (const run of [...this.#goneListeners].reverse()) run()
+  }
+
+  get congested(): boolean {
+    return this.isClosed || this.#client.congested
+  }
+
+  readonly pacing: Pacing<CommandResult | ReadResponse> = {
+    send: (result, request, sent) => {
+      this.succeeded(result, request)
+      this.#flush()
+      const { unsentBytes } = this.#client
+      if (unsentBytes === 0 || this.isClosed) sent()
+      else this.#sending.push({ end: this.#flushedBytes + unsentBytes, sent })
+    },
+    whenGone: (run) => {
+      this.#goneListeners.add(run)
+      return () => void this.#goneListeners.delete(run)
+    },
+  }
+
+  succeeded(result: CommandResult | ReadResponse, { id }: Request): void {
+    if ('entries' in result) {
+      const { revision, entries, rest } = result
+      // Flush the buffered responses before a large one. Clients have their own message size limit, and no single
+      // response exceeds the default.
+      const size = readResultSize(revision, entries, rest)
+      if (this.#responses.size + size + RESPONSE_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
+      this.#responses.read(id, revision, entries, rest, size)
+    } else {
+      this.#hasWritten = true
+      this.#responses.result(id, result)
+    }
+    this.#flushSoon()
+  }
+
+  failed(error: ErrorDetail, id: number): void {
+    this.#responses.error(id, error)
+    this.#flushSoon()
+  }
+
+  held(holding: Holding | undefined, id: number): void {
+    if (holding === undefined) this.#responses.notHeld(id)
+    else if (this.stream === 'client') this.#responses.held(id, holding)
+    this.#flushSoon()
+  }
+
+  /** A microtask runs after the driver's cycle has finished, when all of its responses are buffered. */
+  #flushSoon(): void {
+    if (this.#responses.size >= FRAME_BYTES) this.#flush()
+    if (this.#flushing || this.#responses.empty) return
+    this.#flushing = true
+    queueMicrotask(this.#flush)
+  }
+
+  readonly #flush = (): void => {
+    this.#flushing = false
+    if (!this.#responses.empty) {
+      this.pendingCount -= this.#responses.count
+      const { applied, status } = this.#host.replica
+      const includesCommit = this.stream === 'node' && this.#hasWritten
+      const frame = includesCommit ? this.#responses.take(applied.index, status.term) : this.#responses.take()
+      if (!this.isClosed) {
+        if (this.wantsApplied && this.#hasWritten) this.send(encodeApplied(applied.index))
+        this.send(frame)
+      }
+      this.#hasWritten = false
+    }
+    if (this.#endsWhenDone && this.pendingCount === 0 && !this.isClosed) this.#client.end()
+  }
+
+  /** Disconnects a client that has too much unread data. */
+  send(frame: Uint8Array): void {
+    this.#owner.sent?.(frame.length)
+    if (!this.#client.full) this.#client.send(frame)
+    else {
+      this.#client.abort()
+      this.#owner.closed()
+    }
+  }
+}
+
+interface ResponderOwner {
+  sent?(bytes: number): void
+  /** The responder has ended the stream. */
+  closed(): void
+}

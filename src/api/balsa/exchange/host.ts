@@ -1,0 +1,16 @@
+import type { NodeId } from '../../../raft/types.ts'
+import type { Replica } from '../../../replica/replica.ts'
+import type { PeerChannels } from '../../../requests/peer-channels.ts'
+import type { Router } from '../../../requests/router.ts'
+import type { Admission } from '../../../requests/admission.ts'
+import type { Scheduler } from '../../../scheduler.ts'
+
+/** The parts of a node that its Exchange streams use. */
+export interface ExchangeHost {
+  readonly id: NodeId
+  readonly replica: Pick<Replica, 'applied' | 'cluster' | 'leaderHint' | 'memberChanges' | 'status' | 'store'>
+  readonly router: Pick<Router, 'observer' | 'submit'>
+  readonly admission: Admission
+  readonly channels: Pick<PeerChannels, 'to'>
+  readonly scheduler: Scheduler
+}

@@ -1,0 +1,59 @@
+import type { RoleStatus } from '../raft/boundary.ts'
+import type { PendingWrite } from './pending.ts'
+import { lockoutRefusal } from './writes/lockout.ts'
+import type { Proposals } from './writes/proposals.ts'
+import { upgradeRequired } from './refusals.ts'
+import type { FeatureLevels } from './peers/feature-levels.ts'
+import type { Peers } from './peers/peers.ts'
+import type { ServingGuard } from './peers/serving-guard.ts'
+import type { SpaceGuard } from './health/disk-space.ts'
+import type { CurrentState } from './state/current-state.ts'
+import { READ_INDEX_FEATURE } from '../transport/hello.ts'
+import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { NodeId } from '../raft/types.ts'
+
+export interface RequestGuardDeps {
+  readonly state: CurrentState
+  readonly levels: Pick<FeatureLevels, 'allows'>
+  readonly peers: Pick<Peers, 'has' | 'view'>
+  readonly servingGuard: Pick<ServingGuard, 'refusal'>
+  readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'refusal'>
+}
+
+/** Decides whether the cluster's condition allows a request: its feature level, users, disks and memory. */
+export class RequestGuard {
+  readonly #deps: RequestGuardDeps
+  readonly #acceptsCertificates: boolean
+
+  /** @param acceptsCertificates true if clients can log in with a certificate */
+  constructor(deps: RequestGuardDeps, acceptsCertificates: boolean) {
+    this.#deps = deps
+    this.#acceptsCertificates = acceptsCertificates
+  }
+
+  /** The reason why this node's state must not be served, or undefined if it may be. */
+  get notServing(): ErrorDetail | undefined {
+    return this.#deps.servingGuard.refusal
+  }
+
+  /** True if this node has a state to serve, and this leader can give it a read index. */
+  allowsReadIndex(leader: NodeId): boolean {
+    const { peers, servingGuard } = this.#deps
+    return servingGuard.refusal === undefined && peers.has(leader, READ_INDEX_FEATURE)
+  }
+
+  refusalOf(
+    { takesSpace, featureLevel = 0, operation, request }: PendingWrite,
+    { role, term }: RoleStatus,
+    proposals: Pick<Proposals, 'accessChanges'>,
+  ): ErrorDetail | undefined {
+    const { levels, peers, spaceGuard, state } = this.#deps
+    if (!levels.allows(featureLevel)) return upgradeRequired()
+    if (operation?.type === 'rights' && !this.#acceptsCertificates) {
+      const isCaughtUp = role === 'leader' && state.machine.applied.term === term
+      const pending = isCaughtUp ? () => proposals.accessChanges() : undefined
+      return lockoutRefusal(operation, request?.user, state.machine, pending)
+    }
+    return takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
+  }
+}

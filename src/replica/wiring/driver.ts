@@ -1,0 +1,117 @@
+import { EntryKind } from '../../raft/types.ts'
+import { Watches } from '../../watch/watches.ts'
+import { Driver, type DriverDeps, type DriverSettings } from '../driver.ts'
+import type { StateDigests } from '../health/state-checker.ts'
+import { LeaseKeeper } from '../leases/lease-keeper.ts'
+import { HeartbeatNotes, type HeartbeatNotesDeps } from '../lifecycle/heartbeat-notes.ts'
+import type { FeatureLevels } from '../peers/feature-levels.ts'
+import { WaitingReads } from '../reads/waiting-reads.ts'
+import { notLeader } from '../refusals.ts'
+import { RequestGuard, type RequestGuardDeps } from '../request-guard.ts'
+import type { Checkpointer } from '../state/checkpointer.ts'
+import type { CompactionSchedule } from '../state/compaction-schedule.ts'
+import { LogTrimmer } from '../state/log-trimmer.ts'
+import type { InstallState } from '../state/snapshot-installer.ts'
+import type { SnapshotSender } from '../state/snapshot-sender.ts'
+import { startUpkeep } from '../state/upkeep.ts'
+import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
+
+/** Everything that a driver and its subscribers are built from. */
+export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots'> &
+  HeartbeatNotesDeps &
+  RequestGuardDeps & {
+    readonly checkpointer: Checkpointer
+    readonly compaction: Pick<CompactionSchedule, 'due'>
+    readonly digests: Pick<StateDigests, 'add'>
+    readonly installState: InstallState
+    readonly levels: Pick<FeatureLevels, 'common'>
+    readonly randomBytes: (count: number) => Uint8Array
+    readonly snapshotSender: Pick<SnapshotSender, 'cancel' | 'heldIndex' | 'send'>
+  }
+
+export interface DriverConfig extends DriverSettings {
+  /** Default: no limit. */
+  readonly maxWatches?: number
+  /** If set, clients can log in with a certificate. */
+  readonly tlsCa?: string | undefined
+  /** The minimum amount of log to keep for followers, in bytes. */
+  readonly logKeepBytes: number
+  /** The maximum size of a request, and of a response to a multi-key read, in bytes. */
+  readonly maxRequestBytes: number
+}
+
+/** Builds the driver, and what subscribes to it: watches, leases, the leader's own entries and upkeep. */
+export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: Driver; watches: Watches } {
+  const { clock, events, fastWrites, scheduler, snapshotSender, state } = parts
+  const failed = (error: unknown): void => driver.fail(error)
+  const notes = new HeartbeatNotes(parts)
+  const trimmer = new LogTrimmer({ ...parts, snapshots: snapshotSender }, config.logKeepBytes)
+  const reads = new WaitingReads({
+    state,
+    scheduler,
+    failed,
+    leases: wireLeaderEntries(parts, config, () => driver),
+    maxResponseBytes: config.maxRequestBytes,
+    entryBefore: (body) => fastWrites.entryBefore(body),
+    scanned: (revision) => notes.scanned(revision),
+    unreadable: () => notLeader(driver.status, parts.leaderLookup, 'this node cannot read its state'),
+  })
+  const snapshots: DriverDeps['snapshots'] = {
+    install: parts.installState,
+    cancel: () => snapshotSender.cancel(),
+    async send(request) {
+      const position = await snapshotSender.send(request)
+      if (position !== undefined) trimmer.snapshotSent(request.to)
+      return position
+    },
+  }
+  const guard = new RequestGuard(parts, config.tlsCa !== undefined)
+  const driver: Driver = new Driver({ ...parts, guard, notes, reads, snapshots }, config)
+  const watches = new Watches({
+    state,
+    clock,
+    scheduler,
+    failed,
+    maxWatches: config.maxWatches,
+    isCurrent: () => driver.status.leader !== undefined,
+    mayServe: () => guard.notServing === undefined,
+  })
+  events.advanced.subscribe(() => watches.applied())
+  events.replaced.subscribe(() => watches.stateReplaced())
+  events.applied.subscribe(({ index, kind }) => {
+    if (kind === EntryKind.Time) parts.digests.add(index, state.machine.stateHash())
+  })
+  startUpkeep({ ...parts, driver, trimmer })
+  return { driver, watches }
+}
+
+/** Makes a leader propose its timestamps, compactions and lease expiries. */
+function wireLeaderEntries(parts: DriverParts, config: DriverConfig, driver: () => Driver): LeaseKeeper {
+  const { clock, events, state } = parts
+  const clusterClock = new ClusterClock()
+  const dueEntries = ownEntries(clock, parts.compaction, parts.levels, parts.randomBytes, clusterClock)
+  const proposeOwnEntries = (): void => {
+    for (const entry of dueEntries(driver().status, state.machine)) driver().propose(entry)
+  }
+  const leases = new LeaseKeeper(
+    {
+      state,
+      clock,
+      maxResponseBytes: config.maxRequestBytes,
+      propose: (entry) => driver().propose(entry),
+      clusterTime() {
+        // Starts the cluster clock if the term has only just started.
+        proposeOwnEntries()
+        return clusterClock.at(clock.now())
+      },
+    },
+    () => driver().status,
+    () => notLeader(driver().status, parts.leaderLookup),
+  )
+  events.status.subscribe(({ role }) => role === 'leader' && proposeOwnEntries())
+  events.ticked.subscribe(() => {
+    proposeOwnEntries()
+    for (const entry of leases.due()) driver().propose(entry)
+  })
+  return leases
+}

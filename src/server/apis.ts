@@ -1,0 +1,230 @@
+import type { MethodDefinition } from '@grpc/grpc-js'
+import { backupHandler } from '../api/balsa/backup-service.ts'
+import { ClusterClients } from '../api/balsa/clients-service.ts'
+import { type NodeDescription, statusReaders, transferAtLeader } from '../api/balsa/cluster-service.ts'
+import { ExchangeService } from '../api/balsa/exchange/service.ts'
+import { INSPECTION_METHODS } from '../api/balsa/inspection.ts'
+import { limitMethods } from '../api/balsa/limit-methods.ts'
+import { localLogLevel } from '../api/balsa/log-level-service.ts'
+import { membersAtLeader } from '../api/balsa/members-service.ts'
+import { tokenHandler } from '../api/balsa/token-service.ts'
+import { unaryRoutes } from '../api/balsa/unary-service.ts'
+import { watchHandler } from '../api/balsa/watch-service.ts'
+import type { ConsoleDeps } from '../api/console/method.ts'
+import { REPORT, reportHandler } from '../api/console/raft/collector.ts'
+import { RaftRecorder } from '../api/console/raft/recorder.ts'
+import type { EtcdStream } from '../api/etcd/calls.ts'
+import { type EtcdServices, etcdServices } from '../api/etcd/services.ts'
+import type { Clock } from '../clock.ts'
+import type { Admission } from '../requests/admission.ts'
+import { type Api, type Handlers, intercept, type UnaryRoute } from '../requests/interceptors.ts'
+import { KV_METHODS } from '../requests/kv-methods.ts'
+import type { Router } from '../requests/router.ts'
+import type { AcceptedStream } from '../rpc/accepted-stream.ts'
+import type { NodeBacklog } from '../rpc/backlog.ts'
+import type { ClientAccounts } from '../rpc/client-accounts.ts'
+import type { CountedCall } from '../rpc/counted-call.ts'
+import { grpcError } from '../rpc/grpc-errors.ts'
+import { handlersOf } from '../rpc/grpc-js-handlers.ts'
+import type { ResponseBudget } from '../rpc/response-budget.ts'
+import { status as grpcStatus } from '../rpc/status.ts'
+import type { Tracer } from '../rpc/tracer.ts'
+import type { Scheduler } from '../scheduler.ts'
+import type { RequestObserver } from '../telemetry/observer.ts'
+import type { StreamTransport } from '../transport/stream-transport.ts'
+import type { StatusRequest } from '../wire/cluster.ts'
+import { clusterMethods } from '../wire/proto.ts'
+import { forwardMethod, kvMethods } from '../wire/services.ts'
+import type { NodeCertificates } from './certificates.ts'
+import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
+import type { EtcdNodeDeps } from '../api/etcd/node.ts'
+
+/** What the APIs need to know about the machine. */
+export interface ApiEnvironment {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  /** Fractional milliseconds since the Unix epoch. */
+  readonly machineTime: () => number
+  readonly version: string
+  readonly buildCommit?: string | undefined
+  /** The address at which clients reach this node. */
+  readonly clientAddress: string
+  readonly accounts: ClientAccounts
+  /** Tracks unread responses on both ports. */
+  readonly backlog: NodeBacklog
+  /** Default: no TLS. */
+  readonly certificates?: Pick<NodeCertificates, 'clients' | 'nodes' | 'status'>
+  readonly tracer?: Tracer | undefined
+}
+
+interface ApiDeps extends ApiEnvironment, FeatureDeps {
+  readonly admission: Admission
+  readonly budget: ResponseBudget
+  readonly observer: RequestObserver
+  readonly router: Router
+  readonly transport: StreamTransport
+  readonly features: readonly Feature[]
+  readonly status: () => FeatureStatus
+}
+
+export interface Apis {
+  /** The gRPC handlers of the two ports. The peer port also serves the client requests that other nodes forward. */
+  readonly forClients: readonly Handlers<AcceptedStream>[]
+  readonly forPeers: readonly Handlers<AcceptedStream>[]
+  /** What the APIs over plain HTTP are built from. */
+  readonly etcd: EtcdServices
+  readonly forEtcdJson: Handlers<EtcdStream & CountedCall>
+  readonly consoleDeps: Omit<ConsoleDeps, 'controlNode'>
+  readonly exchanges: ExchangeService
+}
+
+/** Builds Balsa's API and etcd's, and puts every method behind the same interceptors. */
+export function wireApis(deps: ApiDeps): Apis {
+  const { admission, callers, clock, config, loaded, observer, replica } = deps
+  const { id } = config
+  const exchanges = new ExchangeService({ ...deps, id })
+  const clusterChanged = (): void => exchanges.clusterChanged()
+  loaded.members.onChange(clusterChanged)
+  replica.events.cluster.subscribe(clusterChanged)
+  // During a leadership transfer, client requests wait here, so clients need not look for another node yet.
+  replica.events.status.subscribe(({ transferring }) => transferring === true || clusterChanged())
+  const atLeader = {
+    members: membersAtLeader(replica, callers, loaded.directory.identity),
+    transfer: transferAtLeader(replica, callers),
+  }
+  const clients = new ClusterClients({ ...deps, id, members: loaded.members, activity: observer.clients })
+  const description = descriptionOf(deps)
+  const status = statusReaders(replica, description, observer.meter, clock)
+  const recorder = new RaftRecorder(replica.core, replica.events, deps.machineTime)
+  const { forClients, forPeers } = balsaApis(deps, { atLeader, clients, exchanges, recorder, status })
+  const etcd = etcdApi(deps, atLeader)
+  const observers = deps.features.flatMap((feature) => feature.observer ?? [])
+  return {
+    forClients: [
+      intercept('balsa', forClients, admission, observers),
+      intercept<AcceptedStream>('etcd', etcd, admission, observers),
+    ],
+    forPeers: [intercept('balsa', forPeers, admission, [])],
+    forEtcdJson: intercept<EtcdStream & CountedCall>('etcd-json', etcd, admission, observers),
+    consoleDeps: { ...deps, clients, description, readStatus: status.quick, recorder },
+    etcd,
+    exchanges,
+  }
+}
+
+interface BalsaParts {
+  readonly atLeader: EtcdNodeDeps['atLeader']
+  readonly clients: ClusterClients
+  readonly exchanges: ExchangeService
+  readonly recorder: RaftRecorder
+  readonly status: ReturnType<typeof statusReaders>
+}
+
+function balsaApis(deps: ApiDeps, { atLeader, clients, exchanges, recorder, status }: BalsaParts) {
+  const { author, callers, config, observer, replica, router } = deps
+  const { id } = config
+  const { Backup, StateDigests, Status } = clusterMethods()
+  const shared: [string, UnaryRoute][] = [
+    ...unaryRoutes(router, replica.applied, [
+      ...Object.values(KV_METHODS),
+      ...Object.values(atLeader),
+      ...INSPECTION_METHODS,
+      ...limitMethods(replica, callers),
+      ...clients.methods(),
+      ...deps.features.flatMap(({ methods = [] }) => methods),
+    ]),
+    [
+      kvMethods.IssueToken.path,
+      { class: 'read', handle: tokenHandler(replica, callers, (error) => observer.rejected(error)) },
+    ],
+    probe(StateDigests, async () => ({ id, clusterId: author.clusterId, digests: replica.digests.list })),
+  ]
+  const watch = watchHandler({
+    ...deps,
+    watches: replica.watches,
+    limits: config,
+    cluster: () => replica.cluster,
+  })
+  const forClients = balsaApi(
+    [
+      ...shared,
+      ...unaryRoutes(router, replica.applied, [localLogLevel(id, deps.logger, callers)]),
+      probe(Status, (request) => status.exact(request as StatusRequest)),
+    ],
+    [
+      [kvMethods.Exchange.path, exchanges.handle],
+      [kvMethods.Watch.path, watch],
+      ...handlersOf({ Backup }, { Backup: backupHandler(deps) }),
+    ],
+  )
+  const forPeers = balsaApi(
+    [
+      ...shared,
+      [REPORT.path, { class: 'probe', handle: reportHandler(() => recorder.report()) }],
+      probe(Status, (request) => status.quick(request as StatusRequest)),
+    ],
+    [
+      ...deps.transport.streamHandlers,
+      [kvMethods.Exchange.path, exchanges.handleRelayed],
+      [forwardMethod.path, exchanges.handleForwarded],
+    ],
+  )
+  return { forClients, forPeers }
+}
+
+function balsaApi(
+  unary: readonly [string, UnaryRoute][],
+  streams: readonly (readonly [string, (stream: AcceptedStream) => void])[],
+): Api<AcceptedStream> {
+  return { unary: new Map(unary), streams: new Map(streams), statusOf: grpcError }
+}
+
+function etcdApi(deps: ApiDeps, atLeader: EtcdNodeDeps['atLeader']): EtcdServices {
+  const { certificates, config, replica } = deps
+  return etcdServices({
+    ...deps,
+    id: config.id,
+    clusterId: deps.author.clusterId,
+    atLeader,
+    maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
+    maxTxnOps: config.maxTxnOps,
+    async writeSnapshot(minRevision, signal) {
+      const { EtcdSnapshotWriter } = await import('../backup/etcd-snapshot/writer.ts')
+      // A snapshot fails well before writes would be refused.
+      const options = { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes, signal }
+      return EtcdSnapshotWriter.from(await replica.snapshot(minRevision), options)
+    },
+    tls: { clients: certificates?.clients !== undefined, nodes: certificates?.nodes !== undefined },
+  })
+}
+
+function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): NodeDescription {
+  return {
+    ...author,
+    config,
+    members: loaded.members,
+    buildCommit: env.buildCommit,
+    pid: process.pid,
+    clientAddress: env.clientAddress,
+    peerAddress: config.peerAdvertise,
+    archive: () => status().archive,
+    follow: () => status().follow,
+    alarm: () => status().alarm,
+    certificates: () => env.certificates?.status ?? [],
+  }
+}
+
+/** A method that describes this node, and so bypasses the router. */
+function probe<Response>(
+  method: MethodDefinition<object, Response>,
+  respond: (request: object) => Promise<Response>,
+): [string, UnaryRoute] {
+  const handle: UnaryRoute['handle'] = (call) => {
+    const run = async (): Promise<void> =>
+      call.respond(
+        method.responseSerialize(await respond(method.requestDeserialize(Buffer.from(call.request)))),
+      )
+    run().catch((error: Error) => call.fail({ code: grpcStatus.INTERNAL, details: error.message }))
+  }
+  return [method.path, { class: 'probe', handle }]
+}

@@ -1,0 +1,175 @@
+import type { Logger } from 'pino'
+import { type Clock, waitAtMost } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
+import type { LoadedReplica } from '../replica/loading.ts'
+import { Replica } from '../replica/replica.ts'
+import type { ReplicaDeps } from '../replica/wiring/parts.ts'
+import { Admission } from '../requests/admission.ts'
+import { Callers } from '../requests/callers.ts'
+import { type PeerChannel, PeerChannels } from '../requests/peer-channels.ts'
+import { RateLimiter } from '../requests/rate-limits/limiter.ts'
+import { Router } from '../requests/router.ts'
+import type { Dial } from '../rpc/message-stream.ts'
+import { ResponseBudget } from '../rpc/response-budget.ts'
+import { Diagnosis } from '../telemetry/diagnosis.ts'
+import { RequestObserver } from '../telemetry/observer.ts'
+import { SlowLog } from '../telemetry/slow-log.ts'
+import { StreamTransport } from '../transport/stream-transport.ts'
+import type { Transport } from '../transport/transport.ts'
+import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
+import { type Feature, type FeatureDeps, featuresOf, type FeatureStatus } from './features.ts'
+import { NodeHealth } from './health.ts'
+
+/** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
+export interface Environment
+  extends
+    ApiEnvironment,
+    Pick<ReplicaDeps, 'featureLevel' | 'randomBytes' | 'seed'>,
+    Pick<FeatureDeps, 'archiveIo' | 'openSource'> {
+  readonly logger: Logger
+  /** For the timers that must keep the process alive. Default: `clock`. */
+  readonly mainClock?: Clock
+  /** The CPU time that the process has used, in milliseconds. */
+  readonly cpuMs: () => number
+  /** Opens streams to other nodes for Raft, and channels for forwarded calls. */
+  readonly dial: Dial
+  readonly openChannel: (address: string) => PeerChannel
+  readonly instruments?: Instruments
+}
+
+/** Where a simulation observes a node, or makes it act like an older release. */
+export interface Instruments {
+  readonly transportOptions?: { readonly features?: readonly string[]; readonly random?: () => number }
+  readonly wrapTransport?: (transport: StreamTransport) => Transport
+  readonly Callers?: typeof Callers
+  readonly RequestObserver?: typeof RequestObserver
+}
+
+/** A whole node, except for its ports. */
+export interface AssembledNode extends Apis, ReturnType<typeof wireRequests>, ReturnType<typeof wireReplica> {
+  readonly features: ReturnType<typeof featuresOf>
+  readonly health: NodeHealth
+  readonly status: () => FeatureStatus
+  /** Resolves once the replica and all features have stopped. */
+  readonly stopped: Replica['stopped']
+  /** @param peerAddress the address at which other nodes reach this one */
+  start(peerAddress: string): Promise<void>
+  /** Stops gracefully. A second call skips the waits. */
+  stop(): Promise<void>
+  /** Stops without handing anything over. */
+  halt(): Promise<void>
+}
+
+/** Builds a node from its loaded disk, a clock and a network. Servers, simulations and the call counter all use this. */
+export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Environment): AssembledNode {
+  const { clusterId, clusterName } = loaded.directory.identity
+  const core = wireReplica(config, loaded, env)
+  const requests = wireRequests(config, core, env)
+  const { replica } = core
+  const author = { clusterId, clusterName, nodeId: config.id, version: env.version }
+  const parts = { ...env, ...core, ...requests, author, config, loaded }
+  const features = featuresOf(parts)
+  const all: readonly Feature[] = Object.values(features)
+  const status = (): FeatureStatus =>
+    Object.assign({}, ...all.map((each) => each.status?.())) as FeatureStatus
+  const apis = wireApis({ ...parts, features: all, status })
+  const health = new NodeHealth(() => replica.view(), env.clock)
+  const { events } = replica
+  for (const topic of [events.readiness, events.status, events.cluster])
+    topic.subscribe(() => health.changed())
+
+  const runHooks = (hook: 'drain' | 'releaseDisk' | 'stop'): Promise<unknown> =>
+    Promise.all(all.map(async (feature) => feature[hook]?.()))
+  const stopped = replica.stopped.then(async (reason) => {
+    health.stopped()
+    apis.exchanges.close()
+    replica.watches.close()
+    await runHooks('stop')
+    return reason
+  })
+  let stopping: Promise<void> | undefined
+  let isUrgent = false
+  let endDrain = (): void => {}
+  const drain = async (): Promise<void> => {
+    if (!replica.isStopping) health.stopping()
+    const ended = new Promise<void>((resolve) => (endDrain = resolve))
+    if (config.drainMs > 0 && !isUrgent)
+      await waitAtMost(
+        env.mainClock ?? env.clock,
+        config.drainMs,
+        Promise.race([ended, stopped.then(() => {})]),
+      )
+    await runHooks('drain')
+  }
+  const stopGracefully = async (): Promise<void> => {
+    await replica.prepareStop(drain, () => isUrgent)
+    await runHooks('releaseDisk')
+    await replica.stop()
+    await stopped
+  }
+  return {
+    ...{ ...core, ...requests, ...apis, features, health, status, stopped },
+    async start(peerAddress) {
+      for (const feature of all) await feature.start?.()
+      await replica.start(peerAddress)
+    },
+    stop() {
+      isUrgent = stopping !== undefined
+      endDrain()
+      return (stopping ??= stopGracefully())
+    },
+    halt: async () => void (await Promise.all([runHooks('releaseDisk'), replica.stop(), stopped])),
+  }
+}
+
+/** The replica, and its connections to other nodes. */
+function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment) {
+  const { clientAddress, instruments, mainClock = env.clock } = env
+  const { clusterId, incarnation } = loaded.directory.identity
+  const channels = new PeerChannels(loaded.members, env.openChannel, env.clock)
+  const transport = new StreamTransport({
+    ...instruments?.transportOptions,
+    self: { id: config.id, incarnation, clientAddress },
+    clusterId,
+    electionMs: config.electionMs,
+    logger: env.logger,
+    dial: env.dial,
+    peers: loaded.members.others,
+    settings: config.peers,
+    clock: mainClock,
+  })
+  const replica = new Replica(config, loaded, {
+    ...env,
+    transport: instruments?.wrapTransport?.(transport) ?? transport,
+    clock: mainClock,
+    peerLost: (peer) => channels.lost(peer),
+  })
+  return { channels, replica, transport }
+}
+
+/** What every request passes, whichever API it comes from. */
+function wireRequests(
+  config: NodeConfig,
+  { channels, replica }: ReturnType<typeof wireReplica>,
+  env: Environment,
+) {
+  const { clock, cpuMs, instruments, logger, tracer } = env
+  const { id } = config
+  const { core, events } = replica
+  const log = new SlowLog(logger, clock, config.slowMs)
+  const diagnosis = new Diagnosis({ id, core, events, log, cpuMs, isTracing: tracer !== undefined })
+  const hasLease = (lease: bigint): boolean => replica.machine.leases.find(lease) !== undefined
+  const observer = new (instruments?.RequestObserver ?? RequestObserver)({
+    id,
+    clock,
+    log,
+    diagnosis,
+    tracer,
+    hasLease,
+  })
+  const callers = new (instruments?.Callers ?? Callers)(replica)
+  const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
+  const budget = new ResponseBudget(clock, env.backlog)
+  const router = new Router({ replica, callers, channels, observer, clock, budget })
+  return { admission, budget, callers, observer, router }
+}
