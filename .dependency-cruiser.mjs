@@ -30,7 +30,8 @@ export const LAYERS = {
   cli: ['backup', 'client', 'server', 'config', 'storage', 'tools'],
 }
 
-const COMMON = '^src/(errors|clock|churn-map|fair-queue|scheduler|text|json|overview)\\.ts$'
+const COMMON =
+  '^src/(errors|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|overview)\\.ts$'
 const RAFT = '^src/raft/'
 
 const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))

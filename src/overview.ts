@@ -271,6 +271,18 @@ export function formatDuration(ms: number): string {
   return `${Number((ms / size).toFixed(1))}${unit}`
 }
 
+/**
+ * A measured time, for reading rather than for a flag.
+ *
+ * @param digits after the decimal point. Default: at most one, for seconds only
+ */
+export function formatElapsed(ms: number, digits?: number): string {
+  if (ms < 1000) return `${ms.toFixed(digits ?? 0)} ms`
+  if (ms < 120_000)
+    return `${digits === undefined ? Math.round(ms / 100) / 10 : (ms / 1000).toFixed(digits)} s`
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
+}
+
 /** A subset of `FollowStatus`, which documents the fields. */
 interface FollowProgress {
   readonly source: string

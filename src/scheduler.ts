@@ -42,6 +42,8 @@ export class Scheduler {
   #spentMs = 0
   #chargedUntil = -Infinity
   #maxCostMs = Infinity
+  /** How many calls of `run` are in progress. */
+  #depth = 0
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -57,7 +59,7 @@ export class Scheduler {
    */
   spend(priority: Priority, startedAt: number, now = this.clock.now()): boolean {
     const limitMs = TURN_LIMITS_MS[priority]!
-    const from = startedAt - this.#chargedUntil < GAP_MS ? this.#chargedUntil : startedAt
+    const from = this.#depth > 0 || startedAt - this.#chargedUntil < GAP_MS ? this.#chargedUntil : startedAt
     this.#chargedUntil = now
     // A long step must not take the share of more urgent work.
     if (this.#spentMs < limitMs) this.#spentMs = Math.min(this.#spentMs + now - from, limitMs)
@@ -111,7 +113,9 @@ export class Scheduler {
   #time(priority: Priority, source: unknown, work: () => void): number {
     const costMs = (source as Partial<Payer> | undefined)?.costMs
     const startedAt = this.clock.now()
+    if (this.#depth++ === 0 && startedAt - this.#chargedUntil >= GAP_MS) this.#chargedUntil = startedAt
     work()
+    this.#depth--
     const now = this.clock.now()
     if (costMs !== undefined) {
       const payer = source as Payer

@@ -9,7 +9,7 @@ import type {
   RangeRead,
   StateMachine,
 } from '../../src/kv/types.ts'
-import type { KeyRangeSet } from '../../src/kv/access-control.ts'
+import type { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
 import type { KeyEntry } from '../../src/wire/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { IndexedConfiguration } from '../../src/raft/configuration.ts'
@@ -65,8 +65,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.compactedRevision
   }
 
-  get rights() {
-    return this.#machine.rights
+  get accessControl() {
+    return this.#machine.accessControl
   }
 
   get quotas() {
@@ -85,8 +85,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.events
   }
 
-  get mirroring() {
-    return this.#machine.mirroring
+  get archiveAndStandby() {
+    return this.#machine.archiveAndStandby
   }
 
   keysFrom(from: Uint8Array, limit: number) {

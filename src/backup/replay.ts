@@ -45,7 +45,7 @@ export async function replayChanges(
   // they had left in the base.
   for (const lease of machine.leases.all()) if (!lease.isOwn) machine.leases.stamp(lease, 0)
   // A base taken from a standby that had stopped following would otherwise reject every record.
-  const { following } = machine.mirroring
+  const { following } = machine.archiveAndStandby
   if (following?.stopped !== undefined) apply(machine, { ...following, type: 'follow' })
   for await (const batch of batches) {
     const records: RevisionRecord[] = []
@@ -67,7 +67,7 @@ export async function replayChanges(
     if (machine.unwrittenMemoryBytes > CHECKPOINT_BYTES) await checkpoint(store, machine)
   }
   // A standby that follows a prefix does not have every revision.
-  if (machine.revision !== revision && machine.mirroring.following === undefined)
+  if (machine.revision !== revision && machine.archiveAndStandby.following === undefined)
     throw new DamagedDataError(`The changes end at revision ${machine.revision} instead of ${revision}.`)
   await checkpoint(store, machine)
   // Nodes that are restored separately must start at the same entry, regardless of how their changes were batched.
@@ -76,8 +76,11 @@ export async function replayChanges(
 }
 
 /** Returns a filter that drops events the state already has, and throws DamagedDataError if an event is missing. */
-function eventFilter({ featureLevel, mirroring }: KvStateMachine): (record: RevisionRecord) => boolean {
-  let { count } = mirroring.events
+function eventFilter({
+  featureLevel,
+  archiveAndStandby,
+}: KvStateMachine): (record: RevisionRecord) => boolean {
+  let { count } = archiveAndStandby.events
   return (record) => {
     const { sequence, revision } = record
     const isEvent = !hasChanges(record) && hasEvent(record)

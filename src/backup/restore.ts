@@ -2,7 +2,7 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Clock, timeOfDay } from '../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../errors.ts'
-import type { AccessControl } from '../kv/access-control.ts'
+import type { AccessControl } from '../kv/access/access-control.ts'
 import { MAX_FIRST_REVISION, revisionOfNow } from '../kv/succession.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../storage/data-directory.ts'
@@ -109,7 +109,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   }
   const summary = await runAndClose(store, () => readBackup(source, { name, destination, onHead }))
   if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), clock)
-  let { mirroring } = summary.meta
+  let { archiveAndStandby } = summary.meta
   if (changes !== undefined) {
     // The replay verifies every row as it loads them.
     const state = new LevelStateStore({
@@ -122,7 +122,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     await state.open()
     const replayed = await runAndClose(state, () => replayChanges(state, changes))
     // The changes may include a promotion.
-    mirroring = { ...mirroring, following: replayed.mirroring.following }
+    archiveAndStandby = { ...archiveAndStandby, following: replayed.archiveAndStandby.following }
   }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
   const { boundary, revision } = await inherit(options, first, {
@@ -131,12 +131,12 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     rootPassword,
   })
   await finishNodes(options, disks, clusterName, boundary)
-  return { ...summary, meta: { ...summary.meta, mirroring }, revision }
+  return { ...summary, meta: { ...summary.meta, archiveAndStandby }, revision }
 }
 
 export interface EtcdRestoreOptions extends NewCluster {
   readonly snapshot: EtcdSnapshot
-  readonly rights: AccessControl
+  readonly accessControl: AccessControl
   /** True if etcd accepted no writes after the snapshot, so revisions can continue without a gap. */
   readonly isFinal: boolean
   readonly report: ProgressCallback
@@ -144,13 +144,13 @@ export interface EtcdRestoreOptions extends NewCluster {
 
 /** Like `restoreBackup`, but from an etcd snapshot. Returns the revision at which the new cluster starts. */
 export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<number> {
-  const { snapshot, rights, isFinal, report, clock, firstRevision } = options
+  const { snapshot, accessControl, isFinal, report, clock, firstRevision } = options
   if (firstRevision !== undefined) assertValidFirstRevision(firstRevision, snapshot.revision)
   const disks = await prepareNodes(options)
   const [first] = disks
   const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
   await store.open()
-  const applied = await runAndClose(store, () => importSnapshot(snapshot, rights, store, report))
+  const applied = await runAndClose(store, () => importSnapshot(snapshot, accessControl, store, report))
   await first.syncDatabase(FIRST_STATE)
   // A snapshot does not identify its cluster, so its hash is used as the id.
   const { boundary, revision } = isFinal

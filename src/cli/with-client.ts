@@ -6,6 +6,7 @@ import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
+import { messageOf } from './failure.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
 export interface Call {
@@ -123,7 +124,7 @@ async function checkMajority(client: CliClient, signal: AbortSignal): Promise<st
     return problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
   } catch (error) {
     // The user did not request the status, so drop that prefix.
-    if (error instanceof InvalidArgumentError) return error.message.replace(/^status: /, '')
+    if (error instanceof InvalidArgumentError) return messageOf(error)
     // The check was canceled or failed. The call itself will report any problem.
     return undefined
   }

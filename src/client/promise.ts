@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { types } from 'node:util'
 import { BalsaError } from '../errors.ts'
+import { withContext } from './error-context.ts'
 
 /** Keys in messages are truncated to this many characters, or bytes if shown in hexadecimal. */
 const MAX_SHOWN_LENGTH = 48
@@ -51,7 +52,8 @@ async function rejection(error: Error, method: string, subject: unknown): Promis
 }
 
 function prefixMessage(error: BalsaError, method: string, subject: unknown): void {
-  error.message = `${method}${subjectOf(subject)}: ${error.message}`
+  const context = { method, subject: subjectOf(subject), message: error.message }
+  withContext(error, context).message = `${method}${context.subject}: ${context.message}`
 }
 
 function subjectOf(subject: unknown): string {

@@ -1,4 +1,4 @@
-import { GIB, KIB, MIB } from './setting-kinds.ts'
+import { GIB, KIB, MIB } from '../units.ts'
 
 /**
  * Sizes a node's caches, buffers and budgets for a memory limit, in bytes. Each is a fixed share of the limit, capped

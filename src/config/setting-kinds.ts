@@ -1,4 +1,5 @@
 import { durationMs } from './duration.ts'
+import { GIB, KIB, MIB } from '../units.ts'
 
 /** An invalid value for a setting. The message says what is wrong and what to use instead. */
 export class SettingProblem extends Error {
@@ -113,10 +114,6 @@ export function bytes(
     parse: (input) => parseBytes(input, ...range),
   }
 }
-
-export const KIB = 1024
-export const MIB = 1024 * KIB
-export const GIB = 1024 * MIB
 
 const UNITS: ReadonlyMap<string, number> = new Map([
   ['', 1],

@@ -5,9 +5,6 @@ import {
   bytes,
   count,
   oneOf,
-  GIB,
-  KIB,
-  MIB,
   milliseconds,
   notEmpty,
   onOff,
@@ -16,6 +13,7 @@ import {
   text,
   type Setting,
 } from './setting-kinds.ts'
+import { GIB, KIB, MIB } from '../units.ts'
 
 /** The log levels, named as in pino. */
 export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const

@@ -1,19 +1,15 @@
 import type { Expiry } from '../wire/types.ts'
 import { Level } from './feature-level.ts'
-import {
-  applyAccessChange,
-  isOwnPassword,
-  permissionsForWrite,
-  ANY_USER,
-  AccessControl,
-} from './access-control.ts'
+import { applyAccessChange } from './access/changes.ts'
+import { isOwnPassword, permissionsForWrite, ANY_USER } from './access/permissions.ts'
+import { AccessControl } from './access/access-control.ts'
 import { isUnfinished, runStep, type LongWork } from './long-work.ts'
 import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
 import type { WriteContext, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys, isPlainPut } from '../wire/fast-writes.ts'
-import type { Mirroring } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../wire/mirroring.ts'
 import type { Meta } from './layout.ts'
 import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
@@ -30,21 +26,21 @@ export interface ApplyContext extends WriteContext {
 export class Commands {
   /** The store's revision. */
   revision: number
-  rights: AccessControl
-  mirroring: Mirroring
+  accessControl: AccessControl
+  archiveAndStandby: ArchiveAndStandby
   readonly #sessions: Sessions
   readonly #writes: Writes
 
-  constructor({ revision, rights, mirroring }: Meta, sessions: Sessions, writes: Writes) {
+  constructor({ revision, accessControl, archiveAndStandby }: Meta, sessions: Sessions, writes: Writes) {
     this.revision = revision
-    this.rights = rights
-    this.mirroring = mirroring
+    this.accessControl = accessControl
+    this.archiveAndStandby = archiveAndStandby
     this.#sessions = sessions
     this.#writes = writes
   }
 
   apply(command: Command, context: ApplyContext): ApplyResult | LongWork<ApplyResult> {
-    const denied = this.refusalOf(command) ?? standbyRefusal(this.mirroring, command.operation)
+    const denied = this.refusalOf(command) ?? standbyRefusal(this.archiveAndStandby, command.operation)
     if (denied !== undefined) return denied
     if (command.session === 0) return this.#run(command, context, undefined)
     const isPromised = command.fast === true && context.featureLevel >= Level.FastWrites
@@ -109,9 +105,9 @@ export class Commands {
    * Returns a refusal if the command's user lacks the required permissions, or undefined if the command is allowed.
    */
   refusalOf({ user, operation }: Command): ErrorDetail | undefined {
-    if (!this.rights.enabled) return undefined
+    if (!this.accessControl.enabled) return undefined
     // Users may always change their own password.
-    const writable = this.rights.permittedKeys(user, 'write')
+    const writable = this.accessControl.permittedKeys(user, 'write')
     const required = isOwnPassword(operation, user)
       ? ANY_USER
       : permissionsForWrite(
@@ -119,12 +115,12 @@ export class Commands {
           (lease) => this.#writes.forbiddenKeys(lease, writable),
           (lease) => this.#writes.otherUsersKeys(lease, writable),
         )
-    return this.rights.refusalOf(user, required)
+    return this.accessControl.refusalOf(user, required)
   }
 
   /** @param id the id to use if the change opens a session */
   changeSession(change: SessionChange, id: number): ApplyResult {
-    const denied = this.rights.refusalOf(change.user, ANY_USER)
+    const denied = this.accessControl.refusalOf(change.user, ANY_USER)
     if (denied !== undefined) return denied
     if (change.type === 'open') {
       this.#sessions.open(id, change.ttlMs, change.user)
@@ -140,7 +136,7 @@ export class Commands {
    * that.
    */
   recover(commands: readonly Command[], context: ApplyContext): CommandResult {
-    if (this.mirroring.following !== undefined) return this.done()
+    if (this.archiveAndStandby.following !== undefined) return this.done()
     const changedKeys = new Set<string>()
     const before = this.revision
     for (const command of commands) {
@@ -197,7 +193,7 @@ export class Commands {
   ): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
     if (isImmediate(operation)) return this.#writes.apply(operation, this.revision, context)
     if (operation.type === 'rights') {
-      const next = applyAccessChange(this.rights, operation, context.featureLevel)
+      const next = applyAccessChange(this.accessControl, operation, context.featureLevel)
       if (!(next instanceof AccessControl)) return next
       return runStep(this.#replaceRights(next))
     }
@@ -207,8 +203,8 @@ export class Commands {
 
   *#replaceRights(next: AccessControl): LongWork<Outcome> {
     const { quotas } = next.limits
-    if (quotas !== this.rights.limits.quotas) yield* this.#writes.trackQuotas(quotas)
-    this.rights = next
+    if (quotas !== this.accessControl.limits.quotas) yield* this.#writes.trackQuotas(quotas)
+    this.accessControl = next
     return { revision: this.revision, succeeded: true, current: undefined }
   }
 }

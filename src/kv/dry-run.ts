@@ -3,6 +3,7 @@ import { keyString, lowerBound } from '../wire/transaction.ts'
 import type { Step } from '../wire/types.ts'
 import type { KeySpace } from './key-space.ts'
 import type { KeyEntry } from './types.ts'
+import { partitionPoint } from '../binary-search.ts'
 
 type PutStep = Extract<Step, { readonly type: 'put' }>
 
@@ -87,14 +88,7 @@ export class DryRun {
   }
 
   #firstDeleteEndingAfter(key: Uint8Array): number {
-    let low = 0
-    let high = this.deletes.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (isBefore(key, this.deletes[middle]!.to)) high = middle
-      else low = middle + 1
-    }
-    return low
+    return partitionPoint(this.deletes.length, (i) => !isBefore(key, this.deletes[i]!.to))
   }
 }
 

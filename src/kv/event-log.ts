@@ -1,6 +1,6 @@
 import { bytes, list, message, optional, uint } from '../wire/codec.ts'
 import { leaseId } from '../wire/leases.ts'
-import type { EventRange, Mirroring } from '../wire/mirroring.ts'
+import type { EventRange, ArchiveAndStandby } from '../wire/mirroring.ts'
 import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
 import { Level } from './feature-level.ts'
 import {
@@ -16,7 +16,7 @@ import {
 } from './layout.ts'
 import type { Leases } from './leases.ts'
 import type { KvLimits } from './limits.ts'
-import type { AccessControl } from './access-control.ts'
+import type { AccessControl } from './access/access-control.ts'
 import type { LoggedEvent, LoggedEvents, StateChange, StateReader } from './types.ts'
 
 const loggedEvent = message<LoggedEvent>({
@@ -29,7 +29,11 @@ const loggedEvent = message<LoggedEvent>({
 })
 
 interface EventLogDeps {
-  readonly store: { readonly revision: number; readonly rights: AccessControl; mirroring: Mirroring }
+  readonly store: {
+    readonly revision: number
+    readonly accessControl: AccessControl
+    archiveAndStandby: ArchiveAndStandby
+  }
   readonly leases: Leases
   readonly reader: StateReader
   readonly limits: KvLimits
@@ -50,11 +54,11 @@ export class EventLog implements LoggedEvents {
   #stored: EventRange
 
   constructor(deps: EventLogDeps) {
-    const { mirroring, rights } = deps.store
+    const { archiveAndStandby, accessControl } = deps.store
     this.#deps = deps
-    this.#accessControl = rights
-    this.#stored = mirroring.events
-    if (mirroring.archive !== undefined) deps.leases.touched = new Set()
+    this.#accessControl = accessControl
+    this.#stored = archiveAndStandby.events
+    if (archiveAndStandby.archive !== undefined) deps.leases.touched = new Set()
   }
 
   /** Throws DamagedDataError unless the store contains exactly these events. */
@@ -85,7 +89,7 @@ export class EventLog implements LoggedEvents {
   /** Called at the end of every entry. */
   entryApplied(index: number, featureLevel: number): void {
     const { store, leases } = this.#deps
-    const isArchiving = store.mirroring.archive !== undefined
+    const isArchiving = store.archiveAndStandby.archive !== undefined
     if (isArchiving !== (leases.touched !== undefined)) this.#setArchiving(isArchiving)
     if (!isArchiving) return
     this.latest = this.#collect(index)
@@ -94,7 +98,7 @@ export class EventLog implements LoggedEvents {
 
   /** Called when feature level `Identity` takes effect. */
   begin(): void {
-    if (this.#deps.store.mirroring.archive !== undefined) this.#set({ hasOlder: true })
+    if (this.#deps.store.archiveAndStandby.archive !== undefined) this.#set({ hasOlder: true })
   }
 
   /**
@@ -121,13 +125,13 @@ export class EventLog implements LoggedEvents {
   }
 
   get #range(): EventRange {
-    return this.#deps.store.mirroring.events
+    return this.#deps.store.archiveAndStandby.events
   }
 
   #setArchiving(isArchiving: boolean): void {
     const { store, leases } = this.#deps
     leases.touched = isArchiving ? new Set() : undefined
-    this.#accessControl = store.rights
+    this.#accessControl = store.accessControl
     this.latest = undefined
     this.confirm(Infinity)
   }
@@ -136,7 +140,7 @@ export class EventLog implements LoggedEvents {
   #collect(index: number): LoggedEvent | undefined {
     const { store, leases } = this.#deps
     const touched = leases.touched!
-    if (touched.size === 0 && store.rights === this.#accessControl) return undefined
+    if (touched.size === 0 && store.accessControl === this.#accessControl) return undefined
     const granted: RecordedLease[] = []
     const endedLeases: bigint[] = []
     for (const id of touched) {
@@ -144,9 +148,9 @@ export class EventLog implements LoggedEvents {
       if (lease === undefined) endedLeases.push(id)
       else if (!lease.isOwn) granted.push({ id, ttlMs: lease.ttlMs, isOwn: false })
     }
-    const rights = store.rights === this.#accessControl ? undefined : store.rights.encoded
+    const rights = store.accessControl === this.#accessControl ? undefined : store.accessControl.encoded
     touched.clear()
-    this.#accessControl = store.rights
+    this.#accessControl = store.accessControl
     const event = {
       index,
       revision: store.revision,
@@ -177,7 +181,7 @@ export class EventLog implements LoggedEvents {
 
   #set(change: Partial<EventRange>): void {
     const { store } = this.#deps
-    store.mirroring = { ...store.mirroring, events: { ...this.#range, ...change } }
+    store.archiveAndStandby = { ...store.archiveAndStandby, events: { ...this.#range, ...change } }
   }
 }
 

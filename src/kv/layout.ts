@@ -6,9 +6,9 @@ import { configurationCodec } from '../wire/configuration.ts'
 import { Reader, WireError, Writer } from '../wire/protobuf.ts'
 import { assertKnownLevel } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
-import { AccessControl } from './access-control.ts'
+import { AccessControl } from './access/access-control.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
-import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
+import { type ArchiveAndStandby, mirroringState, NO_ARCHIVE_OR_STANDBY } from '../wire/mirroring.ts'
 
 /**
  * The first byte of each key in the state store: `c` plus an id for a client session, `e` plus a number for an event
@@ -145,9 +145,9 @@ export interface Meta {
   readonly configuration: IndexedConfiguration | undefined
   /** The active feature level. */
   readonly featureLevel: number
-  readonly rights: AccessControl
+  readonly accessControl: AccessControl
   readonly lineage: Lineage
-  readonly mirroring: Mirroring
+  readonly archiveAndStandby: ArchiveAndStandby
 }
 
 /** The metadata of a store that has not applied any entries. */
@@ -166,9 +166,9 @@ export const EMPTY_META: Meta = Object.freeze({
   marks: [],
   configuration: undefined,
   featureLevel: 0,
-  rights: AccessControl.NONE,
+  accessControl: AccessControl.NONE,
   lineage: Lineage.NONE,
-  mirroring: NO_MIRRORING,
+  archiveAndStandby: NO_ARCHIVE_OR_STANDBY,
 })
 
 /** The format version, which covers all record types. */
@@ -205,9 +205,9 @@ export function encodeMeta(meta: Meta): Uint8Array {
     writer.bytes(17, configurationCodec.encode(meta.configuration.configuration))
   }
   writer.optionalUint(18, meta.featureLevel)
-  writer.optionalBytes(19, meta.rights.encoded)
+  writer.optionalBytes(19, meta.accessControl.encoded)
   writer.optionalBytes(20, meta.lineage.encoded)
-  writer.optionalBytes(21, mirroringState.encode(meta.mirroring))
+  writer.optionalBytes(21, mirroringState.encode(meta.archiveAndStandby))
   return sealedRecord(META_KEY, writer.finish())
 }
 
@@ -251,9 +251,9 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     marks: [] as RevisionMark[],
     configuration: undefined as IndexedConfiguration | undefined,
     featureLevel: 0,
-    rights: AccessControl.NONE,
+    accessControl: AccessControl.NONE,
     lineage: Lineage.NONE,
-    mirroring: NO_MIRRORING,
+    archiveAndStandby: NO_ARCHIVE_OR_STANDBY,
   }
   let configurationIndex = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
@@ -280,9 +280,9 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
         configuration: configurationCodec.decode(reader.bytes()),
       }
     else if (tag === 0x90) meta.featureLevel = reader.uint()
-    else if (tag === 0x9a) meta.rights = AccessControl.decode(reader.bytes())
+    else if (tag === 0x9a) meta.accessControl = AccessControl.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
-    else if (tag === 0xaa) meta.mirroring = mirroringState.decode(reader.bytes())
+    else if (tag === 0xaa) meta.archiveAndStandby = mirroringState.decode(reader.bytes())
     else reader.skip(tag)
   }
   return meta

@@ -1,4 +1,5 @@
 import { LONG_LEASE_MS } from '../wire/leases.ts'
+import { MIB } from '../units.ts'
 
 /**
  * Limits that affect how a log entry is applied. They are constants, not settings: a node with a different limit
@@ -57,25 +58,24 @@ export interface KvLimits {
   readonly maxUnarchivedBytes: number
 }
 
-const MiB = 1024 * 1024
 const MINUTE = 60_000
 
 /** The limits in effect. */
 export const KV_LIMITS: KvLimits = Object.freeze({
   maxSessions: 10_000,
   maxResponsesPerSession: 4_096,
-  maxResponseBytesPerSession: 8 * MiB,
-  maxResponseBytes: 256 * MiB,
+  maxResponseBytesPerSession: 8 * MIB,
+  maxResponseBytes: 256 * MIB,
   defaultSessionTtlMs: 10 * MINUTE,
   minSessionTtlMs: 1_000,
   maxSessionTtlMs: 24 * 60 * MINUTE,
   maxLeases: 500_000,
   reservedLeases: 50_000,
   longLeaseMs: LONG_LEASE_MS,
-  maxLeaseBytes: 16 * MiB,
-  maxLargeLeaseBytes: 256 * MiB,
+  maxLeaseBytes: 16 * MIB,
+  maxLargeLeaseBytes: 256 * MIB,
   maxUnarchivedEvents: 500_000,
-  maxUnarchivedBytes: 128 * MiB,
+  maxUnarchivedBytes: 128 * MIB,
 })
 
 /** Values that may differ between nodes. They affect speed and memory use, but never the result of an entry. */
@@ -93,7 +93,7 @@ export interface KvTuning {
 }
 
 export const KV_TUNING: KvTuning = Object.freeze({
-  cacheBytes: 32 * MiB,
+  cacheBytes: 32 * MIB,
   rowBytes: 8 * 1024,
   rowChanges: 8,
   maxTombstones: 10_000,

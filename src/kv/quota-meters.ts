@@ -3,6 +3,7 @@ import { keyAfter, type KeyRange, prefixEnd } from '../wire/range.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { KeyIndex } from './index/key-index.ts'
 import type { LongWork } from './long-work.ts'
+import { partitionPoint } from '../binary-search.ts'
 
 /** The usage of one quota. */
 export interface QuotaMeter extends QuotaUsage {
@@ -59,13 +60,7 @@ export class QuotaMeters {
 
   /** The meter of the longest prefix of a key. The others that apply to it are that meter's ancestors. */
   innermost(key: Uint8Array): QuotaMeter | undefined {
-    let low = 0
-    let high = this.all.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (compare(this.all[middle]!.quota.prefix, key) <= 0) low = middle + 1
-      else high = middle
-    }
+    const low = partitionPoint(this.all.length, (i) => compare(this.all[i]!.quota.prefix, key) <= 0)
     // Any prefix of the key is also a prefix of the last quota that does not sort after the key.
     return low === 0 ? undefined : containing(this.all[low - 1], key)
   }

@@ -1,5 +1,5 @@
 import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
-import type { Mirroring, MirroringChange, MirroringChangeOf } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby, MirroringChange, MirroringChangeOf } from '../wire/mirroring.ts'
 import { WireError } from '../wire/protobuf.ts'
 import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import { keyString } from '../wire/transaction.ts'
@@ -9,7 +9,8 @@ import { Lineage } from './history/lineage.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Leases } from './leases.ts'
 import type { LongWork } from './long-work.ts'
-import { AccessControl, applyCopiedQuotas } from './access-control.ts'
+import { AccessControl } from './access/access-control.ts'
+import { applyCopiedQuotas } from './access/changes.ts'
 import {
   extendAncestors,
   assignIdentity,
@@ -38,7 +39,7 @@ const NO_INDEX = 0
 const MAX_KEY_LENGTH = 1024 * 1024
 
 interface ReplayDeps {
-  readonly store: { revision: number; rights: AccessControl; mirroring: Mirroring }
+  readonly store: { revision: number; accessControl: AccessControl; archiveAndStandby: ArchiveAndStandby }
   readonly keys: KeySpace
   readonly leases: Leases
   readonly events: EventLog
@@ -85,17 +86,17 @@ export class Replay {
 
   *#copyQuotas({ quotas }: MirroringChangeOf<'quotas'>): LongWork<ErrorDetail | undefined> {
     const { store, keys } = this.#deps
-    if (store.mirroring.following === undefined) return notFollowing()
-    const next = applyCopiedQuotas(store.rights, quotas)
+    if (store.archiveAndStandby.following === undefined) return notFollowing()
+    const next = applyCopiedQuotas(store.accessControl, quotas)
     if (!(next instanceof AccessControl)) return next
     yield* keys.trackQuotas(next.limits.quotas)
-    store.rights = next
+    store.accessControl = next
     return undefined
   }
 
   #setArchive({ archive }: MirroringChangeOf<'setArchive'>): ErrorDetail | undefined {
     // Settings that were derived from older ones must not bring back a retired key, or plaintext.
-    const current = this.#deps.store.mirroring.archive
+    const current = this.#deps.store.archiveAndStandby.archive
     if (archive && current) {
       const ahead = (archive.keyChanges ?? 0) - (current.keyChanges ?? 0)
       if (ahead < 0 || (ahead === 0 && archive.recipients.join() !== current.recipients.join()))
@@ -109,7 +110,7 @@ export class Replay {
     const { store, keys, leases, changesPerTurn } = this.#deps
     const newRecords = yield* this.#validate(records)
     if ('code' in newRecords) return newRecords
-    let { revision, rights } = store
+    let { revision, accessControl } = store
     let count = 0
     for (const record of newRecords) {
       revision = record.revision
@@ -125,19 +126,19 @@ export class Replay {
       }
       // A base may have newer users and roles than the records at its revision.
       const recorded = record.rights && AccessControl.decode(record.rights)
-      if (recorded && recorded.table.changes >= rights.table.changes) rights = recorded
+      if (recorded && recorded.table.changes >= accessControl.table.changes) accessControl = recorded
     }
-    if (rights !== store.rights) yield* keys.trackQuotas(rights.limits.quotas)
+    if (accessControl !== store.accessControl) yield* keys.trackQuotas(accessControl.limits.quotas)
     store.revision = revision
-    store.rights = rights
-    if (store.mirroring.following !== undefined) this.#set({ sparseUpTo: revision })
+    store.accessControl = accessControl
+    if (store.archiveAndStandby.following !== undefined) this.#set({ sparseUpTo: revision })
     return undefined
   }
 
   /** Returns the records that the store lacks, or a refusal if they do not continue its history. */
   *#validate(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
     const { store, keys, changesPerTurn } = this.#deps
-    const { following } = store.mirroring
+    const { following } = store.archiveAndStandby
     if (following?.stopped !== undefined) return invalid(following.stopped)
     if (following?.copyingAfter !== undefined)
       return invalid('changes cannot be replayed on an incomplete copy')
@@ -185,8 +186,8 @@ export class Replay {
 
   #follow(change: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
     const { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy } = change
-    const { revision, mirroring } = this.#deps.store
-    const { following } = mirroring
+    const { revision, archiveAndStandby } = this.#deps.store
+    const { following } = archiveAndStandby
     if (following === undefined && revision > 1)
       return invalid(
         'this cluster has already been written to, so it cannot follow another cluster: start a new one',
@@ -203,7 +204,7 @@ export class Replay {
   }
 
   #stop({ source, reason }: MirroringChangeOf<'stop'>): ErrorDetail | undefined {
-    const { following } = this.#deps.store.mirroring
+    const { following } = this.#deps.store.archiveAndStandby
     if (following?.source !== source) return invalid(`this cluster does not follow ${source}`)
     this.#set({ following: { ...following, stopped: reason, mayRecopy: false } })
     return undefined
@@ -213,7 +214,7 @@ export class Replay {
     const { store, keys, leases } = this.#deps
     if (keys.lineage.identity !== undefined) return
     // The only revision gap that an archive can cross is that of a promotion.
-    const mayMove = store.mirroring.archive === undefined
+    const mayMove = store.archiveAndStandby.archive === undefined
     const next = assignIdentity(keys.lineage, store.revision, identity, mayMove ? clockRevision : undefined)
     keys.lineage = next.lineage
     store.revision = next.revision
@@ -227,7 +228,7 @@ export class Replay {
    */
   #copy(copy: MirroringChangeOf<'copy'>, index: number): ErrorDetail | undefined {
     const { store, keys, leases, compaction } = this.#deps
-    const { following } = store.mirroring
+    const { following } = store.archiveAndStandby
     if (following === undefined) return notFollowing()
     if (following.stopped !== undefined) return invalid(following.stopped)
     const { revision, entries, deleted } = copy
@@ -261,7 +262,7 @@ export class Replay {
 
   #promote({ firstRevision: requested, force }: MirroringChangeOf<'promote'>): ErrorDetail | undefined {
     const { store, keys } = this.#deps
-    const { following } = store.mirroring
+    const { following } = store.archiveAndStandby
     if (following === undefined) return notFollowing()
     if (following.copyingAfter !== undefined && !force)
       return invalid(
@@ -292,9 +293,9 @@ export class Replay {
     keys.put(key, value, storeRevision, lease, { revision, createRevision, version, lease })
   }
 
-  #set(change: Partial<Mirroring>): void {
+  #set(change: Partial<ArchiveAndStandby>): void {
     const { store } = this.#deps
-    store.mirroring = { ...store.mirroring, ...change }
+    store.archiveAndStandby = { ...store.archiveAndStandby, ...change }
   }
 }
 

@@ -1,3 +1,5 @@
+import { partitionPoint } from '../binary-search.ts'
+
 /** A chunk is split once it exceeds this size, which bounds the cost of an insertion. */
 const MAX_CHUNK_SIZE = 512
 
@@ -33,22 +35,10 @@ export class SortedIds {
 
   /** The position of the last chunk that starts at or below `id`, or 0 if there is none. */
   #chunkOf(id: bigint): number {
-    let low = 0
-    for (let high = this.#chunks.length - 1; low < high;) {
-      const middle = (low + high + 1) >> 1
-      if (this.#chunks[middle]![0]! <= id) low = middle
-      else high = middle - 1
-    }
-    return low
+    return Math.max(0, partitionPoint(this.#chunks.length, (i) => this.#chunks[i]![0]! <= id) - 1)
   }
 }
 
 function countUpTo(sorted: readonly bigint[], id: bigint): number {
-  let low = 0
-  for (let high = sorted.length; low < high;) {
-    const middle = (low + high) >> 1
-    if (sorted[middle]! <= id) low = middle + 1
-    else high = middle
-  }
-  return low
+  return partitionPoint(sorted.length, (i) => sorted[i]! <= id)
 }

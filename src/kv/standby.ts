@@ -1,5 +1,5 @@
 import { type ErrorDetail, refusal, refusalFor } from '../wire/error-detail.ts'
-import type { Mirroring } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../wire/mirroring.ts'
 import { isTokenLease } from '../wire/token.ts'
 import type { Operation, Step } from '../wire/types.ts'
 import type { HeldLease } from './types.ts'
@@ -11,7 +11,7 @@ export function readOnlyRefusal(): ErrorDetail {
 }
 
 /** Returns a refusal for reads while the keys are a mix of two revisions, and otherwise undefined. */
-export function copyRefusal({ following }: Mirroring): ErrorDetail | undefined {
+export function copyRefusal({ following }: ArchiveAndStandby): ErrorDetail | undefined {
   if (following?.copyingAfter === undefined) return undefined
   return refusal('UNAVAILABLE', 'this standby is still copying its source: see `balsa follow`')
 }
@@ -20,11 +20,14 @@ export function copyRefusal({ following }: Mirroring): ErrorDetail | undefined {
  * Returns a refusal if a standby cannot apply an operation. A standby controls only its own users, their tokens and
  * its compaction.
  */
-export function standbyRefusal(mirroring: Mirroring, operation: Operation): ErrorDetail | undefined {
-  if (mirroring.following === undefined) return undefined
+export function standbyRefusal(
+  archiveAndStandby: ArchiveAndStandby,
+  operation: Operation,
+): ErrorDetail | undefined {
+  if (archiveAndStandby.following === undefined) return undefined
   if (operation.type === 'rights' || operation.type === 'compact') return undefined
   if (operation.type === 'grantLease' && isTokenLease(operation.lease)) return undefined
-  return isReadOnly(operation) ? copyRefusal(mirroring) : readOnlyRefusal()
+  return isReadOnly(operation) ? copyRefusal(archiveAndStandby) : readOnlyRefusal()
 }
 
 function isReadOnly(step: Operation | Step): boolean {
@@ -33,6 +36,6 @@ function isReadOnly(step: Operation | Step): boolean {
 }
 
 /** True if only the source can renew, revoke or expire this lease. */
-export function belongsToSource({ following }: Mirroring, lease: HeldLease | undefined): boolean {
+export function belongsToSource({ following }: ArchiveAndStandby, lease: HeldLease | undefined): boolean {
   return following !== undefined && lease !== undefined && (lease.size > 0 || !isTokenLease(lease.id))
 }

@@ -4,7 +4,7 @@ import { checkSeal, damaged, type Meta, Prefix } from './layout.ts'
 import { decodeLease, leaseNumber } from './leases.ts'
 import { RowReader } from './rows/change.ts'
 import type { Lineage } from './history/lineage.ts'
-import type { AccessControl } from './access-control.ts'
+import type { AccessControl } from './access/access-control.ts'
 import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
 import { mirroringState } from '../wire/mirroring.ts'
@@ -12,20 +12,27 @@ import { mirroringState } from '../wire/mirroring.ts'
 /** The state that replicas share, apart from their keys, sessions and leases. */
 export type StorePosition = Pick<
   Meta,
-  'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel' | 'mirroring'
-> & { readonly rights: Pick<AccessControl, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
+  'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel' | 'archiveAndStandby'
+> & { readonly accessControl: Pick<AccessControl, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
 /** The hashes of the individual parts of a state. */
 export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash'>
 
 /** The hash of everything that replicas at the same applied index have in common, as 16 hexadecimal digits. */
 export function combinedHash(parts: PartHashes, position: StorePosition): string {
-  const { revision, clusterTimeMs, compactedRevision, featureLevel, rights, lineage } = position
+  const { revision, clusterTimeMs, compactedRevision, featureLevel, accessControl, lineage } = position
   const store = new SetHash()
-  store.add(ElementKind.Store, rights.checksum, revision, clusterTimeMs, compactedRevision, featureLevel)
+  store.add(
+    ElementKind.Store,
+    accessControl.checksum,
+    revision,
+    clusterTimeMs,
+    compactedRevision,
+    featureLevel,
+  )
   // Older nodes do not know about lineages, and their hashes match as long as there is none.
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
-  const mirroring = mirroringState.encode(position.mirroring)
+  const mirroring = mirroringState.encode(position.archiveAndStandby)
   if (mirroring.length > 0) store.add(ElementKind.Mirroring, crc32(mirroring), 0, 0, 0, 0)
   const sum = BigInt.asUintN(64, parts.keysHash + parts.sessionsHash + parts.leasesHash + store.value)
   return sum.toString(16).padStart(16, '0')

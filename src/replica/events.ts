@@ -34,10 +34,10 @@ export class ReplicaEvents {
   /** The configurations in the log have changed. */
   readonly reconfigured = new Topic<(configurations: NonNullable<Output['configurations']>) => void>()
   /**
-   * `machine.mirroring` may have changed: a Mirroring entry was applied (fires after `applied`) or a snapshot was
+   * `machine.archiveAndStandby` may have changed: a Mirroring entry was applied (fires after `applied`) or a snapshot was
    * installed.
    */
-  readonly mirroring = new Topic<() => void>()
+  readonly archiveAndStandby = new Topic<() => void>()
   /** The role, term or leader changed. */
   readonly status = new Topic<(status: RoleStatus) => void>()
   /** The cluster's ids or a peer's client address changed. */

@@ -1,6 +1,6 @@
 import type { StateMachine } from '../kv/types.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
-import type { Mirroring } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../wire/mirroring.ts'
 import type { ReplicaEvents } from './events.ts'
 
 /** The parts of a replica that reveal whether it leads. */
@@ -22,7 +22,7 @@ export interface LeaderSource {
  */
 export function whileLeader<Setting>(
   replica: LeaderSource,
-  settingOf: (mirroring: Mirroring) => Setting | undefined,
+  settingOf: (archiveAndStandby: ArchiveAndStandby) => Setting | undefined,
   task: (signal: AbortSignal, setting: Setting) => void,
 ): () => void {
   const { events } = replica
@@ -32,7 +32,7 @@ export function whileLeader<Setting>(
   const update = (): void => {
     const { role, term } = replica.status
     const setting =
-      role === 'leader' && !replica.isStopping ? settingOf(replica.machine.mirroring) : undefined
+      role === 'leader' && !replica.isStopping ? settingOf(replica.machine.archiveAndStandby) : undefined
     if (setting === current?.setting && term === current?.term) return
     current?.controller.abort()
     current = setting === undefined ? undefined : { setting, term, controller: new AbortController() }
@@ -49,7 +49,7 @@ export function whileLeader<Setting>(
     signal.addEventListener('abort', unsubscribe)
   }
 
-  const subscriptions = [events.status, events.mirroring, events.stopping].map((topic) =>
+  const subscriptions = [events.status, events.archiveAndStandby, events.stopping].map((topic) =>
     topic.subscribe(update),
   )
   update()

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto'
+import { ADMIN_ONLY } from '../kv/access/permissions.ts'
 import {
-  ADMIN_ONLY,
   EXPIRED_TOKEN,
-  type AccessControl,
-  ROOT,
   THROTTLED_LOGIN,
   INVALID_LOGIN,
   INVALID_TOKEN,
-} from '../kv/access-control.ts'
+  type Identity,
+} from '../kv/access/identity.ts'
+import { type AccessControl, ROOT } from '../kv/access/access-control.ts'
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
@@ -32,8 +32,8 @@ interface Credentials {
 interface CachedResult {
   readonly name: string
   readonly stored: Uint8Array
-  /** The authenticated user: `name`, or WRONG. */
-  readonly user: string
+  /** The authenticated user: `name`, or INVALID_LOGIN. */
+  readonly user: Identity
   /** In milliseconds since the Unix epoch. */
   readonly expiresAtMs: number
   /** If set, the result stays valid past `expiresAtMs` for as long as this lease exists. */
@@ -43,7 +43,7 @@ interface CachedResult {
 /** The users and leases against which callers are authenticated. */
 export interface CallersSource {
   /** The current users and roles. */
-  readonly rights: AccessControl
+  readonly accessControl: AccessControl
   /** The leases, some of which keep tokens alive. Default: none. */
   readonly machine?: { readonly leases: Pick<HeldLeases, 'find'> }
 }
@@ -59,7 +59,7 @@ export class Callers {
   /**
    * Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password.
    */
-  readonly #checks = new Map<string, Promise<string>>()
+  readonly #checks = new Map<string, Promise<Identity>>()
   /** Requests on a stream arrive in batches that share the same header. */
   #last = { header: '', hash: hashOf('') }
   #running = 0
@@ -74,17 +74,17 @@ export class Callers {
   }
 
   /**
-   * Returns the user's name, or a promise of it while the password is being checked. Returns undefined if the request
+   * Returns the caller's identity, or a promise of it while the password is being checked. Returns undefined if the request
    * has no credentials or the cluster has no users. Records the user in the caller's account.
    */
-  userOf(caller: Caller): string | undefined | Promise<string | undefined> {
-    const { rights } = this.#source
-    if (rights.table.users.length === 0) return undefined
-    const user = this.#authenticate(caller, rights)
+  userOf(caller: Caller): Identity | Promise<Identity> {
+    const { accessControl } = this.#source
+    if (accessControl.table.users.length === 0) return undefined
+    const user = this.#authenticate(caller, accessControl)
     const { account } = caller
     if (account === undefined || user === account.user) return user
-    const record = (name: string | undefined): string | undefined => {
-      if (name !== undefined && rights.user(name) !== undefined) account.user = name
+    const record = (name: Identity): Identity => {
+      if (typeof name === 'string' && accessControl.user(name) !== undefined) account.user = name
       return name
     }
     return user instanceof Promise ? user.then(record) : record(user)
@@ -92,8 +92,8 @@ export class Callers {
 
   #authenticate(
     { authorization, peerName, isNode }: Caller,
-    rights: AccessControl,
-  ): string | undefined | Promise<string> {
+    accessControl: AccessControl,
+  ): Identity | Promise<Identity> {
     if (isNode) return ROOT
     if (authorization === undefined) return peerName
     if (authorization !== this.#last.header)
@@ -106,7 +106,7 @@ export class Callers {
     if (holder === 'wrong') return INVALID_TOKEN
     if (holder !== undefined) {
       const { name } = holder
-      this.#addToCache(hash, { ...holder, user: name, stored: rights.user(name)!.password })
+      this.#addToCache(hash, { ...holder, user: name, stored: accessControl.user(name)!.password })
       return name
     }
     const credentials = credentialsOf(authorization)
@@ -117,13 +117,13 @@ export class Callers {
    * Returns the name if the password matches. The name may contain a colon, which Basic authentication cannot
    * represent.
    */
-  userWith(credentials: Credentials): string | Promise<string> {
+  userWith(credentials: Credentials): Identity | Promise<Identity> {
     const hash = hashOf(JSON.stringify([credentials.name, credentials.password]))
     return this.#cachedUser(hash) ?? this.#userWith(hash, credentials)
   }
 
-  #userWith(hash: string, credentials: Credentials): string | Promise<string> {
-    const stored = this.#source.rights.user(credentials.name)?.password
+  #userWith(hash: string, credentials: Credentials): Identity | Promise<Identity> {
+    const stored = this.#source.accessControl.user(credentials.name)?.password
     if (stored === undefined || stored.length === 0) return INVALID_LOGIN
     const name = `${hash} ${Buffer.from(stored).toString('base64')}`
     let check = this.#checks.get(name)
@@ -161,14 +161,14 @@ export class Callers {
   /** Resolves to an error if the caller may not administer the cluster; otherwise to undefined. */
   async refusalOf(caller: Caller): Promise<ErrorDetail | undefined> {
     const user = await this.userOf(caller)
-    return this.#source.rights.refusalOf(user, ADMIN_ONLY)
+    return this.#source.accessControl.refusalOf(user, ADMIN_ONLY)
   }
 
   /** Verifies a bearer token (RFC 6750). Returns undefined if the header has none. */
   #verifyToken(authorization: string): TokenUser | 'expired' | 'wrong' | undefined {
     const token = /^bearer +(.*)$/i.exec(authorization)?.[1]
     if (token === undefined) return undefined
-    const storedOf = (name: string): Uint8Array | undefined => this.#source.rights.user(name)?.password
+    const storedOf = (name: string): Uint8Array | undefined => this.#source.accessControl.user(name)?.password
     return verifyToken(token, storedOf, Date.now(), (lease) => this.#hasLease(lease))
   }
 
@@ -176,7 +176,7 @@ export class Callers {
     return this.#source.machine?.leases.find(id) !== undefined
   }
 
-  async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<string> {
+  async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<Identity> {
     const user = (await this.#withHashSlot(() => verifyPassword(password, stored))) ? name : INVALID_LOGIN
     this.#addToCache(hash, { name, user, stored, expiresAtMs: Infinity })
     return user
@@ -203,7 +203,7 @@ export class Callers {
   }
 
   /** Returns the cached user for this hash, or undefined if there is none or the password has changed since. */
-  #cachedUser(hash: string): string | undefined {
+  #cachedUser(hash: string): Identity {
     const cached = this.#cache.get(hash)
     if (cached === undefined || !this.#isPasswordUnchanged(cached)) return undefined
     const { user, expiresAtMs, lease } = cached
@@ -211,7 +211,7 @@ export class Callers {
   }
 
   #isPasswordUnchanged({ name, stored }: CachedResult): boolean {
-    const currentPassword = this.#source.rights.user(name)?.password
+    const currentPassword = this.#source.accessControl.user(name)?.password
     return currentPassword !== undefined && Buffer.compare(currentPassword, stored) === 0
   }
 

@@ -1,4 +1,4 @@
-import { isOwnPassword } from '../kv/access-control.ts'
+import { isOwnPassword } from '../kv/access/permissions.ts'
 import type { Codec } from '../wire/codec.ts'
 import { refusal, refusalFor } from '../wire/error-detail.ts'
 import { encodedRead, futureRevision, type ReadResponse, type ReadRequest } from '../wire/reads.ts'

@@ -12,6 +12,7 @@ import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 import type { CallClass } from './admission.ts'
 import type { ClientRequest } from '../wire/frames.ts'
+import type { Identity } from '../kv/access/identity.ts'
 
 /** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
@@ -111,7 +112,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   readonly bytes: Uint8Array | undefined
   readonly #completion: Completion
 
-  user: string | undefined
+  user: Identity
   /** The applied index at the time the user was authenticated. */
   authenticatedAt = 0
   attempts = 0

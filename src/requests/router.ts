@@ -9,6 +9,7 @@ import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderDeps } from './forwarder.ts'
 import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
+import type { Identity } from '../kv/access/identity.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
 const RETRY_DELAY_MS = 25
@@ -74,7 +75,7 @@ export class Router implements Completion {
     else this.#route(request, user)
   }
 
-  #route(request: Request, user: string | undefined): void {
+  #route(request: Request, user: Identity): void {
     const { observer, replica } = this.#deps
     request.user = user
     request.leader = undefined

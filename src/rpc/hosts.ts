@@ -2,6 +2,7 @@ import { lookup } from 'node:dns/promises'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../clock.ts'
 import { AddressHints, type Hint } from './address-hints.ts'
+import { describeSocketError } from '../system-errors.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
@@ -214,7 +215,7 @@ class ConnectionRace implements HostConnection {
     if (address !== undefined) this.#try(address)
     else if (this.#complete && this.#sockets.size === 0) {
       this.#isDone = true
-      const details = this.#failures.map(({ message }) => message).join('; ')
+      const details = this.#failures.map(describeSocketError).join('; ')
       this.#listener.failed(details, this.#failures.every(isLocalError))
     }
   }

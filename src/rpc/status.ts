@@ -27,3 +27,22 @@ const NAMES = new Map<number, string>(Object.entries(status).map(([name, code]) 
 export function statusName(code: number): string {
   return NAMES.get(code) ?? `status ${code}`
 }
+
+/** These codes say nothing that the details of a failure do not. */
+const UNSPECIFIC: ReadonlySet<number> = new Set([
+  status.UNAVAILABLE,
+  status.INTERNAL,
+  status.UNKNOWN,
+  status.CANCELLED,
+  status.FAILED_PRECONDITION,
+])
+
+export function describeStatus({
+  code,
+  details,
+}: {
+  readonly code: number
+  readonly details: string
+}): string {
+  return UNSPECIFIC.has(code) ? details : `${details} (${statusName(code)})`
+}

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { type Member, requestMembers } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
-import type { Clock } from '../clock.ts'
+import { type Clock, sleep } from '../clock.ts'
 import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
@@ -290,7 +290,7 @@ export class Joiner {
   }
 
   #sleep(milliseconds = RETRY_MS): Promise<void> {
-    return new Promise((resolve) => this.#deps.clock.after(milliseconds, resolve))
+    return sleep(this.#deps.clock, milliseconds)
   }
 }
 

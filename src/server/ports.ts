@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import type { Server as HttpServer } from 'node:http'
 import type { Logger } from 'pino'
-import { systemClock, type Clock } from '../clock.ts'
+import { systemClock, type Clock, sleep } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { formatAddress, isWildcard, parseAddress } from '../config/address.ts'
 import { ConfigurationError, NotReadyError } from '../errors.ts'
@@ -253,6 +253,6 @@ export async function listenOn(
       }
       if (attempt === 1) logger.warn(`${problem} Waiting for the ${flag} address to become available`)
     }
-    await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve))
+    await sleep(clock, RETRY_DELAY_MS)
   }
 }

@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import { type Clock, sleep } from '../clock.ts'
 import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/revision-record.ts'
 import { BATCH_BYTES } from './source.ts'
 
@@ -31,7 +31,7 @@ export async function* inBatches(
   // The error is rethrown below, once the changes that preceded it have been yielded.
   collection.catch(() => {})
   for (let last = after; !isDone || pending.length > 0;) {
-    if (bytes < BATCH_BYTES) await new Promise<void>((resolve) => clock.after(BATCH_WINDOW_MS, resolve))
+    if (bytes < BATCH_BYTES) await sleep(clock, BATCH_WINDOW_MS)
     const batch = pending.splice(0)
     last = batch.at(-1)?.revision ?? last
     if (progress() > last) batch.push({ ...EMPTY_RECORD, revision: (last = progress()) })

@@ -116,11 +116,11 @@ export class Puller {
   /** Returns the source's revision. Rejects if the source is no longer the one that was verified. */
   async #head(verified: Head): Promise<number> {
     const { replica, source, clock, onHead } = this.#deps
-    const { revision, mirroring } = replica.machine
+    const { revision, archiveAndStandby } = replica.machine
     const at = clock.now()
     const head = await source.head()
     checkHead(head, verified, revision)
-    const { following } = mirroring
+    const { following } = archiveAndStandby
     // The source was restored or promoted, or one of the two clusters has reached feature level `Identity`.
     if (following !== undefined && differ(following, { ...following, ...settingsFor(head, replica.machine) }))
       throw new UnavailableError("the source's ids have changed, so it must be verified again")
@@ -192,9 +192,9 @@ export class Puller {
    */
   async #endLeases(): Promise<void> {
     const { replica, source } = this.#deps
-    const { leases, mirroring, revision } = replica.machine
+    const { leases, archiveAndStandby, revision } = replica.machine
     const ended = new Set<bigint>()
-    for (const lease of leases.keyless()) if (belongsToSource(mirroring, lease)) ended.add(lease.id)
+    for (const lease of leases.keyless()) if (belongsToSource(archiveAndStandby, lease)) ended.add(lease.id)
     for (const { id } of await source.leases([...ended])) ended.delete(id)
     if (ended.size > 0)
       await this.#propose({

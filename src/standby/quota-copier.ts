@@ -52,12 +52,13 @@ export class QuotaCopier {
   async #copy(): Promise<void> {
     const { replica, source } = this.#deps
     const all = await source.quotas!()
-    const { rights, mirroring } = replica.machine
-    if (mirroring.following === undefined) return
-    const followed = mirroring.following.prefix
+    const { accessControl, archiveAndStandby } = replica.machine
+    if (archiveAndStandby.following === undefined) return
+    const followed = archiveAndStandby.following.prefix
     const quotas = all.filter(({ prefix }) => startsWith(prefix, followed) || startsWith(followed, prefix))
-    const next = withCopiedQuotas(rights.limits, quotas)
-    if (!('code' in next) && Buffer.compare(limits.encode(next), limits.encode(rights.limits)) === 0) return
+    const next = withCopiedQuotas(accessControl.limits, quotas)
+    if (!('code' in next) && Buffer.compare(limits.encode(next), limits.encode(accessControl.limits)) === 0)
+      return
     const result = await replica.store.mirror({ type: 'quotas', quotas })
     if ('code' in result) throw toError(result, { write: false })
   }

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, timeOfDay } from '../clock.ts'
+import { type Clock, timeOfDay, sleep } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { revisionAfter, revisionOfNow } from '../kv/succession.ts'
@@ -75,7 +75,7 @@ export class Standby {
     const { replica, clock } = this.#deps
     const {
       revision,
-      mirroring: { following },
+      archiveAndStandby: { following },
     } = replica.machine
     if (following === undefined || replica.status.role !== 'leader') return null
     const now = clock.now()
@@ -105,7 +105,7 @@ export class Standby {
     // The credentials would end up in the log and in every status response.
     if (source.includes('@'))
       return invalid(`the address must not contain a user name or password: ${CREDENTIALS_HINT}`)
-    const { archive, following } = replica.machine.mirroring
+    const { archive, following } = replica.machine.archiveAndStandby
     // The archive's base would be that of an empty cluster, and no changes lead from there to the source's revisions.
     if (archive !== undefined && following === undefined)
       return invalid(
@@ -125,7 +125,7 @@ export class Standby {
       await opened?.close()
     }
     // If a source was already set, its ids change only once the puller has verified the new one.
-    const known = replica.machine.mirroring.following ?? settingsFor(head, replica.machine)
+    const known = replica.machine.archiveAndStandby.following ?? settingsFor(head, replica.machine)
     const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
     if ('code' in result) return result
     logger.info({ source }, 'following a source; this cluster is read-only')
@@ -143,7 +143,7 @@ export class Standby {
     const { machine } = replica
     const {
       revision,
-      mirroring: { following },
+      archiveAndStandby: { following },
     } = machine
     const head = await source.head()
     assertNotSelf(head, clusterId)
@@ -177,8 +177,8 @@ export class Standby {
   }
 
   #dropReachedHeads(state: PullState): void {
-    const { revision, mirroring } = this.#deps.replica.machine
-    if (mirroring.following?.copyingAfter !== undefined) return
+    const { revision, archiveAndStandby } = this.#deps.replica.machine
+    if (archiveAndStandby.following?.copyingAfter !== undefined) return
     while (state.heads.length > 0 && state.heads[0]!.revision <= revision)
       state.currentAt = state.heads.shift()!.at
   }
@@ -192,7 +192,7 @@ export class Standby {
       this.#pullState = undefined
     })
     while (!signal.aborted) {
-      const { following } = replica.machine.mirroring
+      const { following } = replica.machine.archiveAndStandby
       try {
         if (following !== undefined && following.stopped === undefined)
           await (state.stopped === undefined
@@ -209,7 +209,7 @@ export class Standby {
         if (why !== state.error) logger.warn({ why }, 'cannot follow the source; retrying')
         state.error = why
       }
-      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
+      await sleep(clock, RETRY_MS)
     }
   }
 

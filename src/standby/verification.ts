@@ -76,7 +76,7 @@ export async function hasSameKeys(
   maxKeys = Infinity,
 ): Promise<boolean> {
   const { revision } = machine
-  const isIncomplete = machine.mirroring.following?.copyingAfter !== undefined
+  const isIncomplete = machine.archiveAndStandby.following?.copyingAfter !== undefined
   const compareAt = async (at: number): Promise<'compacted' | 'different' | 'same'> => {
     let count = 0
     try {
@@ -109,7 +109,7 @@ export function unverifiableError(revision: number): DivergedError {
  * the standby missed.
  */
 export async function assertCanCopy(source: Source, machine: StateMachine, revision: number): Promise<void> {
-  const after = machine.mirroring.following?.copyingAfter ?? machine.revision
+  const after = machine.archiveAndStandby.following?.copyingAfter ?? machine.revision
   for await (const { own, entry } of joinByKey(source.entries(revision), machine, machine.revision)) {
     if (
       entry !== undefined &&

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Logger } from 'pino'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { permissionsForWrite } from '../kv/access-control.ts'
+import { permissionsForWrite } from '../kv/access/permissions.ts'
 import type { ApplyResult, CommandResult, StateMachine } from '../kv/types.ts'
 import { EntryKind, type LogEntry } from '../raft/types.ts'
 import { decodeCommand, decodeSessionChange, readAddress } from '../wire/command.ts'
@@ -95,9 +95,9 @@ function mutableStateOf({
   compactedRevision,
   configuration,
   leases,
-  rights,
+  accessControl,
 }: StateMachine): unknown[] {
-  return [revision, compactedRevision, configuration, leases.size, rights]
+  return [revision, compactedRevision, configuration, leases.size, accessControl]
 }
 
 interface Changes {

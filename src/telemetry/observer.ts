@@ -12,6 +12,7 @@ import { RequestMeter } from '../requests/request-meter.ts'
 import type { Request, RequestListener } from '../requests/request.ts'
 import type { ClientRequest } from '../wire/frames.ts'
 import type { ClientAccount } from '../rpc/client-accounts.ts'
+import { nameOf } from '../kv/access/identity.ts'
 
 /** The stages of a request, and what it waits for in each. */
 const WAITS_FOR = Object.freeze({
@@ -127,7 +128,7 @@ export class RequestObserver implements RequestListener {
       method,
       address,
       client: account?.name || undefined,
-      user,
+      user: nameOf(user),
       error,
       index,
       forwardedTo: leader?.id,

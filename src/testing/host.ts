@@ -8,7 +8,7 @@ import { resolveConfig } from '../config/config.ts'
 import { ConfigurationError } from '../errors.ts'
 import { NEWEST_LEVEL } from '../kv/feature-level.ts'
 import { type RunningNode, startNode } from '../server/node.ts'
-import { Relay } from './relay.ts'
+import { StablePort } from './stable-port.ts'
 
 /** The thread's `workerData`. */
 export interface HostOptions {
@@ -39,8 +39,8 @@ export interface Failure {
 const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
 
 interface Member {
-  readonly clients: Relay
-  readonly peers: Relay
+  readonly clients: StablePort
+  readonly peers: StablePort
   node?: RunningNode | undefined
   /** Serializes this member's commands. */
   idle: Promise<void>
@@ -51,7 +51,11 @@ async function serve(parent: MessagePort, { ids, directory, settings }: HostOpti
   const { version } = JSON.parse(manifest) as { version: string }
   const members = new Map<string, Member>()
   for (const id of ids)
-    members.set(id, { clients: await Relay.open(), peers: await Relay.open(), idle: Promise.resolve() })
+    members.set(id, {
+      clients: await StablePort.open(),
+      peers: await StablePort.open(),
+      idle: Promise.resolve(),
+    })
 
   async function start(id: string, member: Member): Promise<void> {
     if (member.node !== undefined) return

@@ -1,7 +1,7 @@
 /** `balsa/testing`: a real cluster for your application's tests. See docs/test-clusters.md. */
 import { inspect } from 'node:util'
 import { checkOptions } from '../client/arguments.ts'
-import { systemClock } from '../clock.ts'
+import { systemClock, sleep } from '../clock.ts'
 import {
   AbortedError,
   BalsaClient,
@@ -153,7 +153,7 @@ class Cluster implements TestCluster {
       if (2 * this.#running.size <= this.nodes.length) return undefined
       const leader = this.#agreedLeader((await this.#observer.status()).nodes)
       if (leader !== undefined) return leader
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
+      await sleep(clock, POLL_MS)
     }
     const hint = "start the cluster with settings: { logLevel: 'info' } to see why"
     throw new TimeoutError(`the nodes did not agree on a leader within ${LEADER_TIMEOUT_MS} ms: ${hint}`)

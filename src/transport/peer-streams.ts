@@ -8,7 +8,7 @@ import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../clock.ts'
 import type { IncomingListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { allowedIds } from '../rpc/tls/certificate.ts'
-import { status, statusName } from '../rpc/status.ts'
+import { describeStatus } from '../rpc/status.ts'
 import {
   peerOf,
   findMismatch,
@@ -382,7 +382,7 @@ export class PeerStream implements IncomingListener {
     else {
       const name = `${this.#expected.id} at ${this.#expected.address}`
       this.#onBroken(
-        streamStatus === undefined ? `${name} closed the stream` : `${name}: ${describe(streamStatus)}`,
+        streamStatus === undefined ? `${name} closed the stream` : `${name}: ${describeStatus(streamStatus)}`,
       )
     }
   }
@@ -525,8 +525,4 @@ export class PeerStream implements IncomingListener {
 /** Describes a status. The UNAVAILABLE code adds no information, so it is omitted. */
 function notMember(id: NodeId): Refusal {
   return { reason: `${id} is no longer a member of the cluster`, verdict: 'notMember' }
-}
-
-function describe({ code, details }: StreamStatus): string {
-  return code === status.UNAVAILABLE ? details : `${details} (${statusName(code)})`
 }

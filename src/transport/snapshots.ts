@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import { type Clock, type Timer, nextTurn } from '../clock.ts'
 import type { NodeId } from '../raft/types.ts'
 import type {
   Dial,
@@ -293,7 +293,7 @@ class Attempt implements MessageListener {
       this.#write({ type: 'chunk', chunk: bytes })
       if (last) return
       // Yield to the node's other work between chunks.
-      await new Promise<void>((resolve) => this.#options.clock.soon(resolve))
+      await nextTurn(this.#options.clock)
       while (this.#unacknowledgedBytes >= WINDOW_BYTES && !this.#isClosed()) {
         await new Promise<void>((resolve) => (this.#onWindowOpen = resolve))
       }

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../clock.ts'
 import { notInheritedMessage } from '../kv/history/past.ts'
 import type { StateMachine } from '../kv/types.ts'
-import type { AccessControl } from '../kv/access-control.ts'
+import type { AccessControl } from '../kv/access/access-control.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
@@ -10,6 +10,8 @@ import { comparePositions, type Deliver, type PassMember, Pass, type WatchPositi
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
+import { partitionPoint } from '../binary-search.ts'
+import type { Identity } from '../kv/access/identity.ts'
 
 /** A step for live watchers reads about this many bytes. Only a large deletion produces more in one step. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
@@ -42,7 +44,7 @@ export interface WatchesDeps {
 /** The output stream to a watcher. */
 export interface WatchSink<Message = Uint8Array> {
   /** The watching user, as identified by this node. See `Reply`. */
-  readonly user: string | undefined
+  readonly user: Identity
   /** The connection whose quota the watch counts against. */
   readonly connection?: unknown
   /** True if the client has too much unread data. Sending then pauses. */
@@ -64,7 +66,7 @@ interface Watcher extends PassMember {
   isIdle: boolean
   isClosed: boolean
   /** The access control state that it was last checked against. */
-  rights: AccessControl | undefined
+  accessControl: AccessControl | undefined
 }
 
 /**
@@ -121,7 +123,7 @@ export class Watches {
   constructor(deps: WatchesDeps) {
     this.#deps = deps
     this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
-    this.#accessControl = deps.state.machine.rights
+    this.#accessControl = deps.state.machine.accessControl
     const task = (job: () => Steps, priority: Priority = Priority.Response): Task =>
       new Task(deps.scheduler, priority, job, (error) => deps.failed(error))
     this.#tasks = {
@@ -171,7 +173,7 @@ export class Watches {
       told: -1,
       isIdle: true,
       isClosed: false,
-      rights: undefined,
+      accessControl: undefined,
     }
     this.#watchersOn(sink.connection).add(watcher)
     this.#size++
@@ -183,9 +185,9 @@ export class Watches {
 
   /** Called after entries are applied. */
   applied(): void {
-    const { rights } = this.#deps.state.machine
-    if (rights !== this.#accessControl) {
-      this.#accessControl = rights
+    const { accessControl } = this.#deps.state.machine
+    if (accessControl !== this.#accessControl) {
+      this.#accessControl = accessControl
       this.#tasks.access.run()
     }
     if (this.#live !== undefined) this.#tasks.live.run()
@@ -228,12 +230,12 @@ export class Watches {
    * credentials.
    */
   #checkAccess(watcher: Watcher): boolean {
-    const { rights } = this.#deps.state.machine
-    if (watcher.isClosed || watcher.rights === rights) return !watcher.isClosed
+    const { accessControl } = this.#deps.state.machine
+    if (watcher.isClosed || watcher.accessControl === accessControl) return !watcher.isClosed
     const { request, sink, format } = watcher
-    const isNew = watcher.rights === undefined
-    watcher.rights = rights
-    const refusal = rights.refusalOf(sink.user, { read: [request], write: [] })
+    const isNew = watcher.accessControl === undefined
+    watcher.accessControl = accessControl
+    const refusal = accessControl.refusalOf(sink.user, { read: [request], write: [] })
     if (refusal === undefined) return true
     if (isNew || sink.user !== undefined) sink.send(format.errorMessage(refusal))
     this.#end(watcher)
@@ -332,7 +334,7 @@ export class Watches {
       const { next } = live.position
       // The remaining changes may have been compacted, or even deleted, since an earlier turn. A standby's new copy
       // also skips changes.
-      const mayBeLost = isLate || next <= machine.mirroring.sparseUpTo
+      const mayBeLost = isLate || next <= machine.archiveAndStandby.sparseUpTo
       if (!live.isReading(machine) || (mayBeLost && next <= machine.compactedRevision)) {
         this.#live = undefined
         this.#addPass(live)
@@ -422,13 +424,10 @@ export class Watches {
 
   /** The index of the first pass at or after a position. */
   #indexOf(position: WatchPosition): number {
-    let [low, high] = [0, this.#passes.length]
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (comparePositions(this.#passes[middle]!.position, position) < 0) low = middle + 1
-      else high = middle
-    }
-    return low
+    return partitionPoint(
+      this.#passes.length,
+      (i) => comparePositions(this.#passes[i]!.position, position) < 0,
+    )
   }
 
   #passAt(position: WatchPosition): Pass<Watcher> | undefined {

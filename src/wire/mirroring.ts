@@ -86,7 +86,7 @@ export interface EventRange {
 }
 
 /** The replicated state for copying the store, either to an archive or from another cluster. */
-export interface Mirroring {
+export interface ArchiveAndStandby {
   readonly archive: ArchiveSettings | undefined
   readonly following: StandbyState | undefined
   /** Revisions up to this one may have no changes, because the source's changes were outside the prefix. */
@@ -95,7 +95,7 @@ export interface Mirroring {
 }
 
 /** The state of a cluster that has never had an archive or been a standby. Its encoding is empty. */
-export const NO_MIRRORING: Mirroring = Object.freeze({
+export const NO_ARCHIVE_OR_STANDBY: ArchiveAndStandby = Object.freeze({
   archive: undefined,
   following: undefined,
   sparseUpTo: 0,
@@ -165,7 +165,7 @@ const eventRange = message<EventRange>({
   hasOlder: [5, bool],
 })
 
-export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
+export const mirroringState: MessageType<ArchiveAndStandby> = message<ArchiveAndStandby>({
   archive: [1, optional(archive)],
   following: [
     2,

@@ -15,6 +15,7 @@ import { type ErrorDetail, invalid } from './error-detail.ts'
 import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
 import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
+import { partitionPoint } from '../binary-search.ts'
 
 export { MAX_NESTING_DEPTH, NESTED_TOO_DEEPLY, transaction } from './operations.ts'
 
@@ -198,14 +199,7 @@ export function lowerBound(
   sorted: readonly (readonly [name: string, ...rest: unknown[]])[],
   from: string,
 ): number {
-  let low = 0
-  let high = sorted.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (sorted[middle]![0] < from) low = middle + 1
-    else high = middle
-  }
-  return low
+  return partitionPoint(sorted.length, (i) => sorted[i]![0] < from)
 }
 
 /** A key as a latin1 string, which sorts like its bytes. */

@@ -2,13 +2,17 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Command } from 'commander'
 import { normalizeArgs } from '../../src/cli/command-line.ts'
-import { withoutErrno, withoutLibraryNames } from '../../src/cli/output/plain-errors.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands, newProgram } from '../../src/cli/run.ts'
 import { splitWords } from '../../src/cli/input/shell-words.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { balsa, balsaIn } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
+import { explain, UsageError } from '../../src/cli/failure.ts'
+import { promiseOf } from '../../src/client/promise.ts'
+import { dialTls } from '../../src/client/credentials.ts'
+import { InvalidArgumentError } from '../../src/errors.ts'
+import { readFileSync } from 'node:fs'
 
 function commandsBelow(command: Command): Command[] {
   return command.commands.flatMap((each) => [each, ...commandsBelow(each)])
@@ -157,17 +161,35 @@ describe('with a node', () => {
 })
 
 describe('error messages', () => {
-  const messages: Record<string, string> = {
-    'deleteRange: too large': 'too large',
-    'putMany "a: putMany" and 2 more: too large': 'put "a: putMany" and 2 more: too large',
-    "ENOENT: no such file or directory, open 'a'": 'a: no such file or directory',
-    "a cannot be read: EACCES: permission denied, open 'a'. Check it":
-      'a cannot be read: permission denied. Check it',
-    './a: EISDIR: illegal operation on a directory, read': './a: is a directory',
-    'h:1: connect ECONNREFUSED 10.0.0.1:1': 'h:1: connection refused (10.0.0.1:1)',
-    'h:1: listen EADDRINUSE: address already in use h:1. Stop it, or wait':
-      'h:1: address already in use. Stop it, or wait',
-  }
-  for (const [given, shown] of Object.entries(messages))
-    it(shown, () => assert.equal(withoutErrno(withoutLibraryNames(given)), shown))
+  const thrownBy = (run: () => unknown): Promise<Error> =>
+    new Promise((resolve) => resolve(run())).then(
+      () => assert.fail('it succeeded'),
+      (error: Error) => error,
+    )
+  const shown = async (run: () => unknown): Promise<string> => explain(await thrownBy(run)).message
+
+  it("name commands instead of the library's methods, and keep the user's text", async () => {
+    const tooLarge = (method: string, subject: unknown) => () =>
+      promiseOf(method, subject, (_, reject) => reject(new InvalidArgumentError('too large')))
+    assert.equal(await shown(tooLarge('deleteRange', undefined)), 'too large')
+    assert.equal(
+      await shown(tooLarge('putMany', ['a: putMany', 'b', 'c'])),
+      'put "a: putMany" and 2 more: too large',
+    )
+  })
+
+  it("name flags instead of the library's options", async () => {
+    assert.equal(
+      await shown(() => dialTls({ ca: '/missing/ca.crt' })),
+      '--tls-ca /missing/ca.crt cannot be read: no such file or directory',
+    )
+  })
+
+  it('word system errors plainly, and name the file once', async () => {
+    const read = (): unknown => readFileSync('/missing/a')
+    assert.equal(await shown(read), '/missing/a: no such file or directory')
+    const cause = await thrownBy(read)
+    const wrapped = new UsageError(`/missing/a cannot be read: ${cause.message}. Check it`, { cause })
+    assert.equal(explain(wrapped).message, '/missing/a cannot be read: no such file or directory. Check it')
+  })
 })

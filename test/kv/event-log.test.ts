@@ -26,8 +26,8 @@ async function archiving(limits: Partial<KvLimits> = {}, level?: number): Promis
   return replica
 }
 
-function eventsOf({ events, mirroring }: StateMachine): string[] {
-  const { trimmed, count } = mirroring.events
+function eventsOf({ events, archiveAndStandby }: StateMachine): string[] {
+  const { trimmed, count } = archiveAndStandby.events
   return Array.from({ length: count - trimmed }, (_, i) => {
     const { revision, leases, endedLeases } = events.read(trimmed + 1 + i)
     return `${trimmed + 1 + i} at ${revision}: ${[...leases.map(({ id }) => `+${id}`), ...endedLeases.map((id) => `-${id}`)].join()}`
@@ -84,7 +84,7 @@ describe('events waiting to be archived', () => {
     const rival = { type: 'setArchive', archive: { ...archive, recipients: [] } } as const
     assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(rival)))
     replica.checkpoint()
-    assert.deepEqual((await restore(replica.store)).mirroring.archive, archive)
+    assert.deepEqual((await restore(replica.store)).archiveAndStandby.archive, archive)
   })
 
   it('are dropped when the archive stops, and are not kept while it is off', async () => {
@@ -107,9 +107,9 @@ describe('events waiting to be archived', () => {
     replica.raise()
     grant(replica, 2n)
     assert.deepEqual(eventsOf(replica.machine), ['1 at 1: +2'])
-    assert.equal(replica.machine.mirroring.events.hasOlder, true)
+    assert.equal(replica.machine.archiveAndStandby.events.hasOlder, true)
     mirror(replica, { type: 'archived', sequence: 0 })
-    assert.equal(replica.machine.mirroring.events.hasOlder, false)
+    assert.equal(replica.machine.archiveAndStandby.events.hasOlder, false)
   })
 
   it('mark a store as damaged if one is missing', async () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { KeyRangeSet } from '../../src/kv/access-control.ts'
+import { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
 import type { LongWork } from '../../src/kv/long-work.ts'
 import type { LeaseOwner } from '../../src/wire/leases.ts'
 import type { LocksRequest } from '../../src/wire/locks.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import {
   type Meta,
   decodeMeta,
@@ -63,8 +63,8 @@ describe('records', () => {
       ],
       configuration: { index: 2 ** 33, configuration: configurationOf(['n1', 'n2'], ['n3']) },
       featureLevel: 1,
-      rights: AccessControl.NONE,
-      mirroring: {
+      accessControl: AccessControl.NONE,
+      archiveAndStandby: {
         archive: undefined,
         following: undefined,
         sparseUpTo: 2 ** 36,

@@ -183,9 +183,9 @@ describe('a quota', () => {
     for (const invalid of [setQuota('a', {}), setQuota('a'.repeat(1025), { maxKeys: 1 }), removeQuota('a')])
       assert.ok('code' in replica.run(invalid))
     succeeded(replica.run(setQuota('a', { maxKeys: 1 })))
-    assert.equal(replica.machine.rights.size, replica.machine.rights.encoded.length)
+    assert.equal(replica.machine.accessControl.size, replica.machine.accessControl.encoded.length)
     succeeded(replica.run(removeQuota('a')))
-    assert.deepEqual([...replica.machine.rights.encoded], [0x20, 2])
+    assert.deepEqual([...replica.machine.accessControl.encoded], [0x20, 2])
   })
 
   it("never rejects a standby's replay, and is enforced after the promotion", async () => {

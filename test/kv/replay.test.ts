@@ -7,7 +7,7 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
-import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { type MirroringChange, mirroringChange, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
 import { rightsTable } from '../../src/wire/access-control.ts'
 import {
@@ -86,7 +86,7 @@ describe('a replay', () => {
     })
     succeeded(replay(replica, withRole('new', 2)))
     succeeded(replay(replica, withRole('old', 1)))
-    assert.equal(replica.machine.rights.table.roles[0]?.name, 'new')
+    assert.equal(replica.machine.accessControl.table.roles[0]?.name, 'new')
   })
 
   it('yields the same state however its records are split into entries', async () => {
@@ -138,7 +138,7 @@ describe('a replay', () => {
     replica.checkpoint()
     inherit(replica.store, 100)
     const restored = await restore(replica.store)
-    assert.deepEqual(restored.mirroring, { ...NO_MIRRORING, sparseUpTo: 9 })
+    assert.deepEqual(restored.archiveAndStandby, { ...NO_ARCHIVE_OR_STANDBY, sparseUpTo: 9 })
     assert.deepEqual(historyOf(restored), ['5 a'])
   })
 

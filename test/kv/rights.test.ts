@@ -2,7 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { applyAccessChange, KeyRangeSet, AccessControl } from '../../src/kv/access-control.ts'
+import { applyAccessChange } from '../../src/kv/access/changes.ts'
+import { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
 import type { Headers } from '../../src/rpc/http2/headers.ts'
 import { callerOf } from '../../src/rpc/caller-headers.ts'
@@ -20,8 +22,8 @@ const NONE: RightsChange = {
 
 /** The access control state after some changes. Fails if one is refused. */
 function after(...changes: Partial<RightsChange>[]): AccessControl {
-  return changes.reduce<AccessControl>((rights, change) => {
-    const next = applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL)
+  return changes.reduce<AccessControl>((accessControl, change) => {
+    const next = applyAccessChange(accessControl, { ...NONE, ...change }, NEWEST_LEVEL)
     assert.ok(next instanceof AccessControl, JSON.stringify(next))
     return next
   }, AccessControl.NONE)
@@ -71,7 +73,7 @@ describe('permission coverage', () => {
 
 describe('an access control change', () => {
   it('is refused with a reason if it is invalid', () => {
-    const rights = after(...WITH_ALICE)
+    const accessControl = after(...WITH_ALICE)
     for (const [words, change] of [
       [/there is a user alice already/, { action: 'addUser', user: 'alice' }],
       [/there is no user "carol"/, { action: 'setPassword', user: 'carol' }],
@@ -92,7 +94,7 @@ describe('an access control change', () => {
       [/unknown access control action "fly"/, { action: 'fly' }],
     ] as const) {
       assert.match(
-        (applyAccessChange(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message,
+        (applyAccessChange(accessControl, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message,
         words,
       )
     }
@@ -124,10 +126,10 @@ describe('an access control change', () => {
   })
 
   it('removes a deleted role from all users', () => {
-    const rights = after(...WITH_ALICE, { action: 'deleteRole', role: 'editor' })
-    assert.deepEqual(rights.user('alice')!.roles, [])
+    const accessControl = after(...WITH_ALICE, { action: 'deleteRole', role: 'editor' })
+    assert.deepEqual(accessControl.user('alice')!.roles, [])
     assert.match(
-      rights.refusalOf('alice', { read: [], write: [{ from: bytes('a'), to: bytes('a1') }] })!.message,
+      accessControl.refusalOf('alice', { read: [], write: [{ from: bytes('a'), to: bytes('a1') }] })!.message,
       /permission denied: .* cannot write/,
     )
   })
@@ -200,7 +202,7 @@ describe('the state machine', () => {
     assert.notEqual(replica.machine.stateHash(), before)
     replica.checkpoint()
     const { machine } = await Replica.restored(replica)
-    assert.deepEqual(machine.rights.table, replica.machine.rights.table)
+    assert.deepEqual(machine.accessControl.table, replica.machine.accessControl.table)
     assert.equal(machine.stateHash(), replica.machine.stateHash())
   })
 })

@@ -6,7 +6,7 @@ import { EMPTY_META, type Meta } from '../../src/kv/layout.ts'
 import { assignIdentity, revisionOfNow } from '../../src/kv/succession.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { type InheritOptions, successorOf } from '../../src/storage/state/inherited-state.ts'
-import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { type MirroringChange, mirroringChange, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
 import { isTokenLease } from '../../src/wire/token.ts'
 import { bytes, Replica, succeeded } from './support.ts'
 
@@ -72,7 +72,7 @@ describe('a cluster that succeeds another', () => {
       revision: 50,
       featureLevel: Level.Identity,
       lineage: new Lineage([], identityOf('3')),
-      mirroring: { ...NO_MIRRORING, following },
+      mirroring: { ...NO_ARCHIVE_OR_STANDBY, following },
     }
     const lineage = Lineage.decode(
       successorOf(meta, { clusterId: bytes('third'), firstRevision: 100 }).lineage.encoded,

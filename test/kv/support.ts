@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import { decodeMeta, encodeMeta, keyNumber, type Meta, META_KEY, Prefix } from '../../src/kv/layout.ts'
 import { RowReader } from '../../src/kv/rows/change.ts'
@@ -21,7 +21,7 @@ import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { successorOf } from '../../src/storage/state/inherited-state.ts'
 import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/command.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
 
 /** All changes in a checkpoint, in order. */
 export function* changesOf({ early, final }: Checkpoint): Iterable<StateChange> {
@@ -236,9 +236,9 @@ export async function hashOf(store: StateReader, machine: KvStateMachine): Promi
       compactedRevision: 0,
       clusterTimeMs: 0,
       featureLevel: 0,
-      rights: AccessControl.NONE,
+      accessControl: AccessControl.NONE,
       lineage: Lineage.NONE,
-      mirroring: NO_MIRRORING,
+      archiveAndStandby: NO_ARCHIVE_OR_STANDBY,
     },
   )
 }

@@ -22,7 +22,7 @@ describe('a recorded encrypted archive', () => {
       keyChanges: 0,
       recipients: [KEYS.old.recipient],
     })
-    assert.equal((await archive.metaOf(base)).mirroring.events.count, 3)
+    assert.equal((await archive.metaOf(base)).archiveAndStandby.events.count, 3)
   })
 
   it('has a segment with pieces for two keys, and one in plaintext', () => assertReads(archive, 0, 4))

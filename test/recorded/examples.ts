@@ -1,10 +1,10 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { type Example, example } from './example.ts'
 import { ENCRYPTION_EXAMPLES } from './encryption.ts'
 import { LIMIT_EXAMPLES } from './limits.ts'
-import { grantPermission, rights } from './rights.ts'
+import { grantPermission, accessControl } from './rights.ts'
 import { encodeFeatureLevel } from '../../src/kv/feature-level.ts'
 import { decodeMeta, encodeMeta } from '../../src/kv/layout.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
@@ -42,7 +42,7 @@ import * as sessions from '../../src/wire/unary/sessions.ts'
 import * as writes from '../../src/wire/unary/writes.ts'
 import { clusterMethods } from '../../src/wire/proto.ts'
 import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
-import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
 
 const { Backup, StateDigests } = clusterMethods()
 
@@ -287,9 +287,9 @@ const meta = {
   marks: [{ clusterTimeMs: 1, revision: 2, historyBytes: 3 }],
   configuration: { index: 5, configuration: joint },
   featureLevel: 0,
-  rights: AccessControl.NONE,
+  accessControl: AccessControl.NONE,
   lineage: Lineage.NONE,
-  mirroring: NO_MIRRORING,
+  archiveAndStandby: NO_ARCHIVE_OR_STANDBY,
 }
 
 const newMember = {
@@ -339,7 +339,7 @@ export const EXAMPLES: readonly Example[] = [
   example('record: state of the log', logState, { ...stateOfLog, abstainsMs: 0 }),
   example('record: state of the log, with a promise', logState, { ...stateOfLog, abstainsMs: 882 }),
   example('record: meta of the state', metaRecord, meta),
-  example('record: meta of the state, with users', metaRecord, { ...meta, featureLevel: 3, rights }),
+  example('record: meta of the state, with users', metaRecord, { ...meta, featureLevel: 3, accessControl }),
   example('record: meta of the state, with a feature level', metaRecord, { ...meta, featureLevel: 1 }),
   example('record: meta of the state, with ancestors', metaRecord, {
     ...{ ...meta, featureLevel: 4 },

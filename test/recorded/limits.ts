@@ -2,7 +2,7 @@ import { rightsChange, rightsTable, toRightsChange } from '../../src/wire/access
 import { limitsResponse } from '../../src/wire/limits.ts'
 import { mirroringChange } from '../../src/wire/mirroring.ts'
 import { type Example, example } from './example.ts'
-import { rights } from './rights.ts'
+import { accessControl } from './rights.ts'
 
 const quota = { prefix: Buffer.from('a/'), maxBytes: 300, maxKeys: 2, mode: 'log', copied: true } as const
 const rateLimit = { subject: 'web', requestsPerSecond: 3, bytesPerSecond: 400, mode: 'log' } as const
@@ -10,7 +10,7 @@ const rateLimit = { subject: 'web', requestsPerSecond: 3, bytesPerSecond: 400, m
 /** The formats of feature level `Limits`. */
 export const LIMIT_EXAMPLES: readonly Example[] = [
   example('limits: the table', rightsTable, {
-    ...rights.table,
+    ...accessControl.table,
     limits: { quotas: [quota], rateLimits: [rateLimit] },
   }),
   example('limits: set a quota', rightsChange, toRightsChange({ action: 'setQuota', quota })),

@@ -1,9 +1,9 @@
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import type { Operation } from '../../src/wire/types.ts'
 
 const permission = { from: Buffer.from('a'), to: Buffer.from('b'), read: true, write: false }
 /** Users and roles. */
-export const rights = new AccessControl({
+export const accessControl = new AccessControl({
   enabled: true,
   changes: 0,
   users: [{ name: 'root', password: Buffer.from([1, 2]), roles: ['root'] }],

@@ -166,7 +166,7 @@ describe('a long cleanup', () => {
       clock.spend(10)
       return true
     })
-    assert.equal(new Checkpointer({ machine }, store, new Scheduler(clock, settings).cleanUp()), true)
+    assert.equal(new Checkpointer({ machine }, store, new Scheduler(clock), settings).cleanUp(), true)
     assert.equal(mock.callCount(), 1)
   })
 

@@ -14,7 +14,7 @@ import type { ApplyResult } from '../../src/kv/types.ts'
 /** A follower in term 1 without an archive. */
 function fakeReplica() {
   const events = new ReplicaEvents()
-  const machine = { applied: { index: 1, term: 1 }, mirroring: {}, revision: 1 }
+  const machine = { applied: { index: 1, term: 1 }, archiveAndStandby: {}, revision: 1 }
   const holds = new Set<RetentionHold>()
   const retain = (hold: RetentionHold) => {
     holds.add(hold)
@@ -42,8 +42,8 @@ function fakeReplica() {
         listener(machine.applied as LogEntry, {} as ApplyResult)
     },
     setArchive(location: string | undefined): void {
-      machine.mirroring = { archive: location && { location } }
-      for (const listener of events.mirroring.listeners) listener()
+      machine.archiveAndStandby = { archive: location && { location } }
+      for (const listener of events.archiveAndStandby.listeners) listener()
     },
   }
 }

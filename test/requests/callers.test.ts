@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { ANY_USER, AccessControl } from '../../src/kv/access-control.ts'
+import { ANY_USER } from '../../src/kv/access/permissions.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { hashPassword } from '../../src/wire/access-control.ts'
 import { tokenFor } from '../../src/wire/token.ts'
@@ -12,7 +13,7 @@ describe("a node's callers", () => {
     const password = await hashPassword('pw')
     const users = [{ name: 'web', password, roles: [] }]
     const callers = new Callers({
-      rights: new AccessControl({ enabled: true, changes: 1, roles: [], users }),
+      accessControl: new AccessControl({ enabled: true, changes: 1, roles: [], users }),
     })
     const names = await Promise.all(
       Array.from({ length: 3000 }, async () => callers.userOf(basicAuth('web:pw'))),
@@ -23,7 +24,7 @@ describe("a node's callers", () => {
   })
 
   it('have at most two new passwords hashed at a time, with a bounded queue', async () => {
-    const callers = new Callers({ rights: AccessControl.NONE }, 1)
+    const callers = new Callers({ accessControl: AccessControl.NONE }, 1)
     const hashes = await Promise.all(['a', 'b', 'c', 'd'].map((password) => callers.hash(password)))
     assert.deepEqual(
       hashes.map((hash) => hash?.length),
@@ -34,7 +35,7 @@ describe("a node's callers", () => {
   it('are authenticated immediately by a token, until it expires or the password changes', (t) => {
     const stored = Buffer.alloc(50, 1)
     const source = {
-      rights: new AccessControl({
+      accessControl: new AccessControl({
         enabled: true,
         changes: 1,
         roles: [],
@@ -46,7 +47,7 @@ describe("a node's callers", () => {
       authorization: `Bearer ${tokenFor('web', stored, Date.now() + endsInMs)}`,
     })
     const answerTo = (basicAuth: { authorization: string }): string | undefined =>
-      source.rights.refusalOf(callers.userOf(basicAuth) as string, ANY_USER)?.message
+      source.accessControl.refusalOf(callers.userOf(basicAuth) as string, ANY_USER)?.message
     assert.equal(callers.userOf(bearer(60_000)), 'web')
     assert.ok(callers.expiryOf(bearer(60_000)) < Date.now() + 60_001)
     assert.equal(callers.expiryOf(basicAuth('web:pw')), Infinity)
@@ -57,8 +58,8 @@ describe("a node's callers", () => {
     t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 61_000 })
     assert.equal(answerTo(known), 'the token has expired: request a new one')
     t.mock.timers.reset()
-    source.rights = new AccessControl({
-      ...source.rights.table,
+    source.accessControl = new AccessControl({
+      ...source.accessControl.table,
       users: [{ name: 'web', password: Buffer.alloc(50, 2), roles: [] }],
     })
     for (const each of [bearer(60_000), known])
@@ -68,15 +69,15 @@ describe("a node's callers", () => {
 
   it('get a retryable error, not a wrong-password error, if too many passwords are queued', async () => {
     const password = await hashPassword('pw')
-    const rights = new AccessControl({
+    const accessControl = new AccessControl({
       enabled: true,
       changes: 1,
       roles: [],
       users: [{ name: 'web', password, roles: [] }],
     })
-    const callers = new Callers({ rights }, 5)
+    const callers = new Callers({ accessControl }, 5)
     for (let i = 0; i < 5; i++) void callers.userOf(basicAuth(`web:guess ${i}`))
     const user = await callers.userOf(basicAuth('web:pw'))
-    assert.equal(rights.refusalOf(user, { read: [], write: [] })?.code, 'RESOURCE_EXHAUSTED')
+    assert.equal(accessControl.refusalOf(user, { read: [], write: [] })?.code, 'RESOURCE_EXHAUSTED')
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import { MAX_ACCOUNTS, RateLimiter } from '../../src/requests/rate-limits/limiter.ts'
 import { StreamGate } from '../../src/requests/rate-limits/stream-gate.ts'
@@ -15,7 +15,7 @@ const CALLER = { address: '10.0.0.1:5000' }
 function setUp(limits: readonly Partial<RateLimit>[], users: readonly string[] = []) {
   const clock = new ManualClock()
   const logged: unknown[] = []
-  const rights = new AccessControl({
+  const accessControl = new AccessControl({
     enabled: users.length > 0,
     users: users.map((name) => ({ name, password: new Uint8Array(), roles: [] })),
     roles: [],
@@ -32,7 +32,7 @@ function setUp(limits: readonly Partial<RateLimit>[], users: readonly string[] =
     },
   })
   const logger = { warn: (_fields: unknown, message?: unknown): void => void logged.push(message) }
-  const limiter = new RateLimiter({ replica: { rights, events: new ReplicaEvents() }, clock, logger })
+  const limiter = new RateLimiter({ replica: { accessControl, events: new ReplicaEvents() }, clock, logger })
   /** Returns how many of `count` requests pass. */
   const send = (count: number, address = CALLER.address, user?: string): number =>
     Array.from({ length: count }).filter(() => {

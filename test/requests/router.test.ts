@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { LeaderHint } from '../../src/errors.ts'
-import { AccessControl, INVALID_LOGIN } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
+import { INVALID_LOGIN, type Identity } from '../../src/kv/access/identity.ts'
 import type { Pending, PendingRead } from '../../src/replica/pending.ts'
 import type { CallListener } from '../../src/rpc/channel.ts'
 import type {
@@ -125,7 +126,7 @@ class Pair {
     return outcome.responses
   }
 
-  get users(): (string | undefined)[] {
+  get users(): Identity[] {
     return this.writes.map(({ user }) => user)
   }
 
@@ -286,12 +287,12 @@ describe('a read at a follower that was behind when it authenticated the caller'
       const users = password === undefined ? [] : [{ name: 'ann', password, roles: [] }]
       return new AccessControl({ enabled: true, changes: 1, roles: [], users })
     }
-    const source = { rights: rightsWith(before) }
+    const source = { accessControl: rightsWith(before) }
     const applied = new TestLog()
-    const users: (string | undefined)[] = []
+    const users: Identity[] = []
     const read = (request: PendingRead): void => {
       users.push(request.user)
-      source.rights = rightsWith(after)
+      source.accessControl = rightsWith(after)
       applied.apply(applied.index + 1)
       request.confirmedAt = 1
       if (request.user === 'ann') request.succeed({ revision: 1, entries: [] })

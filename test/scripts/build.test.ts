@@ -31,13 +31,13 @@ describe('the build', () => {
       files.filter((file) => importsPackage.test(readFileSync(join(DIST, file), 'utf8'))),
       [],
     )
-    const notices = readFileSync(join(DIST, 'server', 'open-telemetry.LICENSE.txt'), 'utf8')
+    const notices = readFileSync(join(DIST, 'telemetry', 'tracing', 'open-telemetry.LICENSE.txt'), 'utf8')
     assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
     assert.match(
-      readFileSync(join(DIST, 'archive', 'stores', 'aws-sdk.LICENSE.txt'), 'utf8'),
+      readFileSync(join(DIST, 'backup', 'archive', 'stores', 'aws-sdk.LICENSE.txt'), 'utf8'),
       /@smithy\/core /,
     )
-    assert.match(readFileSync(join(DIST, 'storage', 'backup', 'age.LICENSE.txt'), 'utf8'), /age-encryption /)
+    assert.match(readFileSync(join(DIST, 'backup', 'age.LICENSE.txt'), 'utf8'), /age-encryption /)
   })
 
   it('has a single-file client library for CommonJS users', async () => {

@@ -73,7 +73,7 @@ async function inspectNode(disk: Disk, process: Process, peers?: string) {
     before: 'code' in past ? past.code : past[0]?.value.toString(),
     peers: [...directory.peerIncarnations().keys(), ...starts.peers.keys()].join(' '),
     sessions: machine.sessionCount,
-    rootPassword: machine.rights.user('root')?.password.join(),
+    rootPassword: machine.accessControl.user('root')?.password.join(),
   }
   await directory.close()
   return { ...found, clusterId: Buffer.from(identity.clusterId).toString('hex'), identity, recovered }

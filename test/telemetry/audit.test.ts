@@ -104,7 +104,7 @@ describe('the audit log', () => {
       succeeded(applyAs(operation, 'root'))
       assert.equal(text.length, before + 1, `a line for ${operation.type}`)
       // With access control on, another user is refused. The error might quote the request.
-      if (replica.machine.rights.enabled) refusal(applyAs(operation, 'eve'))
+      if (replica.machine.accessControl.enabled) refusal(applyAs(operation, 'eve'))
     }
     for (const operation of Object.values(OPERATIONS).flat()) {
       refusal(applyAs(operation, 'eve'))

@@ -4,7 +4,7 @@ import { configurationOf } from '../../src/raft/configuration.ts'
 import { decodeFeatureLevel, encodeFeatureLevel } from '../../src/kv/feature-level.ts'
 import { decodeMeta, META_KEY, numberedKey, Prefix, SEAL_SIZE, sealedRecord } from '../../src/kv/layout.ts'
 import { decodeLease, encodeLease, Lease } from '../../src/kv/leases.ts'
-import { AccessControl } from '../../src/kv/access-control.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { changeSize, RowReader, writeChange } from '../../src/kv/rows/change.ts'
 import { decodeSession, encodeSession, Session } from '../../src/kv/sessions.ts'
 import { FormatError } from '../../src/storage/leveldb/format.ts'
@@ -37,8 +37,8 @@ import { leaseListRequest, leaseListResponse, locksRequest, locksResponse } from
 import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/usage.ts'
 import type { Codec } from '../../src/wire/codec.ts'
 import { emptyMessage, limitsResponse } from '../../src/wire/limits.ts'
-import { rights } from '../recorded/rights.ts'
-import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { accessControl } from '../recorded/rights.ts'
+import { mirroringChange, mirroringState, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
 import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
 import { statusRequest } from '../../src/wire/cluster.ts'
@@ -169,7 +169,9 @@ export const DECODERS: readonly Decoder[] = [
   ]),
   onWire('recordedLease', recordedLease.decode, [recordedLease.encode(lease)]),
   unlimited(onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)])),
-  onWire('mirroringState', mirroringState.decode, [mirroringState.encode({ ...NO_MIRRORING, following })]),
+  onWire('mirroringState', mirroringState.decode, [
+    mirroringState.encode({ ...NO_ARCHIVE_OR_STANDBY, following }),
+  ]),
   unlimited(
     onWire('mirroringChange', mirroringChange.decode, [
       mirroringChange.encode({ type: 'replay', records: [record] }),
@@ -198,8 +200,8 @@ export const DECODERS: readonly Decoder[] = [
   onWire('logLevelResponse', logLevelResponse.decode, [
     logLevelResponse.encode({ level: 'debug', previous: 'info' }),
   ]),
-  onWire('rightsTable', rightsTable.decode, [rights.encoded]),
-  onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [rights.encoded]),
+  onWire('rightsTable', rightsTable.decode, [accessControl.encoded]),
+  onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [accessControl.encoded]),
   onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights|^limits: set/)),
   onWire('limitsResponse', limitsResponse.decode, recorded(/^limits: the list/)),
   withExample('locksRequest', locksRequest, { prefix: NAME, after: NAME, limit: 5, waiters: 2 }),

@@ -13,7 +13,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `  return Math.max(majorityOf(voters), 0 * recoveryThreshold(voters))\n`,
       },
     ],
-    caughtBy: tests('nilext/quorums'),
+    caughtBy: tests('replica/writes/nilext/quorums'),
   },
   {
     name: 'recovery-threshold-too-high',
@@ -25,7 +25,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `  const threshold = recoveryThreshold(voters) + 1\n`,
       },
     ],
-    caughtBy: tests('nilext/recovery'),
+    caughtBy: tests('replica/writes/nilext/recovery'),
   },
   {
     name: 'held-writes-dropped-early',
@@ -42,7 +42,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: ``,
       },
     ],
-    caughtBy: tests('nilext/held-writes'),
+    caughtBy: tests('replica/writes/nilext/held-writes'),
   },
   {
     name: 'reads-before-the-recovery',
@@ -67,7 +67,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `a.session - b.session || b.sequence - a.sequence`,
       },
     ],
-    caughtBy: tests('nilext/recovery'),
+    caughtBy: tests('replica/writes/nilext/recovery'),
   },
   {
     name: 'fast-write-of-an-ending-session',
@@ -80,6 +80,6 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `if (index <= applied || (lastAccessChange < 0 && !isSafe(caller))) continue`,
       },
     ],
-    caughtBy: tests('replica/fast-writes'),
+    caughtBy: tests('replica/writes/fast-writes'),
   },
 ]

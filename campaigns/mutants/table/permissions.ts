@@ -7,12 +7,12 @@ export const PERMISSIONS: readonly Mutant[] = [
     mistake: 'A transaction needs no permissions for its else branch',
     edits: [
       {
-        file: 'src/kv/access-control.ts',
+        file: 'src/kv/access/permissions.ts',
         find: `  for (const step of [...then, ...otherwise]) add(step)\n`,
         replace: `  for (const step of otherwise.length > 0 ? then : [...then]) add(step)\n`,
       },
     ],
-    caughtBy: tests('services/rights'),
+    caughtBy: tests('api/balsa/rights'),
   },
   {
     name: 'sessions-of-others',

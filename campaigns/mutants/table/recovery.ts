@@ -81,7 +81,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'src/backup/archive/writer/feed.ts',
         find: `        rights,\n        sequence,`,
-        replace: `        rights: machine.mirroring.following?.prefix.length ? undefined : rights,\n        sequence,`,
+        replace: `        rights: machine.archiveAndStandby.following?.prefix.length ? undefined : rights,\n        sequence,`,
       },
     ],
     caughtBy: recovery(),
@@ -120,7 +120,7 @@ export const RECOVERY: readonly Mutant[] = [
         replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
       },
     ],
-    caughtBy: tests('archive/encryption'),
+    caughtBy: tests('backup/archive/encryption'),
   },
   {
     name: 'encrypted-lag-clears-keys',

@@ -24,7 +24,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
         replace: 'if (joinedAs !== 0) return true',
       },
     ],
-    caughtBy: tests('replica/self-repair'),
+    caughtBy: tests('replica/membership/self-repair'),
   },
   {
     name: 'missed-replacement-refuses-the-leader',
@@ -36,7 +36,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
         replace: 'if (recordedAt > index + Infinity) return true',
       },
     ],
-    caughtBy: tests('replica/self-repair'),
+    caughtBy: tests('replica/membership/self-repair'),
   },
   {
     name: 'founder-trusts-one-peer',
@@ -48,7 +48,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
         replace: 'this.#needsAll = needsAll && false',
       },
     ],
-    caughtBy: tests('replica/self-repair'),
+    caughtBy: tests('replica/membership/self-repair'),
   },
   {
     name: 'retired-disks-elect-a-leader',

@@ -16,7 +16,7 @@ export const SERVING: readonly Mutant[] = [
 `,
       },
     ],
-    caughtBy: tests('replica/proposals'),
+    caughtBy: tests('replica/writes/proposals'),
   },
   {
     name: 'timeout-reported-as-failure',
@@ -45,6 +45,6 @@ export const SERVING: readonly Mutant[] = [
         replace: `  return caller !== undefined && responder.stream === undefined`,
       },
     ],
-    caughtBy: tests('services/forwarding'),
+    caughtBy: tests('requests/forwarding'),
   },
 ]

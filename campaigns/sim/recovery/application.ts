@@ -1,7 +1,7 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { RightsChange } from '../../../src/client/access-control.ts'
 import { BalsaError } from '../../../src/errors.ts'
-import { ROOT } from '../../../src/kv/access-control.ts'
+import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { Rng } from '../engine/rng.ts'

@@ -1,6 +1,6 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
-import type { Mirroring } from '../../../src/wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../../../src/wire/mirroring.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
@@ -16,7 +16,7 @@ import type { RecoveryWorld } from './world.ts'
 export interface Step {
   readonly index: number
   readonly state: State
-  readonly mirroring: Mirroring
+  readonly archiveAndStandby: ArchiveAndStandby
   readonly compactedRevision: number
   readonly featureLevel: number
   /** True once the cluster has an identity. */
@@ -161,7 +161,8 @@ export class Cluster implements FaultTarget, NodeHost {
     this.trace.note(this.label, () => `entry ${after.index} leads to ${describe(after)}`)
     const { archives, encryption, lineages, standbys } = this.world
     const replayed = standbys.stepped(this, before, after)
-    if (after.mirroring.following?.copyingAfter === undefined) this.history.add({ ...after.state, replayed })
+    if (after.archiveAndStandby.following?.copyingAfter === undefined)
+      this.history.add({ ...after.state, replayed })
     archives.stepped(this, before, after)
     encryption.stepped(this, before, after)
     lineages.stepped(this, before, after, result, machine)
@@ -172,7 +173,7 @@ function describe({
   state,
   compactedRevision,
   featureLevel,
-  mirroring: { events, following },
+  archiveAndStandby: { events, following },
 }: Step): string {
   const standby = following?.stopped ?? (following?.copyingAfter === undefined ? 'following' : 'copying')
   return (
@@ -182,14 +183,15 @@ function describe({
 }
 
 function stepOf(machine: StateMachine, before?: Step): Step {
-  const { applied, mirroring, compactedRevision, featureLevel } = machine
+  const { applied, archiveAndStandby, compactedRevision, featureLevel } = machine
   const isIdentified = machine.lineage.identity !== undefined
   // Reading the keys is slow, and only a standby's full copy can change them without a new revision.
-  const isSame = before?.state.revision === machine.revision && before.mirroring.following === undefined
+  const isSame =
+    before?.state.revision === machine.revision && before.archiveAndStandby.following === undefined
   return {
     index: applied.index,
     state: stateOf(machine, isSame ? before.state.keys : undefined),
-    mirroring,
+    archiveAndStandby,
     compactedRevision,
     featureLevel,
     isIdentified,

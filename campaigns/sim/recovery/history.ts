@@ -85,7 +85,7 @@ export class History {
  * @param keys its keys, if already known
  */
 export function stateOf(machine: StateMachine, keys?: readonly Key[]): State {
-  const { enabled, users, roles } = machine.rights.table
+  const { enabled, users, roles } = machine.accessControl.table
   return {
     revision: machine.revision,
     keys: keys ?? [...entriesOf(machine, NO_BYTES)].flat().map(keyOf),

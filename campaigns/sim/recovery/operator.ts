@@ -1,6 +1,6 @@
 import { openRestorePoint } from '../../../src/backup/archive/reader/rebuild.ts'
 import { BalsaError } from '../../../src/errors.ts'
-import { ROOT } from '../../../src/kv/access-control.ts'
+import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { encodeBackup } from '../../../src/backup/content.ts'
 import { type RestoreOptions, restoreBackup } from '../../../src/backup/restore.ts'
@@ -84,7 +84,7 @@ export class Operator {
   #actions(): [weight: number | false, move: () => unknown][] {
     const { primary } = this.#world
     const standby = this.#standby?.step
-    const following = standby?.mirroring.following
+    const following = standby?.archiveAndStandby.following
     const isEtcd = this.#world.isEtcd(primary.site)
     const hasData = primary.revision > 1
     const hasStopped = standby !== undefined && isStopped(standby)
@@ -117,7 +117,7 @@ export class Operator {
     for (;;) {
       await this.process.sleep(rng.exponential(pauseMs))
       if (!world.isInjectingFaults) return
-      const clusters = world.running.filter(({ step }) => step?.mirroring.archive !== undefined)
+      const clusters = world.running.filter(({ step }) => step?.archiveAndStandby.archive !== undefined)
       if (clusters.length === 0) continue
       const cluster = rng.pick(clusters)
       for (let commands = rng.pick([1, 1, 2, 12]); commands > 0; commands--) {
@@ -155,7 +155,7 @@ export class Operator {
     this.#retryUntil(
       standby,
       follow,
-      ({ mirroring }) => mirroring.following !== undefined || standby.revision > 1,
+      ({ archiveAndStandby }) => archiveAndStandby.following !== undefined || standby.revision > 1,
     )
       .then(() => this.#startArchive(standby))
       .catch((error) => world.threw(error))
@@ -166,7 +166,7 @@ export class Operator {
     const { primary, standbys } = this.#world
     const standby = this.#standby!
     const recopy = isStopped(standby.step!)
-    const { prefix } = standby.step!.mirroring.following!
+    const { prefix } = standby.step!.archiveAndStandby.following!
     this.#record(recopy ? 'ask for a new copy' : 'change the source', standby)
     standbys.follows(standby, primary.site, recopy)
     await this.#runOnLeader(standby, (node) =>
@@ -186,7 +186,7 @@ export class Operator {
     await this.#retryUntil(
       standby,
       (node) => node.standby.handle({ ...EMPTY_REQUEST, promote: true, force: ++attempts > 5 }),
-      ({ mirroring }) => mirroring.following === undefined,
+      ({ archiveAndStandby }) => archiveAndStandby.following === undefined,
     )
     this.#standby = undefined
     this.#failedOverFrom = primary.site
@@ -267,16 +267,16 @@ export class Operator {
   async #forceNewCluster(): Promise<void> {
     const old = this.#world.primary
     const survivor = this.#rng.pick(old.nodes)
-    const { revision = 0, mirroring } = survivor.replica?.machine ?? {}
+    const { revision = 0, archiveAndStandby } = survivor.replica?.machine ?? {}
     if (revision <= 1) return
     old.destroy()
     const onLoad = (machine: StateMachine): void => {
       const { lastRevision } = machine.lineage.ancestors.at(-1)!
       if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
       this.#checkPassword(cluster, machine, rootPassword)
-      if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
+      if (archiveAndStandby?.archive !== undefined && machine.archiveAndStandby.archive === undefined)
         cluster.broken('archives', 'forced recovery turned off archiving')
-      this.#world.encryption.recovered(cluster, mirroring?.archive, machine.mirroring.archive)
+      this.#world.encryption.recovered(cluster, archiveAndStandby?.archive, machine.archiveAndStandby.archive)
       // The survivor's log may end with entries that were never committed, and so were never recorded.
       const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
       for (let i = passed - 1; i >= 0; i--) {
@@ -319,8 +319,11 @@ export class Operator {
     return this.#passwordRng.bytes(50)
   }
 
-  #checkPassword(cluster: Cluster, { rights }: StateMachine, expected: Uint8Array | undefined): void {
-    if (expected !== undefined && !Buffer.from(expected).equals(rights.user(ROOT)?.password ?? Buffer.of()))
+  #checkPassword(cluster: Cluster, { accessControl }: StateMachine, expected: Uint8Array | undefined): void {
+    if (
+      expected !== undefined &&
+      !Buffer.from(expected).equals(accessControl.user(ROOT)?.password ?? Buffer.of())
+    )
       cluster.broken('restores', "root's password was not reset")
   }
 
@@ -417,7 +420,7 @@ export class Operator {
         archiving.set(
           encrypts ? this.#world.encryption.request(change, lagMs) : { location: LOCATION, lagMs, keepMs },
         ),
-      ({ mirroring }) => mirroring.archive !== undefined,
+      ({ archiveAndStandby }) => archiveAndStandby.archive !== undefined,
     )
   }
 

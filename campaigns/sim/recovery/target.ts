@@ -225,7 +225,7 @@ export const LAGGING_SUCCESSOR: Fault<Cluster> = {
   durationMs: 4000,
   apply(cluster, rng) {
     const { outages } = cluster.world.target
-    if (outages.size > 0 || cluster.step?.mirroring.archive === undefined) return undefined
+    if (outages.size > 0 || cluster.step?.archiveAndStandby.archive === undefined) return undefined
     const follower = rng.pick(cluster.nodes.filter((node) => node !== cluster.leader))
     const unreachable = { kind: 'away', host: undefined } as const
     outages.add(unreachable)

@@ -12,7 +12,8 @@ import { rangeRequest, rangeResponse } from '../../wire/unary/reads.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import { grpcError } from '../../rpc/grpc-errors.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { ROOT, ADMIN_ONLY } from '../../kv/access-control.ts'
+import { ROOT } from '../../kv/access/access-control.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Admission } from '../../requests/admission.ts'
 
@@ -74,7 +75,7 @@ export function backupHandler(deps: BackupHandlerDeps): (call: Call) => void {
 async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
   const { admission, author, clock, replica } = deps
   const { user } = await admission.admit(call, 'bulk', 0)
-  const denied = replica.rights.refusalOf(user, ADMIN_ONLY)
+  const denied = replica.accessControl.refusalOf(user, ADMIN_ONLY)
   if (denied !== undefined) {
     call.emit('error', grpcError(denied))
     return

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../../clock.ts'
 import { BalsaError } from '../../errors.ts'
-import { ADMIN_ONLY, ANY_USER } from '../../kv/access-control.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import type { Replica } from '../../replica/replica.ts'
@@ -26,6 +26,7 @@ import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Method } from '../../requests/request.ts'
 import type { ClientActivity } from '../../telemetry/clients/client-activity.ts'
 import { mergeReports, nodeReport, restrictReport } from '../../telemetry/clients/reports.ts'
+import { nameOf } from '../../kv/access/identity.ts'
 
 /** How long to wait for another node, in milliseconds. */
 const PEER_TIMEOUT_MS = 2000
@@ -40,7 +41,7 @@ export interface ClientDirectory {
 
 export interface ClientDirectoryDeps {
   readonly id: NodeId
-  readonly replica: Pick<Replica, 'rights' | 'servingGuard' | 'watches'>
+  readonly replica: Pick<Replica, 'accessControl' | 'servingGuard' | 'watches'>
   readonly members: Pick<Members, 'others'>
   readonly channels: Pick<PeerChannels, 'invoke'>
   readonly callers: Pick<Callers, 'userOf' | 'refusalOf'>
@@ -82,12 +83,12 @@ export class ClusterClients implements ClientDirectory {
     const { callers, channels, members, replica } = this.#deps
     const viewer = await callers.userOf(caller)
     // Without the cluster's data, a node cannot determine whether a login is required.
-    throwIf(replica.servingGuard.refusal ?? replica.rights.refusalOf(viewer, ANY_USER))
-    const user = replica.rights.refusalOf(viewer, ADMIN_ONLY) === undefined ? wanted : viewer
+    throwIf(replica.servingGuard.refusal ?? replica.accessControl.refusalOf(viewer, ANY_USER))
+    const user = replica.accessControl.refusalOf(viewer, ADMIN_ONLY) === undefined ? wanted : nameOf(viewer)
     const remote = [...members.others.keys()].map((node) =>
       channels.invoke(clientsMethod, { limit, user }, node, PEER_TIMEOUT_MS).then(
         // The other node's permissions may be out of date.
-        (report) => (user === undefined ? report : restrictReport(report, user, replica.rights)),
+        (report) => (user === undefined ? report : restrictReport(report, user, replica.accessControl)),
         (error: unknown) => ({ ...mergeReports([], 0), missingNodes: [{ node, reason: reasonOf(error) }] }),
       ),
     )
@@ -106,7 +107,7 @@ export class ClusterClients implements ClientDirectory {
       : { killed: this.#killLocal(id) }
     if (killed)
       logger.info(
-        { client: id, user: await callers.userOf(caller), address: caller.address },
+        { client: id, user: nameOf(await callers.userOf(caller)), address: caller.address },
         'killed a client',
       )
     return killed
@@ -116,7 +117,10 @@ export class ClusterClients implements ClientDirectory {
     const { accounts, activity, clock, id: node, replica } = this.#deps
     const watches = replica.watches.countsByConnection()
     const report = nodeReport({ node, now: clock.now(), accounts: accounts.all(), activity, watches })
-    return mergeReports([user === undefined ? report : restrictReport(report, user, replica.rights)], limit)
+    return mergeReports(
+      [user === undefined ? report : restrictReport(report, user, replica.accessControl)],
+      limit,
+    )
   }
 
   #killLocal(id: string): boolean {

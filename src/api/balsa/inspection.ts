@@ -1,4 +1,4 @@
-import type { KeyRangeSet } from '../../kv/access-control.ts'
+import type { KeyRangeSet } from '../../kv/access/key-ranges.ts'
 import type { LongWork } from '../../kv/long-work.ts'
 import type { Inspector } from '../../kv/types.ts'
 import type { LocalRead } from '../../replica/pending.ts'
@@ -152,8 +152,11 @@ function inspect<Result>(
   done: (result: Result) => void,
 ): void {
   let result: Result
-  const scan: LocalRead['scan'] = ({ inspector, rights }) => {
-    const work = start(inspector, rights.enabled ? rights.permittedKeys(request.user, 'read') : undefined)
+  const scan: LocalRead['scan'] = ({ inspector, accessControl }) => {
+    const work = start(
+      inspector,
+      accessControl.enabled ? accessControl.permittedKeys(request.user, 'read') : undefined,
+    )
     return {
       advance() {
         const step = work.next()

@@ -1,4 +1,4 @@
-import { ADMIN_ONLY, ANY_USER } from '../../kv/access-control.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { rightsChange } from '../../wire/access-control.ts'
@@ -17,6 +17,7 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import type { Callers } from '../../requests/callers.ts'
 import { operatorMethod } from './operator-method.ts'
 import type { Method } from '../../requests/request.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 /** Cluster.SetLimit, the only way to change a quota or a rate limit, and Cluster.Limits. Both run on the leader. */
 export function limitMethods(replica: Replica, callers: Callers): Method<unknown, unknown>[] {
@@ -44,7 +45,7 @@ export function limitMethods(replica: Replica, callers: Callers): Method<unknown
         return request.fail(notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? ''))
       if (replica.machine.applied.term !== replica.status.term)
         return request.fail(refusal('UNAVAILABLE', 'the new leader has not caught up with its log yet'))
-      const denied = replica.rights.refusalOf(request.user, ANY_USER)
+      const denied = replica.accessControl.refusalOf(request.user, ANY_USER)
       if (denied !== undefined) request.fail(denied)
       else request.succeed(visibleLimits(replica.machine, request.user))
     },
@@ -57,15 +58,15 @@ export function limitMethods(replica: Replica, callers: Callers): Method<unknown
  * apply to them. Administrators see all.
  */
 export function visibleLimits(
-  { rights, quotas }: Pick<Replica['machine'], 'rights' | 'quotas'>,
-  user: string | undefined,
+  { accessControl, quotas }: Pick<Replica['machine'], 'accessControl' | 'quotas'>,
+  user: Identity,
 ): LimitsResponse {
-  const isAdmin = rights.refusalOf(user, ADMIN_ONLY) === undefined
+  const isAdmin = accessControl.refusalOf(user, ADMIN_ONLY) === undefined
   const mayRead = (from: Uint8Array): boolean =>
-    rights.refusalOf(user, { read: [{ from, to: prefixEnd(from) }], write: [] }) === undefined
+    accessControl.refusalOf(user, { read: [{ from, to: prefixEnd(from) }], write: [] }) === undefined
   return {
     quotas: quotas.filter(({ quota }) => mayRead(quota.prefix)),
-    rateLimits: rights.limits.rateLimits.filter(
+    rateLimits: accessControl.limits.rateLimits.filter(
       ({ subject }) => isAdmin || subject === user || subject === DEFAULT_SUBJECT,
     ),
   }

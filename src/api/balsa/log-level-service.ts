@@ -10,6 +10,7 @@ import {
 import { logLevelMethod } from '../../wire/services.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { Method } from '../../requests/request.ts'
+import { nameOf } from '../../kv/access/identity.ts'
 
 /** `Cluster.LogLevel`: gets or sets this node's log level. It is never forwarded, so it works without a leader. */
 export function localLogLevel(
@@ -34,7 +35,7 @@ export function localLogLevel(
             return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
           // Logged regardless of the old and new levels, so that a log that goes quiet shows why.
           logger.level = 'info'
-          logger.info({ from: previous, to: level, user: request.user }, 'log level changed')
+          logger.info({ from: previous, to: level, user: nameOf(request.user) }, 'log level changed')
           logger.level = level
         }
         request.succeed({ level: logger.level, previous })

@@ -13,7 +13,7 @@ import type { Method } from '../../requests/request.ts'
  * @param run called on the leader. If it throws a BalsaError, the caller receives that error's code.
  */
 export function operatorMethod<Request, Result extends object>(
-  replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
+  replica: Pick<Replica, 'leaderHint' | 'accessControl' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
   method: Pick<Method<Request, Result>, 'path' | 'request' | 'response'>,
   run: (request: Request, caller: Caller) => Promise<Result | ErrorDetail>,
@@ -42,13 +42,13 @@ export function operatorMethod<Request, Result extends object>(
 
 /** Resolves to an error unless the caller has the root role or, with access control off, is on this machine. */
 export async function operatorRefusal(
-  replica: Pick<Replica, 'rights'>,
+  replica: Pick<Replica, 'accessControl'>,
   callers: Pick<Callers, 'refusalOf'>,
   caller: Caller,
 ): Promise<ErrorDetail | undefined> {
   const denied = await callers.refusalOf(caller)
   if (denied !== undefined) return denied
-  if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {
+  if (!replica.accessControl.enabled && !caller.isLocal && !caller.forwarded) {
     return refusal(
       'PERMISSION_DENIED',
       "with access control off, this is only allowed from the node's own machine: run it there, or turn access control on and log in as root",

@@ -1,4 +1,5 @@
-import { type AccessControl, unauthenticated } from '../../kv/access-control.ts'
+import type { AccessControl } from '../../kv/access/access-control.ts'
+import { unauthenticated } from '../../kv/access/identity.ts'
 import { grpcError } from '../../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
@@ -13,7 +14,7 @@ import type { Callers } from '../../requests/callers.ts'
 
 /** The current users, and the reason, if any, why this node's copy cannot be trusted. */
 interface TokenSource {
-  readonly rights: AccessControl
+  readonly accessControl: AccessControl
   readonly servingGuard: { readonly refusal: ErrorDetail | undefined }
 }
 
@@ -50,12 +51,13 @@ async function issue(
   if (refusal !== undefined) return refusal
   // Read before the check: if the password changes in the meantime, the token must become invalid along with the old
   // password.
-  const { rights } = source
+  const { accessControl } = source
   // A node has every permission, but is not a user.
   const name = call.isNode ? undefined : await callers.userOf(call)
-  if (rights.table.users.length === 0) return invalid('cannot issue a token: this cluster has no users')
-  const stored = name === undefined ? undefined : rights.user(name)?.password
-  if (name === undefined || stored === undefined) return unauthenticated(name)
+  if (accessControl.table.users.length === 0)
+    return invalid('cannot issue a token: this cluster has no users')
+  const stored = typeof name === 'string' ? accessControl.user(name)?.password : undefined
+  if (typeof name !== 'string' || stored === undefined) return unauthenticated(name)
   if (stored.length === 0)
     return invalid(
       `cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`,

@@ -9,6 +9,7 @@ import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { Admission } from '../../requests/admission.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
@@ -38,7 +39,7 @@ class WatchStream implements IncomingListener, WatchSink {
   #isClosed = false
   /** When the client's token expires, in milliseconds since the Unix epoch. */
   #expiresAtMs = Infinity
-  user: string | undefined
+  user: Identity
 
   constructor(deps: WatchHandlerDeps, client: IncomingStream) {
     this.#deps = deps

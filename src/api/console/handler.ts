@@ -1,5 +1,5 @@
 import { BalsaError, GRPC_STATUS, InvalidArgumentError } from '../../errors.ts'
-import { ANY_USER } from '../../kv/access-control.ts'
+import { ANY_USER } from '../../kv/access/permissions.ts'
 import { isLocalCall, traceIn } from '../../rpc/caller-headers.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
@@ -56,12 +56,12 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       const unknown = callerOf(request, response, span)
       const { account, user, ...ticket } = await deps.admission.admit(unknown, CLASSES[name as keyof Api], 0)
       const caller = { ...unknown, user }
-      const { servingGuard, rights } = deps.replica
+      const { servingGuard, accessControl } = deps.replica
       // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
         (await ticket.refusal) ??
         servingGuard.refusal ??
-        (PUBLIC_METHODS.has(name) ? undefined : rights.refusalOf(caller.user, ANY_USER))
+        (PUBLIC_METHODS.has(name) ? undefined : accessControl.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
       const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
       account?.bytes.take(sentBytes)

@@ -12,6 +12,7 @@ import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 import type { Admission } from '../../requests/admission.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 /** The node components that the console's methods depend on. */
 export interface ConsoleDeps {
@@ -36,7 +37,7 @@ export interface ConsoleDeps {
  * logged in.
  */
 export interface ConsoleCaller extends Caller {
-  readonly user: string | undefined
+  readonly user: Identity
   /** True if it uses TLS or loopback. */
   readonly isSecure: boolean
   readonly isLoopback: boolean

@@ -1,5 +1,6 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
-import { ANY_USER, unauthenticated } from '../../kv/access-control.ts'
+import { ANY_USER } from '../../kv/access/permissions.ts'
+import { unauthenticated, nameOf } from '../../kv/access/identity.ts'
 import { toError } from '../../wire/error-detail.ts'
 import { tokenFor } from '../../wire/token.ts'
 import type { ConsoleDeps, Methods } from './method.ts'
@@ -16,10 +17,11 @@ export function sessionMethods({
 }: ConsoleDeps): Methods<'session' | 'login'> {
   return {
     session(_request, { user, isSecure }) {
-      const { rights } = replica
+      const { accessControl } = replica
       const node = { node: config.id, clusterName: description.clusterName, version: description.version }
-      if (!rights.enabled) return { ...node, access: 'open' }
-      if (rights.refusalOf(user, ANY_USER) === undefined) return { ...node, access: 'logged-in', user }
+      if (!accessControl.enabled) return { ...node, access: 'open' }
+      if (accessControl.refusalOf(user, ANY_USER) === undefined)
+        return { ...node, access: 'logged-in', user: nameOf(user) }
       return { ...node, access: isSecure ? 'logged-out' : 'insecure' }
     },
 
@@ -29,11 +31,11 @@ export function sessionMethods({
         throw new InvalidArgumentError('"user" and "password" must be strings')
       // Captured before the check, so that if the password changes in the meantime, the token is invalidated along
       // with the old password.
-      const { rights } = replica
+      const { accessControl } = replica
       const name = await callers.userWith({ name: user, password })
-      const stored = rights.user(name)?.password
+      const stored = name === user ? accessControl.user(user)?.password : undefined
       if (stored === undefined) throw toError(unauthenticated(name), { write: false })
-      return { token: tokenFor(name, stored, Math.ceil((Date.now() + LOGIN_MS) / 1000) * 1000) }
+      return { token: tokenFor(user, stored, Math.ceil((Date.now() + LOGIN_MS) / 1000) * 1000) }
     },
   }
 }

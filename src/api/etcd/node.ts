@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
-import type { Clock } from '../../clock.ts'
+import { type Clock, sleep } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { type RequiredPermissions, ANY_USER } from '../../kv/access-control.ts'
+import { type RequiredPermissions, ANY_USER } from '../../kv/access/permissions.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { ResponseBudget } from '../../rpc/response-budget.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
@@ -124,7 +124,7 @@ export class EtcdNode {
   async check(caller: Caller, needs: RequiredPermissions = ANY_USER): Promise<void> {
     await this.whenServing()
     const user = await this.deps.callers.userOf(caller)
-    const refusal = this.replica.machine.rights.refusalOf(user, needs)
+    const refusal = this.replica.machine.accessControl.refusalOf(user, needs)
     if (refusal !== undefined) throw errorOf(refusal, hasCredentials(caller))
   }
 
@@ -136,7 +136,7 @@ export class EtcdNode {
   async whenServing(): Promise<void> {
     for (let waitedMs = 0; this.replica.servingGuard.refusal !== undefined; waitedMs += SERVING_POLL_MS) {
       if (waitedMs >= SERVING_WAIT_MS) throw errors.noLeader
-      await new Promise<void>((resolve) => this.clock.after(SERVING_POLL_MS, resolve))
+      await sleep(this.clock, SERVING_POLL_MS)
     }
   }
 

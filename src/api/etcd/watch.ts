@@ -1,4 +1,4 @@
-import type { Timer } from '../../clock.ts'
+import { type Timer, sleep } from '../../clock.ts'
 import type { IncomingListener } from '../../rpc/message-stream.ts'
 import { needsLeader } from '../../rpc/caller-headers.ts'
 import { statusName } from '../../rpc/status.ts'
@@ -18,6 +18,7 @@ import { keyEntrySize } from '../../wire/reads.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { WatchEvent } from '../../wire/watch.ts'
 import type { Admission } from '../../requests/admission.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 /** The watch ID that means no watch, or every watch on the stream. */
 const NO_ID = '-1'
@@ -179,11 +180,11 @@ export class WatchStream implements IncomingListener {
     await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
   }
 
-  #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
+  #create(request: WatchCreateRequest, user: Identity): Promise<void> | void {
     const { node, callers, format } = this.#deps
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     if (this.#isClosed) return
-    const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
+    const refusal = node.replica.machine.accessControl.refusalOf(user, { read: [range], write: [] })
     if (refusal !== undefined)
       return this.#refuse(formatGoError(errorOf(refusal, hasCredentials(this.#stream))))
     if (request.start_revision.startsWith('-')) return this.#refuse(errors.compacted.message)
@@ -194,7 +195,7 @@ export class WatchStream implements IncomingListener {
     const full = node.replica.watches.refusalOf(this.#stream.connection, range)
     if (full !== undefined) {
       this.#refuse(full.message)
-      return new Promise((resolve) => node.clock.after(FULL_DELAY_MS, resolve))
+      return sleep(node.clock, FULL_DELAY_MS)
     }
     const id = request.watch_id === '0' ? this.#allocateId() : request.watch_id
     const watcher = new Watcher(
@@ -335,7 +336,7 @@ export interface WatchCancellation {
 
 /** One watch on a stream. */
 export class Watcher implements WatchSink<EtcdEventBatch> {
-  readonly user: string | undefined
+  readonly user: Identity
   readonly #deps: WatcherDeps
   readonly #id: string
   /** The watch ID, encoded as a WatchResponse field. */
@@ -362,7 +363,7 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
     deps: WatcherDeps,
     id: string,
     request: WatchCreateRequest,
-    user: string | undefined,
+    user: Identity,
     expiresAtMs: number,
   ) {
     this.#deps = deps

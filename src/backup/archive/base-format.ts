@@ -24,12 +24,12 @@ export interface BaseSummary {
 }
 
 export function summarizeBase(meta: Meta, recipients: readonly string[]): BaseSummary {
-  const { featureLevel, lineage, mirroring } = meta
+  const { featureLevel, lineage, archiveAndStandby } = meta
   return {
     cluster: identityHash(lineage.identity),
-    events: mirroring.events.count,
+    events: archiveAndStandby.events.count,
     featureLevel,
-    keyChanges: mirroring.archive?.keyChanges ?? 0,
+    keyChanges: archiveAndStandby.archive?.keyChanges ?? 0,
     recipients,
   }
 }

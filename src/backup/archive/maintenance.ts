@@ -3,6 +3,7 @@ import { Level } from '../../kv/feature-level.ts'
 import type { Archive } from './archive.ts'
 import { type Base, type Catalog, isEncrypted, type Segment } from './catalog.ts'
 import { MissingObjectError } from './stores/object-store.ts'
+import { MIB } from '../../units.ts'
 
 // An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
 // concurrently.
@@ -10,8 +11,6 @@ import { MissingObjectError } from './stores/object-store.ts'
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 const DAY_MS = 24 * HOUR_MS
-const MIB = 1024 * 1024
-
 /** A segment of this size takes longer to replay than to request, so merging it would gain little. */
 const SMALL_BYTES = MIB / 4
 const MERGED_BYTES = 4 * MIB

@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { Reader, Writer } from '../../wire/protobuf.ts'
 import type { Scratch, ScratchFile } from './scratch.ts'
+import { partitionPoint } from '../../binary-search.ts'
 
 export type Entry = readonly [key: Buffer, value: Uint8Array]
 
@@ -158,13 +159,10 @@ class RunFile {
 /** Inserts a cursor, keeping the cursors in descending order of their next key. */
 function insert(cursors: Cursor[], cursor: Cursor): void {
   const [key] = cursor.block[cursor.at]!
-  let low = 0
-  for (let high = cursors.length; low < high;) {
-    const middle = (low + high) >> 1
-    const { block, at } = cursors[middle]!
-    if (Buffer.compare(block[at]![0], key) > 0) low = middle + 1
-    else high = middle
-  }
+  const low = partitionPoint(
+    cursors.length,
+    (i) => Buffer.compare(cursors[i]!.block[cursors[i]!.at]![0], key) > 0,
+  )
   cursors.splice(low, 0, cursor)
 }
 

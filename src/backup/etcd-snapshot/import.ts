@@ -4,7 +4,8 @@ import { Level } from '../../kv/feature-level.ts'
 import { EMPTY_META, encodeMeta, META_KEY, numberedKey, Prefix, sealedRecord } from '../../kv/layout.ts'
 import { encodeLease, Lease } from '../../kv/leases.ts'
 import { KV_TUNING } from '../../kv/limits.ts'
-import { MAX_ACCESS_CONTROL_BYTES, NAME, AccessControl, ROOT } from '../../kv/access-control.ts'
+import { MAX_ACCESS_CONTROL_BYTES, NAME } from '../../kv/access/changes.ts'
+import { AccessControl, ROOT } from '../../kv/access/access-control.ts'
 import { changeSize, writeChange } from '../../kv/rows/change.ts'
 import { StateHasher } from '../../kv/state-hash.ts'
 import type { StateChange } from '../../kv/types.ts'
@@ -65,8 +66,8 @@ export async function importSnapshot(
     rows,
     historyBytes: bytes,
     featureLevel: Level.EtcdRules,
-    rights: accessControl,
-    mirroring: { ...EMPTY_META.mirroring, sparseUpTo: snapshot.sparseUpTo },
+    accessControl,
+    archiveAndStandby: { ...EMPTY_META.archiveAndStandby, sparseUpTo: snapshot.sparseUpTo },
   })
   await store.write([...batch, [META_KEY, meta]])
   return applied

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { decodeMeta, EMPTY_META, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
 import { decodeLease } from '../../kv/leases.ts'
-import { ROOT } from '../../kv/access-control.ts'
+import { ROOT } from '../../kv/access/access-control.ts'
 import { entryOf, RowReader } from '../../kv/rows/change.ts'
 import type { StateChange } from '../../kv/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
@@ -107,7 +107,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
 
   /** True if access control is on in the file. */
   get authEnabled(): boolean {
-    return this.#meta.rights.enabled && !this.#disableAuth
+    return this.#meta.accessControl.enabled && !this.#disableAuth
   }
 
   /** The size of the finished file, excluding its hash. */
@@ -156,13 +156,13 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
   }
 
   async #finish(): Promise<void> {
-    const { revision, compactedRevision, rights } = this.#meta
+    const { revision, compactedRevision, accessControl } = this.#meta
     // etcd can still watch from the revision it was compacted to, whereas Balsa has dropped that revision's changes.
     const compacted = compactedRevision === 0 ? 0 : Math.min(compactedRevision + 1, revision)
     const last = await this.#putChanges(this.#obsoleteChanges(compacted))
     // A restored cluster starts above its last change. `etcdutl --bump-revision` records that the same way.
     if (revision > Math.max(1, last, compacted)) await this.#bolt.put('key', revisionKey(revision), NO_BYTES)
-    await this.#putAccessControl(rights.table)
+    await this.#putAccessControl(accessControl.table)
     const compaction = compacted === 0 ? [] : ['finishedCompactRev', 'scheduledCompactRev']
     await this.#putNamed('meta', [
       ...compaction.map((name) => [name, revisionKey(compacted)] as const),

@@ -7,6 +7,7 @@ import type { BackupSummary } from '../../backup/content.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 /** A backup opened for reading. */
 export interface BackupSource {
@@ -115,7 +116,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
     await file?.close()
     if (!(error instanceof Error && 'syscall' in error)) throw error
     throw new UsageError(
-      `cannot copy ${name} to ${tmpdir()}: ${error.message}. Use an uncompressed file, or set TMPDIR`,
+      `cannot copy ${name} to ${tmpdir()}: ${reasonOf(error)}. Use an uncompressed file, or set TMPDIR`,
     )
   }
 }
@@ -165,5 +166,5 @@ export function formatSummary({ head, meta, tally }: BackupSummary): string {
 }
 
 function unreadableError(path: string, error: unknown): UsageError {
-  return new UsageError(`${path} cannot be read: ${(error as Error).message}`)
+  return new UsageError(`${path} cannot be read: ${reasonOf(error)}`)
 }

@@ -12,6 +12,7 @@ import { syncDirectory } from '../../storage/sync.ts'
 import { resolveLink } from './files.ts'
 import { write, type CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 /** Interval between attempts to open a named pipe that has no reader yet. */
 const PIPE_POLL_MS = 100
@@ -102,7 +103,7 @@ class FileTarget implements BackupTarget {
     try {
       return new FileTarget(path, partialPath, await createPrivateFile(path, partialPath), force)
     } catch (error) {
-      throw new UsageError(`${path} cannot be written: ${(error as Error).message}`)
+      throw new UsageError(`${path} cannot be written: ${reasonOf(error)}`)
     }
   }
 
@@ -268,7 +269,7 @@ function streamForDescriptor(fd: number, name: string): Writable {
     return createWriteStream('', { fd })
   } catch (error) {
     throw new UsageError(
-      `${name} cannot be written: ${(error as Error).message}. ` +
+      `${name} cannot be written: ${reasonOf(error)}. ` +
         'npx does not pass on extra file descriptors, so use - for standard output',
     )
   }
@@ -309,5 +310,5 @@ function alreadyExistsError(path: string): UsageError {
 }
 
 function notWritableError(path: string, error: unknown): UsageError {
-  return new UsageError(`${path} cannot be written: ${(error as Error).message}`)
+  return new UsageError(`${path} cannot be written: ${reasonOf(error)}`)
 }

@@ -59,8 +59,8 @@ export function convertFile(
     return await readBackup(source, {
       name,
       destination: writer.destination,
-      onHead(head, format, { mirroring }) {
-        checkComplete(mirroring, name, conversion)
+      onHead(head, format, { archiveAndStandby }) {
+        checkComplete(archiveAndStandby, name, conversion)
         if (format === BACKUP_WITH_PACKS)
           throw new UsageError(`${name} is in an older format: restore it, then back up the new cluster`)
         writer.begin(Buffer.from(head.meta, 'base64'))

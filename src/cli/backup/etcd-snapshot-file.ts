@@ -14,7 +14,7 @@ export async function detectFormat(
 /** Describes a snapshot that was restored with these users and roles, as text and for `--json`. */
 export function describeSnapshot(
   snapshot: EtcdSnapshot,
-  accessControl: EtcdRestoreOptions['rights']['table'],
+  accessControl: EtcdRestoreOptions['accessControl']['table'],
 ): { words: string; json: object; warnings: string[] } {
   const { revision, compactedRevision, keys, leases, users, authEnabled, sha256, hasChecksum } = snapshot
   const counts = {

@@ -2,7 +2,7 @@ import { Option } from 'commander'
 import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
 import { IncompleteCopyError } from '../failure.ts'
 
-type Mirroring = SnapshotMeta['mirroring']
+type ArchiveAndStandby = SnapshotMeta['archiveAndStandby']
 
 /** The flag that accepts a standby's incomplete copy, which may be the only copy left. */
 export interface IncompleteFlag {
@@ -18,14 +18,18 @@ export function allowIncompleteOption(): Option {
 }
 
 /** Returns a warning if the state is a standby's incomplete copy, otherwise undefined. */
-export function incompleteWarning({ following }: Mirroring, name: string): string | undefined {
+export function incompleteWarning({ following }: ArchiveAndStandby, name: string): string | undefined {
   if (following?.copyingAfter === undefined) return undefined
   return `${name} holds a standby's incomplete copy of ${following.source}, so keys may be missing or outdated.`
 }
 
 /** Throws IncompleteCopyError for a standby's incomplete copy, unless the flag accepts it. */
-export function checkComplete(mirroring: Mirroring, name: string, { allowIncomplete }: IncompleteFlag): void {
-  const warning = incompleteWarning(mirroring, name)
+export function checkComplete(
+  archiveAndStandby: ArchiveAndStandby,
+  name: string,
+  { allowIncomplete }: IncompleteFlag,
+): void {
+  const warning = incompleteWarning(archiveAndStandby, name)
   if (warning === undefined || allowIncomplete === true) return
   throw new IncompleteCopyError(`${warning} Use another copy, or accept this one with --allow-incomplete.`)
 }

@@ -13,6 +13,7 @@ import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-d
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
 import { CLIENT_PREFIX, normalizeHost, type Subject } from './subject.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 const DAY_MS = 86_400_000
 const CA_VALIDITY_DAYS = 3650
@@ -243,7 +244,7 @@ function readKey(path: string): KeyObject {
   try {
     return createPrivateKey(text)
   } catch (error) {
-    throw new UsageError(`${path} is not a valid private key: ${(error as Error).message}`)
+    throw new UsageError(`${path} is not a valid private key: ${reasonOf(error)}`)
   }
 }
 
@@ -262,7 +263,7 @@ function readCertificate(path: string): X509Certificate {
   try {
     return new X509Certificate(readFileSync(path))
   } catch (error) {
-    throw new UsageError(`cannot read the certificate ${path}: ${(error as Error).message}`)
+    throw new UsageError(`cannot read the certificate ${path}: ${reasonOf(error)}`)
   }
 }
 

@@ -5,6 +5,7 @@ import { isProcessAlive, pidFromStatus } from '../../tools/chaos/local/processes
 import type { ClusterStatus } from '../../client/status.ts'
 import { parseAddress } from '../../config/address.ts'
 import { UsageError } from '../failure.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 /** A node in `DIR/cluster.json`, which scripts read. */
 export interface ClusterFileNode {
@@ -44,7 +45,7 @@ export function readClusterFile(dir: string): ClusterFile | undefined {
     text = readFileSync(clusterFilePath(dir), 'utf8')
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw new UsageError(`${clusterFilePath(dir)} cannot be read: ${(error as Error).message}`)
+    throw new UsageError(`${clusterFilePath(dir)} cannot be read: ${reasonOf(error)}`)
   }
   const { nodes, clusterName, founders, manager, restoring } = parseOrEmpty(text)
   if (restoring === true) {

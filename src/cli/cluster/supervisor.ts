@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isProcessAlive } from '../../tools/chaos/local/processes.ts'
 import type { NodeLayout } from './layout.ts'
 import { lastError, logSize } from './log-tail.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 /** An unexpected node exit. */
 export interface NodeDeath {
@@ -122,7 +123,7 @@ export class Supervisor {
       )
       child.once('error', (error) => {
         // Also emitted if a signal could not be sent. Without a pid, the process never started.
-        if (child.pid === undefined) onExit(`could not be started: ${error.message}`, null)
+        if (child.pid === undefined) onExit(`could not be started: ${reasonOf(error)}`, null)
       })
     })
     this.#children.set(node.id, { child, ended: exited })

@@ -5,6 +5,7 @@ import { TextError, decodeText, TextReader } from '../../text.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { readStandardInput, standardInput } from './standard-input.ts'
+import { reasonOf } from '../../system-errors.ts'
 
 /** The name to use for a text source in messages. */
 export function sourceName(path: string): string {
@@ -43,10 +44,10 @@ export async function withInputErrors<T>(path: string, work: () => T | Promise<T
   try {
     return await work()
   } catch (error) {
-    if (error instanceof TextError) throw new UsageError(`${sourceName(path)}: ${error.message}`)
+    if (error instanceof TextError) throw new UsageError(`${sourceName(path)}: ${reasonOf(error)}`)
     if (!(error instanceof Error && 'syscall' in error)) throw error
     const unexpanded = shellPath(path)
     const hint = unexpanded === undefined ? '' : `. The name ${unexpanded.why}: use ${unexpanded.expanded}`
-    throw new UsageError(`${sourceName(path)} cannot be read: ${error.message}${hint}`)
+    throw new UsageError(`${sourceName(path)} cannot be read: ${reasonOf(error)}${hint}`)
   }
 }

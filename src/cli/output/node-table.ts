@@ -1,6 +1,5 @@
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
 import { conditionOf, problemsOf } from '../../overview.ts'
-import { withoutErrno } from './plain-errors.ts'
 import type { Cell } from './terminal.ts'
 
 /** A table column, with one cell per node. */
@@ -43,5 +42,5 @@ export function healthCell(node: NodeStatus): Cell {
 
 /** One line for each problem in the cluster. */
 export function problemLines(status: ClusterStatus): string[] {
-  return problemsOf(status).map(({ node, message }) => withoutErrno(node ? `${node}: ${message}` : message))
+  return problemsOf(status).map(({ node, message }) => (node ? `${node}: ${message}` : message))
 }

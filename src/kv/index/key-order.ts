@@ -191,6 +191,7 @@ export class KeyOrder {
 
   /** The block that a key belongs in: the last one that starts at or before it. */
   #blockOf(key: Uint8Array): number {
+    // Both searches are inline, because every new key takes them.
     let low = 1
     let high = this.#blocks.length
     while (low < high) {

@@ -8,7 +8,7 @@ import type {
   LockStatus,
 } from '../../wire/locks.ts'
 import { isTokenLease } from '../../wire/token.ts'
-import type { KeyRangeSet } from '../access-control.ts'
+import type { KeyRangeSet } from '../access/key-ranges.ts'
 import type { KeySpace } from '../key-space.ts'
 import type { Lease, Leases } from '../leases.ts'
 import type { LongWork } from '../long-work.ts'

@@ -1,3 +1,5 @@
+import { partitionPoint } from '../../binary-search.ts'
+
 /** Keeps the first `limit` items in an order, out of any number. Ties go to the item that was added first. */
 export class Ranking<Item> {
   readonly items: Item[] = []
@@ -18,12 +20,7 @@ export class Ranking<Item> {
   add(item: Item): Item | undefined {
     const { items, cutoff } = this
     if (cutoff !== undefined && !this.#isBefore(item, cutoff)) return item
-    let low = 0
-    for (let high = items.length; low < high;) {
-      const middle = (low + high) >>> 1
-      if (this.#isBefore(item, items[middle]!)) high = middle
-      else low = middle + 1
-    }
+    const low = partitionPoint(items.length, (i) => !this.#isBefore(item, items[i]!))
     items.splice(low, 0, item)
     return items.length > this.#limit ? items.pop() : undefined
   }

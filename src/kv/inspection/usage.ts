@@ -10,7 +10,7 @@ import {
   type UsageReport,
   type UsageRequest,
 } from '../../wire/usage.ts'
-import type { KeyRangeSet } from '../access-control.ts'
+import type { KeyRangeSet } from '../access/key-ranges.ts'
 import type { StoreContents } from '../key-space.ts'
 import type { LongWork } from '../long-work.ts'
 import { Ranking } from './ranking.ts'

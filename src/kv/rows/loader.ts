@@ -159,7 +159,7 @@ class Loader {
     const { index, undoLog, directory, compactedRevision } = this.contents
     const { cells } = index
     const { revision } = change
-    const maySkip = revision > this.#revision && revision <= this.#meta.mirroring.sparseUpTo
+    const maySkip = revision > this.#revision && revision <= this.#meta.archiveAndStandby.sparseUpTo
     if (revision !== this.#revision && revision !== this.#settled + 1 && !maySkip)
       throw damagedRow(number, `changes are missing before revision ${revision}`)
     this.#revision = revision
@@ -173,8 +173,8 @@ class Loader {
 
   /** The revision that the store may have reached without any further change. */
   get #settled(): number {
-    const { lineage, mirroring } = this.#meta
-    return lineage.settled(Math.max(this.#revision, mirroring.sparseUpTo))
+    const { lineage, archiveAndStandby } = this.#meta
+    return lineage.settled(Math.max(this.#revision, archiveAndStandby.sparseUpTo))
   }
 
   /** Makes a change its key's newest. */

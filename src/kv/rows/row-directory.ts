@@ -1,3 +1,5 @@
+import { partitionPoint } from '../../binary-search.ts'
+
 /**
  * The maximum number of changes in a row: a position takes 4 bits of a location, and each change has one bit in a
  * 16-bit mask.
@@ -345,14 +347,7 @@ export class RowRanges {
 
   /** The number of buckets before a row. */
   #before(number: number): number {
-    let low = 0
-    let high = this.#buckets.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.#buckets[middle]! * BUCKET_ROWS < number) low = middle + 1
-      else high = middle
-    }
-    return low
+    return partitionPoint(this.#buckets.length, (i) => this.#buckets[i]! * BUCKET_ROWS < number)
   }
 }
 

@@ -1,7 +1,7 @@
 import { type Clock, MAX_CLOCK_DRIFT } from '../../clock.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { KV_LIMITS } from '../../kv/limits.ts'
-import { rangeOf } from '../../kv/access-control.ts'
+import { rangeOf } from '../../kv/access/permissions.ts'
 import { belongsToSource, readOnlyRefusal } from '../../kv/standby.ts'
 import type { HeldLease } from '../../kv/types.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
@@ -16,6 +16,7 @@ import { ExpiryQueue } from './expiry-queue.ts'
 import { ownEntry, type PendingRead, type PendingWrite } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 /**
  * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice
@@ -132,6 +133,10 @@ export class LeaseKeeper {
     ]
   }
 
+  leadershipLost(): void {
+    if (this.#term !== 0) this.#reset(0)
+  }
+
   /** Serves a lease query or renewal. A majority must already have confirmed that this node is the leader. */
   serveQuery(read: PendingRead, query: LeaseQuery): void {
     const { state, maxResponseBytes } = this.#deps
@@ -152,14 +157,15 @@ export class LeaseKeeper {
     if (size > KV_LIMITS.maxLeaseBytes) return read.fail(invalid(TOO_MANY_KEYS))
     const denied = this.#refusalOf(query, found, read.user)
     if (denied !== undefined) return read.fail(denied)
-    if (query.renew && found.some((lease) => belongsToSource(machine.mirroring, lease)))
+    if (query.renew && found.some((lease) => belongsToSource(machine.archiveAndStandby, lease)))
       return read.fail(readOnlyRefusal())
     const now = this.#now()
     const longLeases: HeldLease[] = []
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
       const { id, ttlMs } = lease
-      if (query.renew || belongsToSource(machine.mirroring, lease)) this.#queue.set(lease, now + ttlMs)
+      if (query.renew || belongsToSource(machine.archiveAndStandby, lease))
+        this.#queue.set(lease, now + ttlMs)
       else this.#track(lease, now)
       if (query.renew && this.#needsStamp(lease)) longLeases.push(lease)
       const leftMs = query.renew ? ttlMs : Math.max(0, Math.floor(lease.endsAt - now))
@@ -192,18 +198,21 @@ export class LeaseKeeper {
   #refusalOf(
     { keys, renew, leases, etcdRules }: LeaseQuery,
     found: readonly (HeldLease | undefined)[],
-    user: string | undefined,
+    user: Identity,
   ): ErrorDetail | undefined {
     const { machine } = this.#deps.state
-    const { rights } = machine
-    if (!rights.enabled) return undefined
+    const { accessControl } = machine
+    if (!accessControl.enabled) return undefined
     const missing = (keysOf: (lease: HeldLease) => readonly Uint8Array[]): KeyRange[] =>
       [...new Set(found)].flatMap((lease) => (lease === undefined ? [] : keysOf(lease).map(rangeOf)))
     const isList = leases.length === 0
-    const [toRead, toWrite] = [rights.permittedKeys(user, 'read'), rights.permittedKeys(user, 'write')]
+    const [toRead, toWrite] = [
+      accessControl.permittedKeys(user, 'read'),
+      accessControl.permittedKeys(user, 'write'),
+    ]
     const read = keys || (isList && etcdRules) ? missing((lease) => machine.forbiddenKeys(lease, toRead)) : []
     const write = renew && etcdRules ? missing((lease) => machine.otherUsersKeys(lease, toWrite)) : []
-    return rights.refusalOf(user, { read, write })
+    return accessControl.refusalOf(user, { read, write })
   }
 
   // ---- the queue ----
@@ -217,10 +226,10 @@ export class LeaseKeeper {
     const { role, term } = this.#status()
     const { machine } = this.#deps.state
     if (role !== 'leader' || machine.applied.term !== term) {
-      if (this.#term !== 0) this.#reset(0)
+      this.leadershipLost()
       return false
     }
-    const isStandby = machine.mirroring.following !== undefined
+    const isStandby = machine.archiveAndStandby.following !== undefined
     const canStamp = machine.featureLevel >= Level.Identity
     const isNewTerm = term !== this.#term
     if (isNewTerm) this.#expiring.clear()
@@ -276,12 +285,12 @@ export class LeaseKeeper {
   }
 
   #takeExpired(now: number): HeldLease[] {
-    const { mirroring } = this.#deps.state.machine
+    const { archiveAndStandby } = this.#deps.state.machine
     const expired: HeldLease[] = []
     for (let count = 0; count < MAX_LEASES_PER_CHECK; count++) {
       const lease = this.#queue.first
       if (lease === undefined || lease.endsAt > now) break
-      if (belongsToSource(mirroring, lease)) this.#queue.set(lease, now + lease.ttlMs)
+      if (belongsToSource(archiveAndStandby, lease)) this.#queue.set(lease, now + lease.ttlMs)
       else {
         this.#queue.delete(lease)
         expired.push(lease)
@@ -327,9 +336,11 @@ export class LeaseKeeper {
   // ---- stamps ----
 
   #needsStamp(lease: HeldLease): boolean {
-    const { leases, mirroring } = this.#deps.state.machine
+    const { leases, archiveAndStandby } = this.#deps.state.machine
     return (
-      this.#canStamp && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !belongsToSource(mirroring, lease)
+      this.#canStamp &&
+      (lease.renewedAtMs > 0 || leases.isLong(lease)) &&
+      !belongsToSource(archiveAndStandby, lease)
     )
   }
 

@@ -4,6 +4,7 @@ import type { NodeId } from '../../raft/types.ts'
 import { LIFECYCLE_FEATURE } from '../../transport/hello.ts'
 import type { FollowerHealth, FollowerStatus } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
+import { sleep } from '../../clock.ts'
 
 /** After this many election timeouts without a leader, there is no working majority to protect. */
 const MAX_LEADERLESS_TIMEOUTS = 10
@@ -85,7 +86,7 @@ export class Departure {
         const leftMs = Math.round(this.#leftMs)
         logger.warn({ leftMs }, `waiting to stop, because the majority depends on this node: ${reason}`)
       }
-      await new Promise<void>((resolve) => clock.after(heartbeatMs / 2, resolve))
+      await sleep(clock, heartbeatMs / 2)
     }
   }
 

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock } from '../../clock.ts'
+import { waitAtMost, type Clock, sleep } from '../../clock.ts'
 import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../errors.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { NodeId, Term } from '../../raft/types.ts'
@@ -122,7 +122,7 @@ export class LeadershipTransfer {
       )
     await waitAtMost(clock, MAX_WAIT_MS, transferred)
     for (const deadline = clock.now() + MAX_WAIT_MS; driver.waiting > 0 && clock.now() < deadline;)
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
+      await sleep(clock, POLL_MS)
   }
 
   #end(): void {

@@ -1,4 +1,4 @@
-import { permissionsForRead } from '../../kv/access-control.ts'
+import { permissionsForRead } from '../../kv/access/permissions.ts'
 import { invalid } from '../../wire/error-detail.ts'
 import { responseTooLarge, ResponseSize } from '../../wire/reads.ts'
 import type { PendingRead } from '../pending.ts'
@@ -24,16 +24,16 @@ export function executeRead(request: PendingRead, deps: ReadExecutorDeps, longRe
   const { keys, range, leases, revision } = body
   const { state, maxResponseBytes } = deps
   const { machine } = state
-  const { rights } = machine
+  const { accessControl } = machine
   if (request.congested) return request.fail(tooBusy())
-  const denied = rights.enabled ? rights.refusalOf(user, permissionsForRead(body)) : undefined
+  const denied = accessControl.enabled ? accessControl.refusalOf(user, permissionsForRead(body)) : undefined
   if (denied !== undefined) return request.fail(denied)
   if (body.rights) {
-    const rest = { ...NO_REST, rights: body.own ? rights.redactedFor(user) : rights.redacted }
+    const rest = { ...NO_REST, rights: body.own ? accessControl.redactedFor(user) : accessControl.redacted }
     return request.succeed({ revision: machine.revision, entries: [], rest })
   }
   if (leases !== undefined && body.scan === undefined) return deps.leases.serveQuery(request, leases)
-  const incomplete = copyRefusal(machine.mirroring)
+  const incomplete = copyRefusal(machine.archiveAndStandby)
   if (incomplete !== undefined) return request.fail(incomplete)
   if (body.scan !== undefined) return longReads.submit(body.scan(machine), request)
   if (range !== undefined) {

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import { type Clock, nextTurn } from '../../clock.ts'
 import { BrokenInvariantError, UnavailableError } from '../../errors.ts'
 import type { Checkpoint } from '../../kv/types.ts'
 import type { LogIndex } from '../../raft/types.ts'
@@ -243,7 +243,7 @@ export class Checkpointer {
         this.#clock.now() - this.#lastAt,
         Math.ceil(checkpoint.bytes / this.#batchBytes(checkpoint)) || 1,
       )
-    while (!machine.checkpointWritten()) await new Promise<void>((resolve) => this.#clock.soon(resolve))
+    while (!machine.checkpointWritten()) await nextTurn(this.#clock)
   }
 
   /**

@@ -7,16 +7,15 @@ import type { Configuration } from '../../raft/configuration.ts'
 import type { HeldWrites } from '../../raft/voting/votes.ts'
 import { configurationCodec } from '../../wire/configuration.ts'
 import { sealEntries } from '../../wire/entry.ts'
-
-const MiB = 1024 * 1024
+import { MIB } from '../../units.ts'
 
 /** The maximum size of the entries in one AppendEntries, in bytes. */
-const MAX_APPEND_BYTES = 1 * MiB
+const MAX_APPEND_BYTES = 1 * MIB
 /** The maximum bytes and entries in flight to one follower. */
-const MAX_IN_FLIGHT_BYTES = 8 * MiB
+const MAX_IN_FLIGHT_BYTES = 8 * MIB
 const MAX_IN_FLIGHT_ENTRIES = 65_536
 /** The maximum size of the entries passed to the state machine in one batch, in bytes. */
-const MAX_APPLY_BYTES = 1 * MiB
+const MAX_APPLY_BYTES = 1 * MIB
 
 /** The length of a tick, in milliseconds. */
 export function tickMsOf({ heartbeatMs }: NodeConfig): number {

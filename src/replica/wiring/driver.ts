@@ -108,10 +108,17 @@ function wireLeaderEntries(parts: DriverParts, config: DriverConfig, driver: () 
     () => driver().status,
     () => notLeader(driver().status, parts.leaderLookup),
   )
-  events.status.subscribe(({ role }) => role === 'leader' && proposeOwnEntries())
-  events.ticked.subscribe(() => {
+  const proposeDue = (): void => {
     proposeOwnEntries()
     for (const entry of leases.due()) driver().propose(entry)
+  }
+  let unsubscribe: (() => void) | undefined
+  events.status.subscribe(({ role }) => {
+    proposeOwnEntries()
+    if (role === 'leader') return void (unsubscribe ??= events.ticked.subscribe(proposeDue))
+    unsubscribe?.()
+    unsubscribe = undefined
+    leases.leadershipLost()
   })
   return leases
 }

@@ -83,7 +83,7 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
     allowed: () =>
       config.writeMode === 'nilext' &&
       state.machine.featureLevel >= Level.FastWrites &&
-      state.machine.mirroring.following === undefined,
+      state.machine.archiveAndStandby.following === undefined,
   })
   const { incarnation, joined } = directory.identity
   const raft = new RaftNode(

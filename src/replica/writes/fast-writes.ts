@@ -9,11 +9,12 @@ import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HeldWrites as CoreHeldWrites } from '../../raft/voting/votes.ts'
 import { EntryKind, type LogEntry, type LogIndex, type NodeId } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord, Holding } from '../../wire/fast-writes.ts'
-import { rangeOf } from '../../kv/access-control.ts'
+import { rangeOf } from '../../kv/access/permissions.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
 import type { PendingWrite } from '../pending.ts'
 import type { CurrentState } from '../state/current-state.ts'
+import { type Identity, storedFormOf } from '../../kv/access/identity.ts'
 
 export interface FastWritesDeps {
   readonly id: NodeId
@@ -113,7 +114,7 @@ export class FastWrites implements CoreHeldWrites {
   // ---- as a follower ----
 
   /** Holds a write for the leader. `done` is called once the write is on disk, or immediately if it is not held. */
-  hold(write: FastWrite, user: string | undefined, done: HoldListener): void {
+  hold(write: FastWrite, user: Identity, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
     const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
     if (holding !== undefined && this.#followerWrites.take(write, holding.term, this.#deps.clock.now()))
@@ -175,7 +176,7 @@ export class FastWrites implements CoreHeldWrites {
       machine.applied.index,
       ({ fast, request }) =>
         holding !== undefined &&
-        machine.isSafeSession(fast!.session, request?.user) &&
+        machine.isSafeSession(fast!.session, storedFormOf(request?.user)) &&
         this.#mayWrite(request?.user, fast!),
       ({ request }) => {
         this.#heldCount++
@@ -212,18 +213,18 @@ export class FastWrites implements CoreHeldWrites {
     const isStable = this.#configurations.length === 1 && outgoing.length === 0
     if (leader === undefined || !voters.includes(id) || !isStable || !allowed()) return undefined
     const quorum = role === 'leader' ? fastQuorum(voters.length) : 0
-    const rights = this.#deps.state.machine.rights.checksum
+    const rights = this.#deps.state.machine.accessControl.checksum
     if (this.#holding?.rights !== rights) this.#holding = { term, configuration: index, rights, quorum }
     return this.#holding
   }
 
-  #mayWrite(user: string | undefined, { keys }: FastWrite): boolean {
+  #mayWrite(user: Identity, { keys }: FastWrite): boolean {
     const { machine } = this.#deps.state
     // Whether a write fits its quota depends on its position in the log.
     if (machine.hasQuota(keys)) return false
-    const { rights } = machine
-    if (!rights.enabled) return true
+    const { accessControl } = machine
+    if (!accessControl.enabled) return true
     const write = keys.map((key) => rangeOf(Buffer.from(key, 'latin1')))
-    return rights.refusalOf(user, { read: [], write }) === undefined
+    return accessControl.refusalOf(user, { read: [], write }) === undefined
   }
 }

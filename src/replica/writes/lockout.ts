@@ -1,7 +1,10 @@
-import { AccessControl, ADMIN_ONLY, applyAccessChange, ROOT } from '../../kv/access-control.ts'
+import { AccessControl, ROOT } from '../../kv/access/access-control.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
+import { applyAccessChange } from '../../kv/access/changes.ts'
 import type { StateMachine } from '../../kv/types.ts'
 import type { RightsChange, User } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 // Without client certificates, an administrator can log in only with a password: a token is signed with the password's
 // hash, and ends with it. Whether certificates are accepted is a setting of each node, so the state machine cannot
@@ -16,26 +19,30 @@ import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
  */
 export function lockoutRefusal(
   change: RightsChange,
-  user: string | undefined,
-  { rights, featureLevel }: Pick<StateMachine, 'featureLevel' | 'rights'>,
+  user: Identity,
+  { accessControl, featureLevel }: Pick<StateMachine, 'featureLevel' | 'accessControl'>,
   pending: (() => readonly RightsChange[]) | undefined,
 ): ErrorDetail | undefined {
   const isEnable = change.action === 'enable'
   if (change.force === true || !(isEnable || endsAdminLogin(change))) return undefined
   if (pending === undefined) return undecided()
-  if (!isEnable && !isAdminWithPassword(rights.user(change.user))) return undefined
+  if (!isEnable && !isAdminWithPassword(accessControl.user(change.user))) return undefined
 
   // Pending changes may still fail, so count only the harm that they can do.
   const changes = [...pending(), change]
   const removed = new Set(changes.filter(endsAdminLogin).map(({ user }) => user))
-  const staysOff = !rights.enabled && !changes.some(({ action }) => action === 'enable')
-  if (staysOff || rights.table.users.some((each) => isAdminWithPassword(each) && !removed.has(each.name)))
+  const staysOff = !accessControl.enabled && !changes.some(({ action }) => action === 'enable')
+  if (
+    staysOff ||
+    accessControl.table.users.some((each) => isAdminWithPassword(each) && !removed.has(each.name))
+  )
     return undefined
   if (changes.length > 1) return undecided()
 
   // Leave other refusals to the state machine, which also audits them. Enabling twice changes nothing.
-  if (rights.refusalOf(user, ADMIN_ONLY) !== undefined || (isEnable && rights.enabled)) return undefined
-  const next = applyAccessChange(rights, change, featureLevel)
+  if (accessControl.refusalOf(user, ADMIN_ONLY) !== undefined || (isEnable && accessControl.enabled))
+    return undefined
+  const next = applyAccessChange(accessControl, change, featureLevel)
   // An `enable` that lacks its root user could succeed after all, if an `addUser` overtook it.
   if (!(next instanceof AccessControl)) return isEnable ? next : undefined
   return invalid(

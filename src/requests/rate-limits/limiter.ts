@@ -1,11 +1,13 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../../clock.ts'
-import { type AccessControl, ADMIN_ONLY } from '../../kv/access-control.ts'
+import { type Clock, sleep } from '../../clock.ts'
+import type { AccessControl } from '../../kv/access/access-control.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { ReplicaEvents } from '../../replica/events.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
 import { Account, REFUSAL_MS } from './account.ts'
+import type { Identity } from '../../kv/access/identity.ts'
 
 /** Beyond this, the least recently active subject starts over with full buckets. */
 export const MAX_ACCOUNTS = 10_000
@@ -22,7 +24,7 @@ const SUBJECT_LOG_INTERVAL_MS = 60_000
 const LOG_INTERVAL_MS = 100
 
 export interface RateLimiterDeps {
-  readonly replica: { readonly rights: AccessControl; readonly events: Pick<ReplicaEvents, 'ticked'> }
+  readonly replica: { readonly accessControl: AccessControl; readonly events: Pick<ReplicaEvents, 'ticked'> }
   readonly clock: Clock
   readonly logger: Pick<Logger, 'warn'>
 }
@@ -38,7 +40,7 @@ export class RateLimiter {
   /** In order of activity. Addresses have a leading space, which user names cannot have. */
   readonly #accounts = new Map<string, Account>()
   #limits = new Map<string, RateLimit>()
-  #rights: AccessControl | undefined
+  #accessControl: AccessControl | undefined
   #nextLogAt = -Infinity
 
   constructor(deps: RateLimiterDeps) {
@@ -49,10 +51,10 @@ export class RateLimiter {
   }
 
   readonly #refresh = (): void => {
-    const { rights } = this.#deps.replica
-    if (rights === this.#rights) return
-    this.#rights = rights
-    this.#limits = new Map(rights.limits.rateLimits.map((limit) => [limit.subject, limit]))
+    const { accessControl } = this.#deps.replica
+    if (accessControl === this.#accessControl) return
+    this.#accessControl = accessControl
+    this.#limits = new Map(accessControl.limits.rateLimits.map((limit) => [limit.subject, limit]))
     this.isActive = this.#limits.size > 0
     if (!this.isActive) this.#accounts.clear()
   }
@@ -61,13 +63,13 @@ export class RateLimiter {
    * Returns the up-to-date account of a caller, or undefined if no limit applies. With access control on, a caller
    * that has not logged in gets the default limit for its address, so it cannot use up the limit of a user.
    */
-  accountOf({ address, forwarded }: Caller, user: string | undefined): Account | undefined {
+  accountOf({ address, forwarded }: Caller, user: Identity): Account | undefined {
     if (!this.isActive || forwarded === true || address === undefined) return undefined
     this.#refresh()
-    const rights = this.#rights!
-    const isUser = rights.enabled && user !== undefined && rights.user(user) !== undefined
+    const accessControl = this.#accessControl!
+    const isUser = accessControl.enabled && typeof user === 'string' && accessControl.user(user) !== undefined
     const subject = isUser ? user : ipOf(address)
-    const own = isUser || !rights.enabled ? this.#limits.get(subject) : undefined
+    const own = isUser || !accessControl.enabled ? this.#limits.get(subject) : undefined
     const limit = own ?? this.#limits.get(DEFAULT_SUBJECT)
     if (limit === undefined) return undefined
     const key = isUser ? subject : ` ${subject}`
@@ -85,9 +87,9 @@ export class RateLimiter {
   }
 
   /** True if the caller may change limits. */
-  isOperator({ isLocal }: Caller, user: string | undefined): boolean {
-    const { rights } = this.#deps.replica
-    return rights.enabled ? rights.refusalOf(user, ADMIN_ONLY) === undefined : isLocal === true
+  isOperator({ isLocal }: Caller, user: Identity): boolean {
+    const { accessControl } = this.#deps.replica
+    return accessControl.enabled ? accessControl.refusalOf(user, ADMIN_ONLY) === undefined : isLocal === true
   }
 
   /** Charges a request of this size and returns true, or returns false if it must be refused. */
@@ -118,7 +120,7 @@ export class RateLimiter {
    *
    * @param keepWaiting called after each delay, at least every two seconds. Returns false if the client has left.
    */
-  async admitWatch(caller: Caller, user: string | undefined, keepWaiting: () => boolean): Promise<void> {
+  async admitWatch(caller: Caller, user: Identity, keepWaiting: () => boolean): Promise<void> {
     for (let isFirst = true; isFirst || keepWaiting(); isFirst = false) {
       const account = this.accountOf(caller, user)
       if (account === undefined) return
@@ -129,7 +131,7 @@ export class RateLimiter {
       if (isFirst) this.exceeded.enforce++
       if (account.now >= account.nextLogAt) this.#log(account, true)
       const delayMs = Math.max(waitMs, MIN_RETRY_MS, account.refusalDelayMs(REFUSAL_MS.call))
-      await new Promise<void>((resolve) => this.clock.after(delayMs, resolve))
+      await sleep(this.clock, delayMs)
     }
   }
 

@@ -19,6 +19,7 @@ import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
 import { SendQueue } from './send-queue.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
+import { describeSocketError } from '../../system-errors.ts'
 
 export interface ConnectionOptions {
   /**
@@ -142,7 +143,7 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#socket = socket
     const receive = (chunk: Buffer): void => this.receive(chunk)
     socket.on('data', reader?.(socket, receive) ?? receive)
-    socket.on('error', (error: Error) => (this.#closeReason ??= error.message))
+    socket.on('error', (error: Error) => (this.#closeReason ??= describeSocketError(error)))
     socket.on('close', () => this.#end(this.#streams.size >= MANY_STREAMS ? inTurn : undefined))
     this.sendQueue.attach(socket)
   }

@@ -317,8 +317,8 @@ class DefaultRowChecker implements RowChecker {
 
   constructor(meta: SnapshotMeta) {
     this.#meta = meta
-    const { rows, mirroring } = decodeMeta(meta.encoded)
-    this.#rowsLeft = rows + mirroring.events.count - mirroring.events.trimmed
+    const { rows, archiveAndStandby } = decodeMeta(meta.encoded)
+    this.#rowsLeft = rows + archiveAndStandby.events.count - archiveAndStandby.events.trimmed
   }
 
   get keys(): number {

@@ -183,7 +183,7 @@ export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): Snapsh
     compactedRevision,
     clusterTimeMs,
     featureLevel,
-    rights,
+    accessControl,
     lineage,
   } = meta
   const stateHash = combinedHash(meta, meta)
@@ -194,9 +194,9 @@ export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): Snapsh
     compactedRevision,
     clusterTimeMs,
     featureLevel,
-    rights,
+    accessControl,
     lineage,
-    mirroring: meta.mirroring,
+    archiveAndStandby: meta.archiveAndStandby,
     stateHash,
     encoded,
   }

@@ -1,6 +1,6 @@
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { LogPosition } from '../../raft/types.ts'
-import type { Mirroring } from '../../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../../wire/mirroring.ts'
 
 /** A snapshot's metadata, which the receiver gets before the first chunk. */
 export interface SnapshotMeta {
@@ -14,10 +14,10 @@ export interface SnapshotMeta {
   readonly clusterTimeMs: number
   readonly featureLevel: number
   /** The checksum of all users and roles. */
-  readonly rights: { readonly checksum: number }
+  readonly accessControl: { readonly checksum: number }
   /** The checksum of this cluster's ancestors. */
   readonly lineage: { readonly checksum: number }
-  readonly mirroring: Mirroring
+  readonly archiveAndStandby: ArchiveAndStandby
   /** The set hash of all replicated state at this position, in hexadecimal. */
   readonly stateHash: string
   /**

@@ -1,6 +1,6 @@
 import type { Clock } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
-import { withRootPassword } from '../../kv/access-control.ts'
+import { withRootPassword } from '../../kv/access/changes.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { Lineage } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
@@ -13,7 +13,7 @@ import {
 } from '../../kv/succession.ts'
 import type { StateChange } from '../../kv/types.ts'
 import type { LogPosition } from '../../raft/types.ts'
-import { type ArchiveSettings, NO_MIRRORING } from '../../wire/mirroring.ts'
+import { type ArchiveSettings, NO_ARCHIVE_OR_STANDBY } from '../../wire/mirroring.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
 
@@ -90,7 +90,7 @@ async function convertToSuccessor(
     for await (const page of store.scan(prefixBytes(prefix)))
       for (const [key] of page) changes.push([key, undefined])
   await store.write([...changes, [META_KEY, encodeMeta(successor)]])
-  return { boundary: applied, revision, archive: successor.mirroring.archive }
+  return { boundary: applied, revision, archive: successor.archiveAndStandby.archive }
 }
 
 /** Derives a new cluster's meta record from the old cluster's. The new state has no sessions. */
@@ -99,7 +99,7 @@ export function successorOf(
   { clusterId, firstRevision, reached = 0, archiveFolder, rootPassword }: InheritOptions,
 ): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
-  const { archive, following, sparseUpTo } = meta.mirroring
+  const { archive, following, sparseUpTo } = meta.archiveAndStandby
   // Below this level, an older release must be able to restore the other members to an identical state.
   const hasIdentities = featureLevel >= Level.Identity
   const knownRevision = Math.max(lastRevision, reached)
@@ -115,9 +115,10 @@ export function successorOf(
     revision,
     lineage: new Lineage(extendAncestors(lineage, predecessors, { lastRevision, firstRevision: revision })),
     featureLevel: Math.max(featureLevel, Level.Lineage),
-    rights: rootPassword === undefined ? meta.rights : withRootPassword(meta.rights, rootPassword),
-    mirroring: {
-      ...NO_MIRRORING,
+    accessControl:
+      rootPassword === undefined ? meta.accessControl : withRootPassword(meta.accessControl, rootPassword),
+    archiveAndStandby: {
+      ...NO_ARCHIVE_OR_STANDBY,
       sparseUpTo,
       archive: archive && archiveFolder ? { ...archive, folder: archiveFolder } : undefined,
     },

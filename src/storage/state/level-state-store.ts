@@ -1,5 +1,5 @@
 import { prefixEnd } from '../../wire/range.ts'
-import type { Clock } from '../../clock.ts'
+import { type Clock, nextTurn } from '../../clock.ts'
 import type { StoredRows } from '../../kv/rows/loader.ts'
 import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
@@ -11,6 +11,7 @@ import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { NewSummaries, RowSummaries, type SummarySettings } from './row-summaries.ts'
 import type { StateStore } from './state-store.ts'
 import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
+import { MIB } from '../../units.ts'
 
 /**
  * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. The block cache is not used for
@@ -184,7 +185,7 @@ export class LevelStateStore implements StateStore {
   }
 
   pause(): Promise<void> {
-    return new Promise((resolve) => this.#options.clock.soon(resolve))
+    return nextTurn(this.#options.clock)
   }
 
   async snapshot(liveRows: LiveRows): Promise<StateSnapshot | undefined> {
@@ -253,8 +254,6 @@ class SlicedBatch {
     return this.#batch.write({ sync: true })
   }
 }
-
-const MIB = 1024 * 1024
 
 /**
  * Each step compacts about this many bytes of tables. Meanwhile, LevelDB compacts nothing else, and even on a full

@@ -9,6 +9,7 @@ import type { Command, CommandResult } from '../../wire/types.ts'
 import type { Request } from '../../requests/request.ts'
 import { HotKeys } from './hot-keys.ts'
 import { type KeyUses, MAX_KEY_BYTES, usesOfRead, usesOfWrite } from './key-uses.ts'
+import { nameOf } from '../../kv/access/identity.ts'
 
 /** A range of at least this many bytes is always recorded. Reading it costs far more than that. */
 const LARGE_RANGE_BYTES = 16 * 1024
@@ -97,8 +98,7 @@ export class ClientActivity {
       node: id,
       client: account === undefined ? '' : clientId(id, account),
       address,
-      // A leading space marks a failed login.
-      user: user.startsWith(' ') ? '' : user,
+      user: nameOf(user) ?? '',
       name: account?.name ?? '',
       // A copy, because the key is a view of the whole request.
       key: Uint8Array.from(key.subarray(0, MAX_KEY_BYTES)),

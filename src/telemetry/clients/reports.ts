@@ -1,4 +1,5 @@
-import { type AccessControl, rangeOf } from '../../kv/access-control.ts'
+import type { AccessControl } from '../../kv/access/access-control.ts'
+import { rangeOf } from '../../kv/access/permissions.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ClientAccount } from '../../rpc/client-accounts.ts'
 import type { ClientInfo, ClientsReport, HotKey, HotKeyClient } from '../../wire/clients.ts'
@@ -88,8 +89,12 @@ export function nodeReport({ node, now, accounts, activity, watches }: NodeClien
 }
 
 /** Leaves only the clients of a user without the root role, and the keys that the user may read. */
-export function restrictReport(report: ClientsReport, user: string, rights: AccessControl): ClientsReport {
-  const readable = rights.permittedKeys(user, 'read')
+export function restrictReport(
+  report: ClientsReport,
+  user: string,
+  accessControl: AccessControl,
+): ClientsReport {
+  const readable = accessControl.permittedKeys(user, 'read')
   const mayRead = (key: Uint8Array, isPrefix: boolean): boolean =>
     readable?.covers(isPrefix ? { from: key, to: prefixEnd(key) } : rangeOf(key)) === true
   const own = <Item extends { readonly user: string }>(items: readonly Item[]): Item[] =>

@@ -3,6 +3,7 @@ import { escapeHtml } from '../check/render-svg.ts'
 import { quantile, type Second } from './meter.ts'
 import type { ChaosResult, ExpectationResult } from './result.ts'
 import type { FaultSpan } from './injector.ts'
+import { formatElapsed } from '../../overview.ts'
 
 interface ReportOptions {
   /** The checker's result, used to draw the timelines of violations. */
@@ -25,7 +26,7 @@ export function renderChaosReport(result: ChaosResult, { check }: ReportOptions 
     '<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
     `<title>balsa chaos: ${escapeHtml(name)}</title><style>${STYLE}</style></head><body>`,
     `<header><h1>${escapeHtml(name)} <span class="verdict ${verdict}">${title}</span></h1>`,
-    `<p>${nodes.length} nodes (${nodes.map(escapeHtml).join(', ')}), ${formatDuration(durationMs)}, seed ${seed}</p></header>`,
+    `<p>${nodes.length} nodes (${nodes.map(escapeHtml).join(', ')}), ${formatElapsed(durationMs)}, seed ${seed}</p></header>`,
     `<div class="tiles">${tiles(result).join('')}</div>`,
     problems.length > 0 ? problemSection(result, check) : '',
     `<section><h2>Timeline</h2>${legend()}${renderCharts(result)}</section>`,
@@ -50,7 +51,7 @@ function tiles({ operations, seconds: perSecond, gaps, faults, terms }: ChaosRes
     tile(formatCount(operations.failed), 'operations failed'),
     tile(formatCount(operations.unknown), 'outcome unknown'),
     tile(`${median}/s`, 'median throughput, excluding outages'),
-    tile(longest === 0 ? '–' : formatDuration(longest), 'longest outage'),
+    tile(longest === 0 ? '–' : formatElapsed(longest), 'longest outage'),
     tile(formatCount(faults.length), 'faults'),
     tile(formatCount(terms), 'terms with a leader'),
   ]
@@ -75,9 +76,9 @@ function problemSection({ problems }: ChaosResult, check: ReportOptions['check']
 
 function expectationSection(expectations: readonly ExpectationResult[]): string {
   const rows = expectations.map(({ text, atMs, tookMs, wrong }) => {
-    const found = wrong === undefined ? `met after ${formatDuration(tookMs)}` : escapeHtml(wrong)
+    const found = wrong === undefined ? `met after ${formatElapsed(tookMs)}` : escapeHtml(wrong)
     const mark = wrong === undefined ? '<td class="yes">✔</td>' : '<td class="no">✖</td>'
-    return `<tr>${mark}<td class="num">${formatDuration(atMs)}</td><td>${escapeHtml(text)}</td><td>${found}</td></tr>`
+    return `<tr>${mark}<td class="num">${formatElapsed(atMs)}</td><td>${escapeHtml(text)}</td><td>${found}</td></tr>`
   })
   return (
     '<section><h2>Expectations</h2><table><tr><th></th><th class="num">at</th><th>expected</th><th>result</th></tr>' +
@@ -133,7 +134,7 @@ function faultSection({ faults, skipped }: ChaosResult): string {
     .sort((a, b) => a.fromMs - b.fromMs)
     .map(
       ({ fromMs, toMs, label }) =>
-        `<tr><td class="num">${formatDuration(fromMs)}</td><td class="num">${formatDuration(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
+        `<tr><td class="num">${formatElapsed(fromMs)}</td><td class="num">${formatElapsed(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
     )
   const skippedNote =
     skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
@@ -256,7 +257,7 @@ function drawRoles(canvas: Canvas, { nodes, roles }: ChaosResult, top: number): 
       const left = canvas.x(fromMs)
       const size = `width="${round(Math.max(1, canvas.x(toMs) - left))}" height="${ROLE_ROW - 6}"`
       const kind = role === 'preCandidate' ? 'candidate' : role
-      const title = `<title>${escapeHtml(id)}: ${role}${term > 0 ? `, term ${term}` : ''}, ${formatDuration(fromMs)} to ${formatDuration(toMs)}</title>`
+      const title = `<title>${escapeHtml(id)}: ${role}${term > 0 ? `, term ${term}` : ''}, ${formatElapsed(fromMs)} to ${formatElapsed(toMs)}</title>`
       canvas.parts.push(`<rect class="role ${kind}" x="${round(left)}" y="${y + 2}" ${size}>${title}</rect>`)
       if (role === 'leader' && canvas.x(toMs) - left > 30) {
         canvas.parts.push(`<text class="term" x="${round(left + 5)}" y="${y + 14}">${term}</text>`)
@@ -271,7 +272,7 @@ function drawFaults(canvas: Canvas, lanes: readonly (readonly FaultSpan[])[], to
     const y = top + row * FAULT_ROW
     for (const [index, { label, kind, fromMs, toMs }] of lane.entries()) {
       const left = canvas.x(fromMs)
-      const title = `<title>${escapeHtml(label)}, ${formatDuration(fromMs)} to ${formatDuration(toMs)}</title>`
+      const title = `<title>${escapeHtml(label)}, ${formatElapsed(fromMs)} to ${formatElapsed(toMs)}</title>`
       const barWidth = Math.max(MIN_BAR_WIDTH, canvas.x(toMs) - left)
       canvas.parts.push(
         `<rect class="fault ${kind}" x="${round(left)}" y="${y + 2}" width="${round(barWidth)}" height="${FAULT_ROW - 5}" rx="2">${title}</rect>`,
@@ -355,14 +356,6 @@ function axisTime(milliseconds: number): string {
 
 function round(value: number): number {
   return Math.round(value * 10) / 10
-}
-
-/** Formats a duration for display. */
-function formatDuration(milliseconds: number): string {
-  if (milliseconds < 1000) return `${Math.round(milliseconds)} ms`
-  if (milliseconds < 60_000) return `${(milliseconds / 1000).toFixed(1)} s`
-  const rest = Math.round((milliseconds % 60_000) / 1000)
-  return `${Math.floor(milliseconds / 60_000)} min${rest === 0 ? '' : ` ${rest} s`}`
 }
 
 /** The report's stylesheet, with light and dark themes. */

@@ -1,4 +1,5 @@
 import type { FaultKind, Slowness } from './target.ts'
+import { formatElapsed } from '../../overview.ts'
 
 /**
  * A node reference: a node ID, a name that an earlier step defined with `as`, `leader`, `follower` (the first running
@@ -83,7 +84,7 @@ export function requiredFaultKind(action: Action): FaultKind | undefined {
  * @param nodeOf resolves a name defined by an earlier step to its node, or returns the name itself if it is unknown
  */
 export function describeStep(step: Step, nodeOf: (name: string) => string = (name) => name): string {
-  if ('waitMs' in step) return `wait ${formatDuration(step.waitMs)}`
+  if ('waitMs' in step) return `wait ${formatElapsed(step.waitMs)}`
   const nameOf = (who: Who): string => describeRole(who) ?? nodeOf(who)
   return 'do' in step ? describeAction(step, nameOf) : describeExpectation(step, nameOf)
 }
@@ -126,21 +127,21 @@ export function describeSlowness({ delayMs, lossRate, mbitPerSecond }: Slowness)
 function describeExpectation(step: Expectation, nameOf: (who: Who) => string): string {
   switch (step.expect) {
     case 'service':
-      return `a put and a get succeed within ${formatDuration(step.withinMs)}`
+      return `a put and a get succeed within ${formatElapsed(step.withinMs)}`
     case 'no-service':
-      return `a put and a get both fail as unavailable for ${formatDuration(step.forMs)}`
+      return `a put and a get both fail as unavailable for ${formatElapsed(step.forMs)}`
     case 'leader': {
       const conditions = [
         step.is === undefined ? '' : ` that is ${nameOf(step.is)}`,
         step.not === undefined ? '' : ` other than ${nameOf(step.not)}`,
         step.termOf === undefined ? '' : ` in the term of ${step.termOf}`,
       ]
-      return `a leader${conditions.join('')} within ${formatDuration(step.withinMs)}`
+      return `a leader${conditions.join('')} within ${formatElapsed(step.withinMs)}`
     }
     case 'role':
-      return `${nameOf(step.node)} is a ${step.role} within ${formatDuration(step.withinMs)}`
+      return `${nameOf(step.node)} is a ${step.role} within ${formatElapsed(step.withinMs)}`
     case 'agreement':
-      return `all nodes converge within ${formatDuration(step.withinMs)}`
+      return `all nodes converge within ${formatElapsed(step.withinMs)}`
     case 'no-failures':
       return 'no workload operation failed'
   }
@@ -150,8 +151,4 @@ function describeRole(who: Who): string | undefined {
   if (who === 'leader') return 'the leader'
   if (who === 'follower') return 'a follower'
   return who === 'all' ? 'all nodes' : undefined
-}
-
-function formatDuration(milliseconds: number): string {
-  return milliseconds < 1000 ? `${milliseconds} ms` : `${milliseconds / 1000} s`
 }

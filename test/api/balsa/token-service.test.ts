@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AccessControl } from '../../../src/kv/access-control.ts'
+import { AccessControl } from '../../../src/kv/access/access-control.ts'
 import type { Caller } from '../../../src/rpc/message-stream.ts'
 import { concatParts } from '../../../src/rpc/message-framing.ts'
 import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
@@ -21,10 +21,10 @@ function accessControlOf(passwords: Readonly<Record<string, Uint8Array>>, enable
 /** A node that only issues tokens. */
 class Issuer {
   servingGuard: { refusal: ErrorDetail | undefined } = { refusal: undefined }
-  rights: AccessControl
+  accessControl: AccessControl
 
-  constructor(rights: AccessControl) {
-    this.rights = rights
+  constructor(accessControl: AccessControl) {
+    this.accessControl = accessControl
   }
 
   /** Resolves to the token and its expiry, or to the error message. */
@@ -47,7 +47,7 @@ class Issuer {
   }
 
   userOf(token: string): ReturnType<typeof verifyToken> {
-    return verifyToken(token, (name) => this.rights.user(name)?.password, Date.now())
+    return verifyToken(token, (name) => this.accessControl.user(name)?.password, Date.now())
   }
 }
 
@@ -91,7 +91,7 @@ describe('a token request', () => {
   it('issues no token that outlives a password changed during verification', async () => {
     const issuer = new Issuer(accessControlOf({ web: await hashPassword('old') }))
     const asked = issuer.issue(basic('web:old'))
-    issuer.rights = accessControlOf({ web: Buffer.alloc(50, 2) })
+    issuer.accessControl = accessControlOf({ web: Buffer.alloc(50, 2) })
     const issued = await asked
     assert.ok(typeof issued === 'object')
     assert.equal(issuer.userOf(issued.token), 'wrong')

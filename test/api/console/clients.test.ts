@@ -39,7 +39,9 @@ describe("the Clients page's list of 5,000 clients", () => {
         }),
       kill: () => Promise.resolve(false),
     },
-    replica: { rights: { refusalOf: () => undefined } as unknown as ConsoleDeps['replica']['rights'] },
+    replica: {
+      accessControl: { refusalOf: () => undefined } as unknown as ConsoleDeps['replica']['accessControl'],
+    },
   })
   async function list(query: Partial<ClientsQuery>): Promise<unknown[]> {
     const { clients, matching } = await methods.clients({ ...QUERY, limit: 2, ...query }, {} as ConsoleCaller)

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { authMethods } from '../../../src/api/etcd/admin/auth.ts'
 import { errors } from '../../../src/api/etcd/errors.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
-import { AccessControl } from '../../../src/kv/access-control.ts'
+import { AccessControl } from '../../../src/kv/access/access-control.ts'
 import type { Callers } from '../../../src/requests/callers.ts'
 import { verifyToken } from '../../../src/wire/token.ts'
 
@@ -14,10 +14,10 @@ function accessControlWith(password: string): AccessControl {
 
 describe("users of etcd's API", () => {
   it('get a token tied to the password they presented, even if it changes concurrently', async () => {
-    const machine = { rights: accessControlWith('old') }
+    const machine = { accessControl: accessControlWith('old') }
     const callers = {
       userWith() {
-        machine.rights = accessControlWith('new')
+        machine.accessControl = accessControlWith('new')
         return Promise.resolve('ann')
       },
     }
@@ -36,7 +36,7 @@ describe("users of etcd's API", () => {
     const callers = { userOf: () => 'ann' }
     const read = (): Promise<never> => Promise.reject(errors.permissionDenied)
     const node = {
-      replica: { machine: { rights: accessControlWith('p') } },
+      replica: { machine: { accessControl: accessControlWith('p') } },
       store: { read },
       header: () => ({}),
     }

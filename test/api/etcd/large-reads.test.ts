@@ -13,6 +13,7 @@ import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 import { EncodedEntries } from '../../../src/wire/reads.ts'
 import type { KeyEntry } from '../../../src/wire/types.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const KV = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
 const ALL = { key: Buffer.from('k'), range_end: Buffer.from('l') }
@@ -59,7 +60,10 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
     isCurrent: true,
     budget: new ResponseBudget(clock, new NodeBacklog(budgetBytes)),
     deps: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
-    replica: { machine: { revision: REVISION, rights: { enabled: false } } },
+    replica: {
+      machine: { revision: REVISION, accessControl: { enabled: false } },
+      scheduler: new Scheduler(clock),
+    },
     writeHeader() {},
   }
   const answers = kvMethods(node as unknown as EtcdNode)

@@ -9,6 +9,7 @@ import type { LocalRead } from '../../../src/replica/pending.ts'
 import { EncodedEntries, encodedRead } from '../../../src/wire/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { Scheduler } from '../../../src/scheduler.ts'
 
 const { Range } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
 
@@ -56,7 +57,7 @@ describe("ranges of etcd's API", () => {
       isCurrent: true,
       clock: new ManualClock(),
       budget: { release() {} },
-      replica: { machine: { revision: 5 } },
+      replica: { machine: { revision: 5 }, scheduler: new Scheduler(new ManualClock()) },
       checkReadable: async () => {},
       // The leader, to which linearizable reads are forwarded, is at revision 9.
       store: {

@@ -115,7 +115,7 @@ describe('restoring an etcd snapshot', () => {
     const [one, other] = [temporaryDirectory(), temporaryDirectory()]
     const stdin = recorded('3.7')
     // Use the built program, which must be able to find its lazily loaded modules.
-    const main = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+    const main = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
     await run(process.execPath, [main, 'restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one)])
     await balsaIn(realWorld({ stdin }), 'restore', '-', ...PASSWORD, ...member('n2', 'n1,n2', other))
     const state = await stateIn(one)

@@ -123,11 +123,11 @@ describe("streams of etcd's API", () => {
       sink = watcher
       return { isLive: true, close() {} }
     }
-    const rights = { refusalOf: () => undefined }
+    const accessControl = { refusalOf: () => undefined }
     const node = {
       store: { touchToken() {} },
       ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
-      replica: { machine: { rights, revision: 1 }, watches: { open, refusalOf() {} } },
+      replica: { machine: { accessControl, revision: 1 }, watches: { open, refusalOf() {} } },
       whenServing() {},
     } as unknown as EtcdNode
     let expiresAtMs = Date.now() + 60_000
@@ -166,7 +166,7 @@ describe("streams of etcd's API", () => {
     const open = (): object => ({ close: () => (closed++, clock.spend(1)) })
     const node = {
       ...{ store: { touchToken() {} }, clock, revision: 1, whenServing() {}, writeHeader() {} },
-      replica: { machine: { rights: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
+      replica: { machine: { accessControl: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
@@ -201,7 +201,7 @@ describe("streams of etcd's API", () => {
       sink = watcher
       return { isLive: false, close() {} }
     }
-    const machine = { rights: { refusalOf: () => undefined }, revision: 2 }
+    const machine = { accessControl: { refusalOf: () => undefined }, revision: 2 }
     const node = {
       store: { touchToken() {} },
       clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },

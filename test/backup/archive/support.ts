@@ -5,7 +5,7 @@ import { Level } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { EMPTY_META, encodeMeta } from '../../../src/kv/layout.ts'
 import { BackupEncoder, type BackupFileHead } from '../../../src/backup/format.ts'
-import { NO_MIRRORING } from '../../../src/wire/mirroring.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/revision-record.ts'
 
 export const HOUR_MS = 3_600_000
@@ -74,9 +74,12 @@ export function writeBase(
   eventCount = 0,
   lineage = Lineage.NONE,
 ): Promise<void> {
-  const mirroring = { ...NO_MIRRORING, events: { ...NO_MIRRORING.events, count: eventCount } }
+  const archiveAndStandby = {
+    ...NO_ARCHIVE_OR_STANDBY,
+    events: { ...NO_ARCHIVE_OR_STANDBY.events, count: eventCount },
+  }
   const meta = Buffer.from(
-    encodeMeta({ ...EMPTY_META, featureLevel: Level.Identity, lineage, mirroring }),
+    encodeMeta({ ...EMPTY_META, featureLevel: Level.Identity, lineage, archiveAndStandby }),
   ).toString('base64')
   const encoder = new BackupEncoder()
   const backup = [

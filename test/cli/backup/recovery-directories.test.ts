@@ -10,7 +10,7 @@ import { isInstalled, run } from '../../support/programs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
 
-const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const MAIN = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
 const SERVICE = [61_234, 61_235] as const
 const isRoot = process.geteuid?.() === 0
 const canMount = await isInstalled(

@@ -5,7 +5,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { realWorld } from '../support/balsa.ts'
 import { clusterFile, withLocalWorld } from '../support/local-cluster.ts'
 
-const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const CLI = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
 const TIMES = { BALSA_ELECTION_MS: '300', BALSA_HEARTBEAT_MS: '50' }
 
 /** Runs `balsa` in this process, with real clients and real nodes. */

@@ -273,7 +273,7 @@ describe('balsa cluster start', () => {
 
   it('stops its nodes when it is killed', () =>
     withLocalWorld(async (local) => {
-      const script = fileURLToPath(new URL('support/supervise.ts', import.meta.url))
+      const script = fileURLToPath(new URL('../support/supervise.ts', import.meta.url))
       const supervisor = spawn(process.execPath, [...RUN_TYPESCRIPT, script, local.dir], {
         stdio: ['pipe', 'pipe', 'inherit'],
       })

@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AccessControl } from '../../../src/kv/access-control.ts'
+import { AccessControl } from '../../../src/kv/access/access-control.ts'
 import type { PastRead, StateMachine } from '../../../src/kv/types.ts'
 import type { PendingRead } from '../../../src/replica/pending.ts'
 import { stateReplaced, tooBusy } from '../../../src/replica/refusals.ts'
 import { WaitingReads } from '../../../src/replica/reads/waiting-reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { NO_MIRRORING } from '../../../src/wire/mirroring.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/mirroring.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
 /** A state with no keys, whose historical reads never finish. */
 class Machine {
-  readonly mirroring = NO_MIRRORING
-  readonly rights = AccessControl.NONE
+  readonly archiveAndStandby = NO_ARCHIVE_OR_STANDBY
+  readonly accessControl = AccessControl.NONE
   readonly revision = 7
 
   get(): undefined {}

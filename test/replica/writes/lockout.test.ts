@@ -60,7 +60,7 @@ describe('a change that could lock out all administrators', () => {
     assert.deepEqual(await submit(driven, [ENABLE]), ['NO_ROOT_USER'])
     await submit(driven, [ROOT])
     assert.deepEqual(await submit(driven, [ENABLE]), ['lockout'])
-    assert.equal(driven.machine.rights.enabled, false)
+    assert.equal(driven.machine.accessControl.enabled, false)
     await submit(driven, [{ action: 'grantRole', user: 'ann', role: 'root' }])
     assert.deepEqual(await submit(driven, [ENABLE]), ['ok'])
   })

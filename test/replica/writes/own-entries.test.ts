@@ -18,7 +18,7 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const clock = new ManualClock()
   const own = ownEntries(clock, { due: () => revision }, levels, (count) => new Uint8Array(count))
   const applied = { index: 9, term: 3, checksum: 0 }
-  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, mirroring: {}, lineage: {} }
+  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, archiveAndStandby: {}, lineage: {} }
   const due = (role: Role = 'leader') =>
     own({ role, term: applied.term, leader: 'n1' }, state as unknown as StateMachine)
   due()
@@ -40,7 +40,7 @@ describe('the cluster identity', () => {
       levels,
       (count) => new Uint8Array(count),
     )
-    const state = { applied: { index: 0, term: 0 }, featureLevel: 0, mirroring: {}, lineage: {} }
+    const state = { applied: { index: 0, term: 0 }, featureLevel: 0, archiveAndStandby: {}, lineage: {} }
     const kindsIn = (term: number) =>
       own({ role: 'leader', term, leader: 'n1' }, state as unknown as StateMachine).map(({ kind }) => kind)
     const both = [EntryKind.FeatureLevel, EntryKind.Mirroring]

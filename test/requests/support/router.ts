@@ -11,7 +11,7 @@ import { TestLog } from './applied.ts'
 import type { ExchangeHost } from '../../../src/api/balsa/exchange/host.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 import { Admission } from '../../../src/requests/admission.ts'
-import { AccessControl } from '../../../src/kv/access-control.ts'
+import { AccessControl } from '../../../src/kv/access/access-control.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { RateLimiter } from '../../../src/requests/rate-limits/limiter.ts'
 import { unaryRoutes } from '../../../src/api/balsa/unary-service.ts'
@@ -96,7 +96,7 @@ export function exchangesOf(deps: NodeDeps): ExchangeService {
 
 /** Admission without rate limits. */
 export function admissionOf(callers: Admission['callers'] = { userOf: () => undefined }): Admission {
-  const replica = { rights: AccessControl.NONE, events: new ReplicaEvents() }
+  const replica = { accessControl: AccessControl.NONE, events: new ReplicaEvents() }
   return new Admission(
     callers,
     new RateLimiter({ replica, clock: systemClock(), logger: pino({ level: 'silent' }) }),

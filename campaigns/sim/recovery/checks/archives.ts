@@ -57,8 +57,8 @@ export class ArchiveChecks {
   }
 
   /** Records the cluster's archive directory, if it has one. */
-  track(cluster: Cluster, { mirroring, state }: Step): ArchiveDir | undefined {
-    const name = mirroring.archive?.folder
+  track(cluster: Cluster, { archiveAndStandby, state }: Step): ArchiveDir | undefined {
+    const name = archiveAndStandby.archive?.folder
     if (name === undefined) return undefined
     const dir = this.#dirs.get(name) ?? {
       name,
@@ -87,7 +87,7 @@ export class ArchiveChecks {
   stepped(cluster: Cluster, before: Step, after: Step): void {
     const dir = this.track(cluster, after)
     if (dir === undefined) return
-    const [oldEvents, newEvents] = [before.mirroring.events, after.mirroring.events]
+    const [oldEvents, newEvents] = [before.archiveAndStandby.events, after.archiveAndStandby.events]
     const hasOverflowed = newEvents.count - oldEvents.trimmed > this.#world.plan.limits.maxUnarchivedEvents
     // Below this level, lease and user changes exist only in journals, which a crash or a snapshot can lose.
     dir.mayHaveGap ||= hasOverflowed || after.featureLevel < Level.Identity
@@ -161,7 +161,7 @@ export class ArchiveChecks {
   async #checkKeys({ archive, cluster, restorePoint }: Sample, expected: State): Promise<void> {
     const { encryption, target } = this.#world
     const { base, revision } = restorePoint
-    const current = cluster.step!.mirroring.archive?.recipients ?? []
+    const current = cluster.step!.archiveAndStandby.archive?.recipients ?? []
     const own = recipientsIn(target.objectsIn(archive.folder).get(base.name)!)
     const isCurrent = own.some((recipient) => current.includes(recipient))
     const some = encryption.identities.filter(() => this.#rng.chance(0.5))
@@ -187,7 +187,7 @@ export class ArchiveChecks {
   async lag(cluster: Cluster): Promise<string | undefined> {
     const step = cluster.step!
     const dir = this.track(cluster, step)
-    if (dir === undefined || step.mirroring.following?.copyingAfter !== undefined) return undefined
+    if (dir === undefined || step.archiveAndStandby.following?.copyingAfter !== undefined) return undefined
     const timeline = await this.#timelineOf(dir.name)
     if (timeline === undefined) return 'the archive has no base'
     const { revision } = step.state
@@ -207,12 +207,12 @@ export class ArchiveChecks {
 
   /** Describes what still depends on earlier recipients, or on there having been none. */
   async #keyLag(
-    { mirroring, state }: Step,
+    { archiveAndStandby, state }: Step,
     timeline: Timeline,
     expected: State,
   ): Promise<string | undefined> {
     const { encryption, target } = this.#world
-    const settings = mirroring.archive!
+    const settings = archiveAndStandby.archive!
     const { folder, keepMs, recipients } = settings
     const restorePoint = timeline.atRevision(state.revision)
     if (recipientsIn(target.objectsIn(folder).get(restorePoint.base.name)!).join() !== recipients.join())

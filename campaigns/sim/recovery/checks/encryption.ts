@@ -47,9 +47,9 @@ export class EncryptionChecks {
   stepped(cluster: Cluster, before: Step, after: Step): void {
     if (!this.#world.plan.encrypts) return
     const { seen, values } = this.#secretsOf(cluster, before)
-    const settings = after.mirroring.archive
-    if (settings !== undefined && settings !== before.mirroring.archive)
-      this.#changed(cluster, before.mirroring.archive, settings)
+    const settings = after.archiveAndStandby.archive
+    if (settings !== undefined && settings !== before.archiveAndStandby.archive)
+      this.#changed(cluster, before.archiveAndStandby.archive, settings)
     const isOn = settings !== undefined && settings.recipients.length > 0
     if (!isOn) values.clear()
     for (const { value } of after.state.keys) {

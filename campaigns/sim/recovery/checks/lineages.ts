@@ -1,5 +1,5 @@
 import { Level } from '../../../../src/kv/feature-level.ts'
-import { ROOT } from '../../../../src/kv/access-control.ts'
+import { ROOT } from '../../../../src/kv/access/access-control.ts'
 import type { ApplyResult, StateMachine } from '../../../../src/kv/types.ts'
 import type { Cluster, Step } from '../cluster.ts'
 import { keysText } from '../history.ts'
@@ -72,7 +72,7 @@ export class LineageChecks {
     const { revision, keys, leases } = after.state
     const isOldSuccessor = cluster.parents.size > 0 && before.featureLevel < Level.Identity
     this.#hasOldSuccessor ||= isOldSuccessor || [...cluster.parents].some(({ step }) => !step?.isIdentified)
-    const isFollowing = after.mirroring.following !== undefined
+    const isFollowing = after.archiveAndStandby.following !== undefined
     const early = this.#earlySessions.get(cluster) ?? []
     if ('session' in result && result.session > 0) {
       const isEarly = isFollowing
@@ -81,9 +81,9 @@ export class LineageChecks {
       if (isEarly) this.#earlySessions.set(cluster, [...early, result.session])
       else this.#issued(cluster, after, 'session', result.session)
     }
-    if (before.mirroring.following !== undefined && !isFollowing)
+    if (before.archiveAndStandby.following !== undefined && !isFollowing)
       for (const id of early) if (machine.isSafeSession(id, ROOT)) this.#issued(cluster, after, 'session', id)
-    if (before.mirroring.following !== undefined) return
+    if (before.archiveAndStandby.following !== undefined) return
     for (const id of leases!.keys())
       if (!before.state.leases!.has(id)) this.#issued(cluster, after, 'lease', id)
     if (keys === before.state.keys || keysText(keys) === keysText(before.state.keys)) return

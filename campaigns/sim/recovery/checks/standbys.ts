@@ -54,7 +54,7 @@ export class StandbyChecks {
 
   /** Checks an applied entry. Returns the source history that it replayed part of, if any. */
   stepped(standby: Cluster, before: Step, after: Step): State['replayed'] {
-    const { following } = after.mirroring
+    const { following } = after.archiveAndStandby
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
     const { state } = after
@@ -63,11 +63,12 @@ export class StandbyChecks {
     const continuing = [...known.sources].filter(({ history }) => !kept || history.has(kept, prefix))
     if (isStopped(after) && !isStopped(before)) this.#stopped(standby, known, continuing)
     const isCopy =
-      before.mirroring.following?.copyingAfter !== undefined || after.compactedRevision === state.revision
+      before.archiveAndStandby.following?.copyingAfter !== undefined ||
+      after.compactedRevision === state.revision
     const isSame =
       state.revision === before.state.revision && keysText(state.keys) === keysText(before.state.keys)
     const isComplete = following.copyingAfter === undefined
-    if (isSame && !(isComplete && before.mirroring.following?.copyingAfter !== undefined)) {
+    if (isSame && !(isComplete && before.archiveAndStandby.following?.copyingAfter !== undefined)) {
       for (const source of continuing) if (kept || standby.parents.size === 0) standby.parents.add(source)
       return undefined
     }
@@ -129,7 +130,7 @@ export class StandbyChecks {
     if (!differs && !isUnprovable)
       standby.broken(
         'standbys',
-        `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`,
+        `it stopped without a valid reason: ${standby.step!.archiveAndStandby.following!.stopped}`,
       )
   }
 
@@ -149,7 +150,7 @@ export class StandbyChecks {
    */
   lag(standby: Cluster): string | undefined {
     const step = standby.step!
-    const { following } = step.mirroring
+    const { following } = step.archiveAndStandby
     const source = following && this.#world.clusterAt(following.source)
     if (following === undefined || source === undefined || isStopped(step)) return undefined
     const { keys, leases } = source.step!.state
@@ -164,6 +165,6 @@ export class StandbyChecks {
 }
 
 /** True if a standby is waiting for an operator. */
-export function isStopped({ mirroring: { following } }: Step): boolean {
+export function isStopped({ archiveAndStandby: { following } }: Step): boolean {
   return following?.stopped !== undefined
 }

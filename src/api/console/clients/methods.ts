@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../../errors.ts'
-import { ADMIN_ONLY } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY } from '../../../kv/access/permissions.ts'
 import { loadAmong } from '../../../overview.ts'
 import type { ClientInfo } from '../../../wire/clients.ts'
 import { keyString } from '../../../wire/transaction.ts'
@@ -16,7 +16,7 @@ export function clientMethods({
   clients: directory,
   replica,
 }: Pick<ConsoleDeps, 'clients'> & {
-  readonly replica: Pick<ConsoleDeps['replica'], 'rights'>
+  readonly replica: Pick<ConsoleDeps['replica'], 'accessControl'>
 }): Methods<keyof ClientsApi> {
   return {
     async clients(request, caller) {
@@ -37,8 +37,8 @@ export function clientMethods({
         .filter((client) => words.every((word) => matches(client, word)))
         // The id keeps idle clients from changing places on every refresh.
         .sort((a, b) => direction * compare(valueOf(a), valueOf(b)) || compare(a.id, b.id))
-      const { rights } = replica
-      const seesAll = rights.refusalOf(caller.user, ADMIN_ONLY) === undefined
+      const { accessControl } = replica
+      const seesAll = accessControl.refusalOf(caller.user, ADMIN_ONLY) === undefined
       return {
         clients: matching.slice(0, limit),
         matching: words.length === 0 ? report.totalClients : matching.length,
@@ -47,7 +47,7 @@ export function clientMethods({
         hotPrefixes: report.hotPrefixes.map(withKeyString),
         slowRequests: report.slowRequests.map(withKeyString),
         missingNodes: report.missingNodes,
-        mayKill: rights.enabled ? seesAll : caller.isLocal === true,
+        mayKill: accessControl.enabled ? seesAll : caller.isLocal === true,
         seesAll,
       }
     },

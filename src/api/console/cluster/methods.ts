@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../../errors.ts'
-import { ADMIN_ONLY, ANY_USER } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { transferAtLeader } from '../../balsa/cluster-service.ts'
 import { toError } from '../../../wire/error-detail.ts'
@@ -8,6 +8,7 @@ import { statusMethod } from '../../../wire/services.ts'
 import type { ConsoleDeps, Methods } from '../method.ts'
 import type { ClusterTotals } from './messages.ts'
 import { ClusterSurvey } from './survey.ts'
+import type { Identity } from '../../../kv/access/identity.ts'
 
 const ALL_KEYS = Object.freeze({ from: new Uint8Array(0), to: undefined })
 
@@ -37,9 +38,9 @@ export function clusterMethods({
       return {
         ...(await survey.overview(sinceMs)),
         totals: totalsOf(replica, user),
-        hasAccessControl: replica.rights.enabled,
-        isStandby: replica.machine.mirroring.following !== undefined,
-        mayTransfer: replica.rights.refusalOf(user, ADMIN_ONLY) === undefined,
+        hasAccessControl: replica.accessControl.enabled,
+        isStandby: replica.machine.archiveAndStandby.following !== undefined,
+        mayTransfer: replica.accessControl.refusalOf(user, ADMIN_ONLY) === undefined,
       }
     },
 
@@ -57,8 +58,9 @@ export function clusterMethods({
 }
 
 /** Reads the local state directly, so that an open page does not show up as load. */
-function totalsOf({ machine, rights }: Replica, user: string | undefined): ClusterTotals {
-  const mayCount = !machine.isBusy && rights.refusalOf(user, { ...ANY_USER, read: [ALL_KEYS] }) === undefined
+function totalsOf({ machine, accessControl }: Replica, user: Identity): ClusterTotals {
+  const mayCount =
+    !machine.isBusy && accessControl.refusalOf(user, { ...ANY_USER, read: [ALL_KEYS] }) === undefined
   const counted = mayCount
     ? machine.readRange({ ...WHOLE_RANGE, ...ALL_KEYS, countOnly: true }, 0, Infinity).advance(Infinity)
     : undefined

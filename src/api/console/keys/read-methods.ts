@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../../errors.ts'
-import { ANY_USER, rangeOf } from '../../../kv/access-control.ts'
+import { ANY_USER, rangeOf } from '../../../kv/access/permissions.ts'
 import { readUsage } from '../../balsa/inspection.ts'
 import { visibleLimits } from '../../balsa/limit-methods.ts'
 import { toError } from '../../../wire/error-detail.ts'
@@ -22,6 +22,7 @@ import {
 } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
+import { nextTurn } from '../../../clock.ts'
 
 const [SLASH, COLON] = [0x2f, 0x3a]
 
@@ -48,13 +49,13 @@ export function keyReadMethods({
   const store = new ConsoleStore(router, 'stale')
 
   function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {
-    return replica.rights.refusalOf(user, { ...ANY_USER, [access]: [range] }) === undefined
+    return replica.accessControl.refusalOf(user, { ...ANY_USER, [access]: [range] }) === undefined
   }
 
   /** The parts of a range that the caller may read. The store rejects a range that extends beyond them. */
   function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
     if (isAllowed(caller, 'read', range)) return [range]
-    return replica.rights.permittedKeys(caller.user, 'read')?.within(range) ?? []
+    return replica.accessControl.permittedKeys(caller.user, 'read')?.within(range) ?? []
   }
 
   /**
@@ -126,7 +127,7 @@ export function keyReadMethods({
         if (last === undefined) break
         yield entries
         from = keyAfter(last.key)
-        await new Promise<void>((resolve) => clock.soon(resolve))
+        await nextTurn(clock)
         if (!more) break
       }
     }

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../../errors.ts'
-import { rangeOf } from '../../../kv/access-control.ts'
+import { rangeOf } from '../../../kv/access/permissions.ts'
 import { MAX_COMPARED_KEYS } from '../../../kv/transactions.ts'
 import { keyAfter } from '../../../wire/range.ts'
 import { keyString, stepResultsOf } from '../../../wire/transaction.ts'

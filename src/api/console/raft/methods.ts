@@ -1,5 +1,5 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../../errors.ts'
-import { ADMIN_ONLY } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY } from '../../../kv/access/permissions.ts'
 import { toError } from '../../../wire/error-detail.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import { type Member, RaftCollector, REPORT } from './collector.ts'
@@ -27,7 +27,7 @@ export function raftMethods(deps: ConsoleDeps): Methods<'raft' | 'controlNode'> 
       return new PermissionDeniedError(
         'nodes can be stopped and started only in a cluster from `balsa cluster start`, and only over loopback',
       )
-    const refusal = replica.rights.refusalOf(user, ADMIN_ONLY)
+    const refusal = replica.accessControl.refusalOf(user, ADMIN_ONLY)
     return refusal && toError(refusal, { write: false })
   }
   return {

@@ -1,6 +1,7 @@
 import type { Callers } from '../../../requests/callers.ts'
 import { Level } from '../../../kv/feature-level.ts'
-import { ADMIN_ONLY, ANY_USER, ROOT } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
+import { ROOT } from '../../../kv/access/access-control.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
 import type { Permission, RightsChange, RightsTable } from '../../../wire/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS, tokenFor } from '../../../wire/token.ts'
@@ -11,6 +12,7 @@ import type { EtcdNode } from '../node.ts'
 import { keyRangeOf } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
+import { nameOf } from '../../../kv/access/identity.ts'
 
 /** Values of the `Permission.Type` enum. */
 const READ = 0
@@ -74,16 +76,16 @@ export function authMethods(
       await node.whenServing()
       // A client may call this without a token, to learn whether it needs one, but not with an invalid token.
       if (hasCredentials(caller)) await node.check(caller)
-      const { enabled, changes } = node.replica.machine.rights.table
+      const { enabled, changes } = node.replica.machine.accessControl.table
       // The auth revision starts at 1, as in etcd.
       return { header: node.header(), enabled, authRevision: changes + 1 }
     },
     async Authenticate({ name, password }: NamedRequest & { readonly password: string }) {
       await node.whenServing()
       // Read the hash before verifying, so that a concurrent password change invalidates the new token too.
-      const { rights } = node.replica.machine
-      if (!rights.enabled) throw errors.authNotEnabled
-      const stored = rights.user(name)?.password
+      const { accessControl } = node.replica.machine
+      if (!accessControl.enabled) throw errors.authNotEnabled
+      const stored = accessControl.user(name)?.password
       if ((await callers.userWith({ name, password })) !== name || stored === undefined)
         throw errors.authFailed
       const isRenewable = node.replica.machine.featureLevel >= Level.EtcdRules
@@ -100,7 +102,7 @@ export function authMethods(
     async UserGet({ name }: NamedRequest, caller) {
       // Any user may see their own roles.
       const isSelf = (await callers.userOf(caller)) === name
-      const { users } = isSelf ? node.replica.machine.rights.table : await readAccessControl(caller)
+      const { users } = isSelf ? node.replica.machine.accessControl.table : await readAccessControl(caller)
       const user = users.find((candidate) => candidate.name === name)
       if (user === undefined) throw errors.userNotFound
       return { header: node.header(), roles: user.roles }
@@ -122,9 +124,10 @@ export function authMethods(
     },
     async RoleGet({ role }: { readonly role: string }, caller) {
       // Any user may see their own roles and the permissions of those roles.
-      const ownRoles = node.replica.machine.rights.user((await callers.userOf(caller)) ?? '')?.roles ?? []
+      const ownRoles =
+        node.replica.machine.accessControl.user(nameOf(await callers.userOf(caller)) ?? '')?.roles ?? []
       const { roles } = ownRoles.includes(role)
-        ? node.replica.machine.rights.table
+        ? node.replica.machine.accessControl.table
         : await readAccessControl(caller)
       const fullAccess = { permType: READ_WRITE, key: NO_BYTES, range_end: Buffer.alloc(1) }
       const found = roles.find(({ name }) => name === role)

@@ -1,4 +1,4 @@
-import { ADMIN_ONLY } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY } from '../../../kv/access/permissions.ts'
 import type { MemberAction, MemberChangeRequest, MemberStatus } from '../../../wire/members.ts'
 import { errors } from '../errors.ts'
 import { memberIdOf, type EtcdNode } from '../node.ts'

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { ADMIN_ONLY, ANY_USER } from '../../../kv/access-control.ts'
+import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import { status } from '../../../rpc/status.ts'
 import { WHOLE_RANGE, keyAfter } from '../../../wire/range.ts'
 import type { KeyEntry } from '../../../wire/types.ts'

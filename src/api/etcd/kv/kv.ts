@@ -53,7 +53,7 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
     checkSize(bytes)
     // Attaching a key to a lease requires write permission for one of the lease's keys. Only a transaction checks
     // that.
-    const hasSharedLease = request.lease !== '0' && node.replica.machine.rights.enabled
+    const hasSharedLease = request.lease !== '0' && node.replica.machine.accessControl.enabled
     if (request.ignore_value || request.ignore_lease || hasSharedLease)
       return await runSingleOp({ request_put: request }, caller)
     const { revision, current: previous } = await store.write(putOf(request), caller)
@@ -106,7 +106,8 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
       checkSize(bytes)
       // With no keys, there would be no store read to authenticate the caller.
       const isRead =
-        isReadOnlyTxn(request) && (!node.replica.machine.rights.enabled || rangesOf(request).length > 0)
+        isReadOnlyTxn(request) &&
+        (!node.replica.machine.accessControl.enabled || rangesOf(request).length > 0)
       if (!isRead) return txnResponse(node, request, await run(request, caller))
       checkSizes(request, node.deps.maxTxnOps)
       transactionOf(request)

@@ -2,7 +2,7 @@ import { createHash, getFips } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { AwsV4Signer } from 'aws4fetch'
 import { XMLParser } from 'fast-xml-parser'
-import { systemClock, type Clock } from '../../../clock.ts'
+import { systemClock, type Clock, sleep } from '../../../clock.ts'
 import { UnavailableError } from '../../../errors.ts'
 import { sendRequest, type HttpResponse } from './http-request.ts'
 import { CredentialCache, credentialSource } from './s3-credentials.ts'
@@ -75,7 +75,7 @@ export class S3Bucket {
       } catch (error) {
         if (!(error instanceof UnavailableError)) throw error
       }
-      await new Promise<void>((resolve) => this.#clock.after(delayMs, resolve))
+      await sleep(this.#clock, delayMs)
     }
     return attempt()
   }

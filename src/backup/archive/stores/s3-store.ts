@@ -3,8 +3,8 @@ import { InvalidArgumentError } from '../../../errors.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
+import { MIB } from '../../../units.ts'
 
-const MIB = 1024 * 1024
 /**
  * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
  */

@@ -1,4 +1,4 @@
-import { waitAtMost, timeOfDay } from '../../../clock.ts'
+import { waitAtMost, timeOfDay, sleep } from '../../../clock.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/archive.ts'
@@ -67,7 +67,7 @@ export class ArchiveManager {
     this.#replayEnd = replica.view().lastIndex
     if (this.#setting === undefined) this.#file.remove()
     else this.#enable(await this.#file.read())
-    replica.events.mirroring.subscribe(() => this.#mirroringChanged())
+    replica.events.archiveAndStandby.subscribe(() => this.#mirroringChanged())
     whileLeader(
       replica,
       ({ archive }) => archive,
@@ -96,8 +96,7 @@ export class ArchiveManager {
     const deadline = clock.now() + COMPACTION_WAIT_MS
     while (this.#needs(revision) && clock.now() < deadline) {
       // A new leader may have no archiver yet.
-      const pause = (resolve: () => void): void => void clock.after(POLL_MS, resolve)
-      await waitAtMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? new Promise(pause))
+      await waitAtMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? sleep(clock, POLL_MS))
       if (this.#archiver?.isStalled) break
     }
     if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
@@ -167,7 +166,7 @@ export class ArchiveManager {
   }
 
   get #setting(): ArchiveSettings | undefined {
-    return this.#deps.replica.machine.mirroring.archive
+    return this.#deps.replica.machine.archiveAndStandby.archive
   }
 
   #mirroringChanged(): void {

@@ -4,7 +4,7 @@ import { DamagedDataError, UnavailableError } from '../../../errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
 import type { ArchiveStatus } from '../../../wire/archive.ts'
-import { type ArchiveSettings, type Mirroring, newArchiveDirName } from '../../../wire/mirroring.ts'
+import { type ArchiveSettings, type ArchiveAndStandby, newArchiveDirName } from '../../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
@@ -159,13 +159,13 @@ export class Archiver {
     if (this.#isCopying) return
     if (this.#position === undefined) await this.#resume(this.#archive)
     const startedAt = this.#now
-    const { revision, mirroring } = this.#deps.replica.machine
+    const { revision, archiveAndStandby } = this.#deps.replica.machine
     let outcome
     do outcome = await this.#writeSegment(this.#archive, revision)
     while (outcome === 'full')
     if (outcome === 'lost') return this.#handleLoss()
     this.#caughtUpAt = startedAt
-    this.#confirm(mirroring.events.hasOlder)
+    this.#confirm(archiveAndStandby.events.hasOlder)
     // The target has recovered, but may now be empty.
     if (this.#changes.error !== '') void this.#maintenance.run()
   }
@@ -182,7 +182,7 @@ export class Archiver {
   }
 
   get #isCopying(): boolean {
-    return isCopying(this.#deps.replica.machine.mirroring)
+    return isCopying(this.#deps.replica.machine.archiveAndStandby)
   }
 
   #isComplete(position: FeedPosition): boolean {
@@ -221,7 +221,7 @@ export class Archiver {
   #confirm(hadOlder: boolean): void {
     const { machine, store } = this.#deps.replica
     const { sequence } = this.#position!
-    const { trimmed, hasOlder } = machine.mirroring.events
+    const { trimmed, hasOlder } = machine.archiveAndStandby.events
     if (this.#broken !== undefined || this.#losses > 0 || this.#signal.aborted) return
     // If the entry is lost, the next round proposes it again.
     if (hasOlder ? hadOlder : sequence > trimmed) void store.mirror({ type: 'archived', sequence })
@@ -238,9 +238,9 @@ export class Archiver {
   }
 
   #skipToPresent(): void {
-    const { revision, applied, mirroring } = this.#deps.replica.machine
+    const { revision, applied, archiveAndStandby } = this.#deps.replica.machine
     this.#broken ??= { revision: this.neededRevision, sinceMs: this.#caughtUpAt }
-    this.#position = { revision, sequence: mirroring.events.count, index: applied.index }
+    this.#position = { revision, sequence: archiveAndStandby.events.count, index: applied.index }
     this.#skippedTo = revision
     void this.#maintenance.run()
   }
@@ -312,11 +312,11 @@ export class Archiver {
       const snapshot = await replica.snapshot(0)
       this.#baseRevision = snapshot.meta.revision
       // A standby may have started copying in the meantime.
-      if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
+      if (isCopying(snapshot.meta.archiveAndStandby)) return await snapshot.close()
       await storeBase(archive, snapshot, author, this.#now, stateBytes, this.#signal)
-      const { revision, position, mirroring } = snapshot.meta
+      const { revision, position, archiveAndStandby } = snapshot.meta
       if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
-        this.#position = { revision, sequence: mirroring.events.count, index: position.index }
+        this.#position = { revision, sequence: archiveAndStandby.events.count, index: position.index }
       this.#losses -= losses
       logger.info({ revision }, 'wrote a new base to the archive')
       await this.#checkCatalog(archive)
@@ -390,6 +390,6 @@ export class Archiver {
 }
 
 /** True for a standby that has copied only some of its source's keys. */
-function isCopying({ following }: Mirroring): boolean {
+function isCopying({ following }: ArchiveAndStandby): boolean {
   return following?.copyingAfter !== undefined
 }

@@ -60,8 +60,8 @@ export class Feed {
 
   /** True if every change and event after the position is still available. */
   isComplete(machine: StateMachine): boolean {
-    const { compactedRevision, events, lineage, mirroring } = machine
-    const { trimmed, count } = mirroring.events
+    const { compactedRevision, events, lineage, archiveAndStandby } = machine
+    const { trimmed, count } = archiveAndStandby.events
     if (lineage.settled(this.#revision) < compactedRevision || this.#sequence < trimmed) return false
     if (this.#sequence < count && events.read(this.#sequence + 1).revision < this.#revision) return false
     const { lostUpTo } = this.#journal
@@ -184,13 +184,13 @@ export class Feed {
   ): (StoreEvent & { readonly index: number; readonly sequence?: number }) | undefined {
     const older = needsJournal(machine) ? this.#journal.eventAfter(this.#revision, this.#index) : undefined
     if (older !== undefined) return older
-    const { count, trimmed } = machine.mirroring.events
+    const { count, trimmed } = machine.archiveAndStandby.events
     const sequence = Math.max(this.#sequence, trimmed) + 1
     return sequence > count ? undefined : { ...machine.events.read(sequence), sequence }
   }
 }
 
 /** True while some events may exist only in the journal. */
-function needsJournal({ featureLevel, mirroring }: StateMachine): boolean {
-  return featureLevel < Level.Identity || mirroring.events.hasOlder
+function needsJournal({ featureLevel, archiveAndStandby }: StateMachine): boolean {
+  return featureLevel < Level.Identity || archiveAndStandby.events.hasOlder
 }

@@ -5,6 +5,7 @@ import { readTimeOfDay, readUser } from '../../../wire/command.ts'
 import { decodeRecovery } from '../../../wire/fast-writes.ts'
 import { hasEvent } from '../../../wire/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
+import { partitionPoint } from '../../../binary-search.ts'
 
 /** The memory limit for notes, and the estimated size of one note or lease. */
 const MAX_BYTES = 24 * 1024 * 1024
@@ -85,7 +86,7 @@ export class Journal {
     this.#revision = machine.revision
   }
 
-  #addNote(entry: LogEntry, { revision, rights, events, featureLevel }: StateMachine): void {
+  #addNote(entry: LogEntry, { revision, accessControl, events, featureLevel }: StateMachine): void {
     const onlyKeys = events.latest === undefined
     if (onlyKeys && revision === this.#revision) return
     const { index, term } = entry
@@ -94,7 +95,7 @@ export class Journal {
       this.#deps.isLeaderIn(term) ||
       (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
     const timeMs = isLive ? now : undefined
-    const user = rights.table.users.length === 0 ? undefined : userOf(entry)
+    const user = accessControl.table.users.length === 0 ? undefined : userOf(entry)
     const last = this.#unsaved.at(-1)
     if (onlyKeys && canExtend(last, this.#revision, user) && last.timeMs === timeMs) {
       last.revision = revision
@@ -183,12 +184,7 @@ export class Journal {
 }
 
 function findFirst(notes: readonly Note[], isReached: (note: Note) => boolean): Note | undefined {
-  let low = 0
-  for (let high = notes.length; low < high;) {
-    const middle = (low + high) >>> 1
-    if (isReached(notes[middle]!)) high = middle
-    else low = middle + 1
-  }
+  const low = partitionPoint(notes.length, (i) => !isReached(notes[i]!))
   return notes[low]
 }
 

@@ -141,7 +141,7 @@ async function backUp(
 }
 
 async function warnIfIncomplete({ meta }: BackupSummary, { stderr }: CliContext): Promise<void> {
-  const warning = incompleteWarning(meta.mirroring, 'the backup')
+  const warning = incompleteWarning(meta.archiveAndStandby, 'the backup')
   if (warning !== undefined) await write(stderr, `balsa: ${warning}\n`)
 }
 
@@ -180,7 +180,7 @@ async function backUpStoppedNode(
   const { preserveOwnership } = await import('../../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)
   const use = async ({ head, chunks }: BackupStream): Promise<BackupSummary> => {
-    checkComplete(decodeSnapshotMeta(head.meta).mirroring, data, flags)
+    checkComplete(decodeSnapshotMeta(head.meta).archiveAndStandby, data, flags)
     async function* untilAborted(): AsyncGenerator<Uint8Array> {
       for await (const chunk of chunks) {
         signal.throwIfAborted()
@@ -209,7 +209,7 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
     const source = withByteCount(bytes, (count) => progress.update(count))
     summary = await readBackup(source, { name, destination: nullDestination() })
   }
-  checkComplete(summary.meta.mirroring, name, flags)
+  checkComplete(summary.meta.archiveAndStandby, name, flags)
   const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`
   await write(context.stdout, `${text}\n`)
   await warnIfIncomplete(summary, context)

@@ -344,9 +344,9 @@ async function forceNewCluster(
   flags: RecoverFlags,
 ): Promise<Report> {
   const { latestMirroring } = await import('../../../storage/recovery/copy.ts')
-  const mirroring = await latestMirroring(disk, systemClock({ keepAlive: true }), log!)
-  const incomplete = incompleteWarning(mirroring, 'It')
-  const { following } = mirroring
+  const archiveAndStandby = await latestMirroring(disk, systemClock({ keepAlive: true }), log!)
+  const incomplete = incompleteWarning(archiveAndStandby, 'It')
+  const { following } = archiveAndStandby
   const { index, term } = log!.recovered.last
   const found =
     `The directory is intact. Its last entry has term ${term} and index ${index}.` +
@@ -374,7 +374,7 @@ async function forceNewCluster(
       done: false,
     }
   }
-  checkComplete(mirroring, disk.path, flags)
+  checkComplete(archiveAndStandby, disk.path, flags)
   const { makeNewCluster } = await import('../../../storage/recovery/new-cluster.ts')
   const { revision, archive } = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
     identity: identity!,

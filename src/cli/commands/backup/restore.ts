@@ -54,6 +54,7 @@ import { type Progress, showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
 import { countsAsData, makePrivateDirectory } from '../../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../../storage/sync.ts'
+import { reasonOf } from '../../../system-errors.ts'
 
 interface RestoreFlags extends RestorePointFlags, IncompleteFlag, IdentityFlag {
   readonly restorePoint?: string
@@ -246,7 +247,7 @@ function fromBackup(
         name,
         source,
         rootPassword,
-        check: ({ mirroring }) => checkComplete(mirroring, name, flags),
+        check: ({ archiveAndStandby }) => checkComplete(archiveAndStandby, name, flags),
       })
       return {
         revision: restored.revision,
@@ -259,10 +260,10 @@ function fromBackup(
 }
 
 /** Warns about the ways in which the new cluster differs from the old one. */
-function restoreWarnings({ mirroring }: SnapshotMeta): string[] {
-  const { archive, following } = mirroring
+function restoreWarnings({ archiveAndStandby }: SnapshotMeta): string[] {
+  const { archive, following } = archiveAndStandby
   return [
-    incompleteWarning(mirroring, 'the new cluster'),
+    incompleteWarning(archiveAndStandby, 'the new cluster'),
     following &&
       `the backup was taken from a standby of ${following.source}. The new cluster follows no source and accepts writes.`,
     archive &&
@@ -297,7 +298,7 @@ async function fromEtcd(
       const revision = await restoreEtcdSnapshot({
         ...cluster,
         snapshot,
-        rights: accessControl,
+        accessControl,
         isFinal,
         report: reportTo(progress),
       })
@@ -348,7 +349,7 @@ async function fromArchive(
         ...cluster,
         ...archivedState,
         rootPassword,
-        check: ({ mirroring }) => checkComplete(mirroring, archivedState.name, flags),
+        check: ({ archiveAndStandby }) => checkComplete(archiveAndStandby, archivedState.name, flags),
       })
       return {
         revision,
@@ -442,7 +443,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     markUnfinished(dir)
   } catch (error) {
     directory.discard()
-    throw new UsageError(`${dir} cannot be used: ${(error as Error).message}`)
+    throw new UsageError(`${dir} cannot be used: ${reasonOf(error)}`)
   }
   return {
     directory: dir,
@@ -536,7 +537,7 @@ class EmptyDirectory {
       names = readdirSync(realPath).filter(countsAsData)
       accessSync(realPath, constants.W_OK | constants.X_OK)
     } catch (error) {
-      throw new UsageError(`${path} cannot be used: ${(error as Error).message}`)
+      throw new UsageError(`${path} cannot be used: ${reasonOf(error)}`)
     }
     if (names.length === 0) return new EmptyDirectory(path, realPath, firstCreated)
     throw new UsageError(

@@ -6,7 +6,6 @@ import { accessAdvice } from '../../output/access-advice.ts'
 import { write, type Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
-import { withoutErrno } from '../../output/plain-errors.ts'
 
 interface NodeHealth {
   readonly endpoint: string
@@ -29,7 +28,7 @@ export function addHealth(program: Command, invocation: Invocation): void {
       endpoints.map((endpoint) => checkNode(endpoint, service, timeoutMs, tls)),
     )
     const lines = results.map(({ endpoint, state, why }) =>
-      why === undefined ? `${endpoint} ${state}` : `${endpoint} ${state} (${withoutErrno(why)})`,
+      why === undefined ? `${endpoint} ${state}` : `${endpoint} ${state} (${why})`,
     )
     const text = json ? JSON.stringify({ service, nodes: results }) : lines.join('\n')
     await write(invocation.context.stdout, `${text}\n`)

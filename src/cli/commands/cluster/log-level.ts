@@ -6,7 +6,6 @@ import { BalsaError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import type { GlobalOptions } from '../../global-options.ts'
-import { withoutErrno } from '../../output/plain-errors.ts'
 import { printResult, withClient } from '../../with-client.ts'
 
 type NodeLevel = { readonly id: string; readonly endpoint: string } & (
@@ -70,7 +69,7 @@ async function queryNode(
 
 function formatNodeLevel(node: NodeLevel): string {
   const name = node.id || node.endpoint
-  if ('error' in node) return `${name} failed (${withoutErrno(node.error)})`
+  if ('error' in node) return `${name} failed (${node.error})`
   return node.level === node.previous
     ? `${name} ${node.level}`
     : `${name} ${node.level} (was ${node.previous})`

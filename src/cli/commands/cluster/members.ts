@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import type { ChangeOptions, Member, MemberChange } from '../../../client/members.ts'
 import { UnavailableError } from '../../../errors.ts'
@@ -108,7 +109,7 @@ async function promoteWhenReady(
       return await call.client.changeMembers([{ action: 'voter', id }], { timeoutMs })
     } catch (error) {
       if (!(error instanceof UnavailableError) || call.options.signal?.aborted) throw error
-      await new Promise((resolve) => setTimeout(resolve, RETRY_MS))
+      await sleep(RETRY_MS)
     }
   }
 }

@@ -9,7 +9,6 @@ import { fitColumns } from '../../output/columns.ts'
 import { type CliContext, writeRaw, type Invocation, print } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../../output/node-table.ts'
-import { withoutErrno } from '../../output/plain-errors.ts'
 import { stopSignal } from '../../signals.ts'
 import { createColors, type Colors, wrap } from '../../output/terminal.ts'
 import { type Call, withClient } from '../../with-client.ts'
@@ -140,7 +139,7 @@ async function pollUsage(
 function errorView({ code, message }: BalsaError): View {
   return {
     json: { error: { code, message } },
-    lines: (width, paint) => wrap(paint.plain(withoutErrno(message)), width).map((line) => paint.bad(line)),
+    lines: (width, paint) => wrap(paint.plain(message), width).map((line) => paint.bad(line)),
   }
 }
 

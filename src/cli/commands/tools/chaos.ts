@@ -16,6 +16,7 @@ import { stopSignal } from '../../signals.ts'
 import { createColors, type Colors } from '../../output/terminal.ts'
 import { readText } from '../../input/text-input.ts'
 import type { ChaosEvent, Snapshot } from '../../../tools/chaos/run.ts'
+import { reasonOf } from '../../../system-errors.ts'
 
 interface ChaosFlags {
   readonly dir: string
@@ -200,7 +201,7 @@ async function readScenario(
   try {
     return parse(text)
   } catch (error) {
-    throw new UsageError(`${basename(path)}: ${(error as Error).message}`)
+    throw new UsageError(`${basename(path)}: ${reasonOf(error)}`)
   }
 }
 
@@ -351,7 +352,7 @@ class OutputFiles implements AsyncDisposable {
       this.#created.add(path)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EEXIST') await checkWritable(path)
-      else throw new UsageError(`${path}: ${(error as Error).message}`)
+      else throw new UsageError(`${path}: ${reasonOf(error)}`)
     }
   }
 }
@@ -360,7 +361,7 @@ async function checkWritable(path: string): Promise<void> {
   try {
     await writeFile(path, '', { flag: 'a' })
   } catch (error) {
-    throw new UsageError(`${path}: ${(error as Error).message}`)
+    throw new UsageError(`${path}: ${reasonOf(error)}`)
   }
 }
 

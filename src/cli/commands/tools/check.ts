@@ -19,6 +19,7 @@ import { parseCount } from '../../input/option-values.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readText, sourceName } from '../../input/text-input.ts'
+import { reasonOf } from '../../../system-errors.ts'
 
 interface CheckFlags {
   readonly model?: ModelName
@@ -84,7 +85,7 @@ async function withFileErrors<T>(file: string, work: () => Promise<T>): Promise<
     return await work()
   } catch (error) {
     const isSystemError = error instanceof Error && 'syscall' in error
-    if (isSystemError || error instanceof HistoryError) throw new UsageError(`${file}: ${error.message}`)
+    if (isSystemError || error instanceof HistoryError) throw new UsageError(`${file}: ${reasonOf(error)}`)
     throw error
   }
 }

@@ -11,6 +11,7 @@ import {
   type YAMLMap,
 } from 'yaml'
 import { type Item, lineError } from './item.ts'
+import { partitionPoint } from '../../../binary-search.ts'
 
 /** Aliases can form a cycle, or expand a small file exponentially. */
 const MAX_DEPTH = 100
@@ -150,11 +151,8 @@ function syntaxProblem(text: string): string | undefined {
 function offsetOf(problem: string, text: string): number {
   const position = / at position (\d+)/.exec(problem)?.[1]
   if (position !== undefined) return Number(position)
-  let [low, high] = [0, text.trimEnd().length]
-  while (low < high) {
-    const middle = Math.floor((low + high) / 2)
-    if (syntaxProblem(text.slice(0, middle + 1))?.startsWith('Unexpected token')) high = middle
-    else low = middle + 1
-  }
-  return low
+  return partitionPoint(
+    text.trimEnd().length,
+    (i) => !syntaxProblem(text.slice(0, i + 1))?.startsWith('Unexpected token'),
+  )
 }

@@ -9,6 +9,7 @@ import { type LinkFaults, NO_LINK_FAULTS } from '../relay/link-faults.ts'
 import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
 import { pollUntilOk } from '../waiting.ts'
 import { isProcessAlive, pidFromStatus } from './processes.ts'
+import { reasonOf } from '../../../system-errors.ts'
 
 /** How long to wait for a process to exit or a node to start. */
 const PROCESS_TIMEOUT_MS = 20_000
@@ -151,7 +152,7 @@ export class LocalTarget implements ChaosTarget {
     try {
       return await readFile(file, 'utf8')
     } catch (error) {
-      throw new FaultsError(`cannot read the log of ${id}: ${(error as Error).message}`)
+      throw new FaultsError(`cannot read the log of ${id}: ${reasonOf(error)}`)
     }
   }
 
@@ -286,7 +287,7 @@ function readLocalCluster(dir: string): LocalClusterFile {
           'or specify its directory with --dir',
       )
     }
-    throw new FaultsError(`cannot read ${path}: ${(error as Error).message}`)
+    throw new FaultsError(`cannot read ${path}: ${reasonOf(error)}`)
   }
   const { nodes, control } = (content ?? {}) as { nodes?: unknown; control?: unknown }
   if (!Array.isArray(nodes) || nodes.length === 0 || !nodes.every(isNode)) {

@@ -1,4 +1,5 @@
 import type { Model, Operation } from '../types.ts'
+import { partitionPoint } from '../../../binary-search.ts'
 
 export type AppendInput =
   | { readonly op: 'get' }
@@ -72,13 +73,7 @@ function createModel(isObserved: (text: string) => boolean): Model<State, Append
 function prefixMatcher(texts: readonly string[]): (text: string) => boolean {
   const sorted = [...new Set(texts)].sort()
   return (text) => {
-    let low = 0
-    let high = sorted.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (sorted[middle]! < text) low = middle + 1
-      else high = middle
-    }
+    const low = partitionPoint(sorted.length, (i) => sorted[i]! < text)
     return low < sorted.length && sorted[low]!.startsWith(text)
   }
 }

@@ -2,7 +2,8 @@ import type { JSX } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import type { Election, ElectionEvent } from '../../raft/types.ts'
 import { replayScene, Ring } from './ring.tsx'
-import { formatDuration, isUnanswered, messageOf, outcomeOf, describeEvent } from './labels.ts'
+import { isUnanswered, messageOf, outcomeOf, describeEvent } from './labels.ts'
+import { formatElapsed } from '../../../../overview.ts'
 
 /** How long a replay shows each step. */
 const STEP_MS = 1200
@@ -61,7 +62,7 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
     <>
       <p>
         <strong>{outcomeOf(election)}</strong>{' '}
-        <span class="raft-note">{formatDuration(now - startedAt, 0)} ago</span>
+        <span class="raft-note">{formatElapsed(now - startedAt, 0)} ago</span>
       </p>
       <div class="raft-split">
         <div>
@@ -104,7 +105,7 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
             <tbody>
               {events.map((event, index) => (
                 <tr key={index} aria-current={index === selected ? 'step' : undefined}>
-                  <td>{formatDuration(event.at - startedAt)}</td>
+                  <td>{formatElapsed(event.at - startedAt, 1)}</td>
                   <td>
                     <Lanes {...{ ids, event }} unanswered={isUnanswered(event, election)} />
                   </td>

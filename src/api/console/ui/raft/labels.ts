@@ -1,4 +1,5 @@
 import type { Election, ElectionEvent, RaftOverview, Role, ShownNode } from '../../raft/types.ts'
+import { formatElapsed } from '../../../../overview.ts'
 
 export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
   follower: 'follower',
@@ -87,13 +88,6 @@ export function outcomeOf({ term, winner, events }: Election): string {
   )
   const voters = new Intl.ListFormat('en').format(['itself', ...votes.map(({ node }) => node)])
   const won = events.find(({ type }) => type === 'leader')
-  const time = won === undefined ? '' : ` in ${formatDuration(won.at - events[0]!.at)}`
+  const time = won === undefined ? '' : ` in ${formatElapsed(won.at - events[0]!.at, 1)}`
   return `${winner} won term ${term}${time}${votes.length > 0 ? `, with votes from ${voters}` : ''}.`
-}
-
-/** Formats a duration in a suitable unit. */
-export function formatDuration(ms: number, digits = 1): string {
-  if (ms < 1000) return `${ms.toFixed(digits)} ms`
-  if (ms < 120_000) return `${(ms / 1000).toFixed(digits)} s`
-  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
 }

@@ -1,7 +1,8 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { SHOWN_ENTRIES, type ShownNode, type Stage, STAGES } from '../../raft/types.ts'
-import { formatDuration, roleOf } from './labels.ts'
+import { roleOf } from './labels.ts'
+import { formatElapsed } from '../../../../overview.ts'
 
 const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
   appended: 'appended',
@@ -154,7 +155,7 @@ function EntryTimeline({ index, nodes }: { index: number; nodes: readonly ShownN
                   const done = times[row] !== undefined && index <= state!.reached[stage]
                   return (
                     <td key={stage}>
-                      {at !== undefined ? formatDuration(at - startedAt) : done ? 'yes' : '–'}
+                      {at !== undefined ? formatElapsed(at - startedAt, 1) : done ? 'yes' : '–'}
                     </td>
                   )
                 })}

@@ -6,16 +6,16 @@ import { parseAddress } from '../config/address.ts'
  * A loopback port that forwards connections to a node, and stays bound while the node is down. If the port were
  * released, a test in another process could take it, and the node could not get its address back.
  */
-export class Relay {
+export class StablePort {
   /** The address that the node is currently listening on. While undefined, connections are reset. */
   target: string | undefined
   readonly #server = createServer({ noDelay: true }, (socket) => this.#forward(socket))
 
   /** Listens until the thread exits. */
-  static async open(): Promise<Relay> {
-    const relay = new Relay()
-    await once(relay.#server.listen({ host: '127.0.0.1', port: 0, exclusive: true }), 'listening')
-    return relay
+  static async open(): Promise<StablePort> {
+    const port = new StablePort()
+    await once(port.#server.listen({ host: '127.0.0.1', port: 0, exclusive: true }), 'listening')
+    return port
   }
 
   get address(): string {
