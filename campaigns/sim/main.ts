@@ -81,7 +81,9 @@ const program = new Command('npm run campaign -- sim')
       'recovery',
     ),
   )
-  .addOption(new Option('--quotas', 'keep setting and removing tight quotas').conflicts('recovery'))
+  .addOption(
+    new Option('--quotas', 'keep setting and removing tight quotas and rate limits').conflicts('recovery'),
+  )
   .option('--seeds <count>', 'number of runs', parseInteger, 100)
   .option('--from <seed>', 'first seed', parseInteger, 1)
   .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', parsePositive)

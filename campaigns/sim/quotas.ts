@@ -1,8 +1,8 @@
 import type { ApplyResult, Command, Operation, StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../src/raft/types.ts'
-import { toRightsChange } from '../../src/wire/access-control.ts'
+import { toRightsChange, type RightsChange } from '../../src/wire/access-control.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
-import type { Quota } from '../../src/wire/limits.ts'
+import { type Quota, DEFAULT_SUBJECT } from '../../src/wire/limits.ts'
 import { Rng } from './engine/rng.ts'
 import { effectsOf } from './ledger.ts'
 import type { LedgerChange } from './ledger-types.ts'
@@ -23,7 +23,10 @@ interface Usage {
 /** A key's new value, or undefined if it is deleted. */
 type Effect = readonly [key: string, value: string | undefined]
 
-/** Keeps changing quotas to about what their prefixes hold, and checks them against a model of the committed log. */
+/**
+ * Keeps changing quotas to about what their prefixes hold, and checks them against a model of the committed log. It
+ * also sets rate limits, under which all other checks must still hold.
+ */
 export class SimulatedQuotas {
   readonly #world: World
   readonly #rng: Rng
@@ -37,6 +40,7 @@ export class SimulatedQuotas {
   /** The refused commands, by session and sequence number. */
   readonly #refused = new Set<string>()
   #effects: Effect[] = []
+  #hasRateLimit = false
 
   constructor(world: World) {
     this.#world = world
@@ -44,7 +48,7 @@ export class SimulatedQuotas {
   }
 
   get count(): number {
-    return this.#quotas.size
+    return this.#quotas.size + Number(this.#hasRateLimit)
   }
 
   start(): void {
@@ -52,6 +56,8 @@ export class SimulatedQuotas {
       const isOver = !this.#world.isInjectingFaults
       if (isOver) for (const prefix of this.#quotas.keys()) this.#change(prefix, true)
       else this.#change(this.#rng.pick(PREFIXES), this.#rng.chance(0.3))
+      if (isOver ? this.#hasRateLimit : this.#rng.chance(0.2))
+        this.#changeRateLimit(isOver || this.#rng.chance(0.5))
       this.start()
     })
   }
@@ -84,7 +90,21 @@ export class SimulatedQuotas {
       maxBytes: limitsKeys && rng.chance(0.6) ? 0 : Math.max(1, bytes - 5 + rng.below(60)),
       mode: rng.chance(0.9) ? 'enforce' : 'log',
     }
-    const change = toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota })
+    this.#propose(toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
+  }
+
+  #changeRateLimit(remove: boolean): void {
+    const rng = this.#rng
+    const rateLimit = {
+      subject: DEFAULT_SUBJECT,
+      requestsPerSecond: 1 + rng.below(4),
+      bytesPerSecond: rng.chance(0.3) ? 200 : 0,
+      mode: 'enforce',
+    } as const
+    this.#propose(toRightsChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }))
+  }
+
+  #propose(change: RightsChange): void {
     const command = {
       session: 0,
       sequence: 0,
@@ -118,6 +138,10 @@ export class SimulatedQuotas {
       if (operation.action === 'removeQuota') this.#quotas.delete(prefix)
       else this.#quotas.set(prefix, { quota: operation.quota, since: index })
       this.#world.countRequest('quota changes')
+    }
+    if (operation?.type === 'rights' && operation.rateLimit !== undefined) {
+      this.#hasRateLimit = operation.action === 'setRateLimit'
+      this.#world.countRequest('rate limit changes')
     }
     const prefixes = [...this.#quotas.keys()].sort()
     this.#expected.push(

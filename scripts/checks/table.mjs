@@ -37,7 +37,7 @@ export const CHECKS = [
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
   check('sim', 180, 'Raft and linearizability bugs in simulated clusters', campaign('sim --from SEED --seeds 400 --rate 8'), { gate: 'always' }),
   check('self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
-  check('quotas', 70, 'the same with quotas', campaign('sim --quotas --from SEED --seeds 100 --rate 10 --lease-holders 1')),
+  check('quotas', 70, 'the same with quotas and rate limits', campaign('sim --quotas --from SEED --seeds 100 --rate 10 --lease-holders 1')),
   check('leases', 80, 'the same with leases and locks', campaign('sim --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
   check('recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
   check('successors', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),

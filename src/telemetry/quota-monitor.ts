@@ -12,17 +12,26 @@ const LOG_INTERVAL_MS = 10_000
  * leader reports them.
  */
 export class QuotaMonitor {
-  readonly #replica: Pick<Replica, 'events' | 'machine' | 'status'>
+  readonly #replica: Pick<Replica, 'events' | 'machine'>
   readonly #clock: Clock
   readonly #logger: Logger
   readonly #counts: Record<LimitMode, number> = { enforce: 0, log: 0 }
   readonly #logs = new WeakMap<Quota, { readonly isDue: () => boolean; writes: number }>()
+  /** Set while this node is the leader. */
+  #unsubscribe: (() => void) | undefined
 
-  constructor(replica: Pick<Replica, 'events' | 'machine' | 'status'>, clock: Clock, logger: Logger) {
+  constructor(replica: Pick<Replica, 'events' | 'machine'>, clock: Clock, logger: Logger) {
     this.#replica = replica
     this.#clock = clock
     this.#logger = logger
-    replica.events.ticked.subscribe(() => this.#collect())
+    const { events } = replica
+    // A follower only has to discard them now and then.
+    events.checkpointed.subscribe(() => this.#collect())
+    events.status.subscribe(({ role }) => {
+      this.#collect()
+      this.#unsubscribe?.()
+      this.#unsubscribe = role === 'leader' ? events.ticked.subscribe(() => this.#collect()) : undefined
+    })
   }
 
   /** The writes over a quota since startup, by the quota's mode. */
@@ -32,9 +41,8 @@ export class QuotaMonitor {
   }
 
   #collect(): void {
-    const { machine, status } = this.#replica
-    const violations = machine.takeQuotaViolations()
-    if (status.role !== 'leader') return
+    const violations = this.#replica.machine.takeQuotaViolations()
+    if (this.#unsubscribe === undefined) return
     for (const { quota, count, message } of violations) {
       this.#counts[quota.mode] += count
       const log = this.#logs.get(quota) ?? { isDue: throttle(this.#clock, LOG_INTERVAL_MS), writes: 0 }

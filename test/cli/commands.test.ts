@@ -12,6 +12,7 @@ import {
   UnavailableError,
 } from '../../src/errors.ts'
 import { entry, fakeWorld, type FakeOptions } from './support/fake-context.ts'
+import { promiseOf } from '../../src/client/promise.ts'
 
 const DEFAULTS = { timeoutMs: 5000, consistency: 'linearizable' }
 
@@ -341,8 +342,10 @@ describe('errors', () => {
   }
 
   it('name the command, not the library method', async () => {
-    const error = new InvalidArgumentError('putMany "a": too large')
-    const world = fakeWorld({ methods: { putMany: () => Promise.reject(error) } })
+    const error = new InvalidArgumentError('too large')
+    const world = fakeWorld({
+      methods: { putMany: () => promiseOf('putMany', ['a'], (_, reject) => reject(error)) },
+    })
     await world.run('put', 'a', 'b')
     assert.equal(world.stderr.text, 'balsa: put "a": too large\n')
   })

@@ -72,7 +72,7 @@ describe('a cluster that succeeds another', () => {
       revision: 50,
       featureLevel: Level.Identity,
       lineage: new Lineage([], identityOf('3')),
-      mirroring: { ...NO_ARCHIVE_OR_STANDBY, following },
+      archiveAndStandby: { ...NO_ARCHIVE_OR_STANDBY, following },
     }
     const lineage = Lineage.decode(
       successorOf(meta, { clusterId: bytes('third'), firstRevision: 100 }).lineage.encoded,

@@ -5,6 +5,7 @@ import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { hashPassword } from '../../src/wire/access-control.ts'
 import { tokenFor } from '../../src/wire/token.ts'
+import { INVALID_LOGIN } from '../../src/kv/access/identity.ts'
 
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
@@ -20,7 +21,7 @@ describe("a node's callers", () => {
     )
     assert.deepEqual([...new Set(names)], ['web'])
     assert.equal(callers.userOf(basicAuth('web:pw')), 'web', 'from now on without a check')
-    assert.equal(await callers.userOf(basicAuth('web:other')), '')
+    assert.equal(await callers.userOf(basicAuth('web:other')), INVALID_LOGIN)
   })
 
   it('have at most two new passwords hashed at a time, with a bounded queue', async () => {

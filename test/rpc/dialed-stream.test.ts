@@ -46,7 +46,7 @@ describe('a dialed stream', () => {
     const { ear, stream } = dial(address)
     stream.send(Buffer.from('lost'))
     await ear.until(() => ear.ends.length > 0)
-    const details = `connect ECONNREFUSED ${address}`
+    const details = `connection refused (ECONNREFUSED ${address})`
     assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details, unprocessed: true }])
   })
 

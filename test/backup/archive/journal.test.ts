@@ -11,7 +11,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 /** A follower's journal, backed by a store that only counts. */
 function journalWith(parts: Partial<JournalDeps> = {}) {
-  const state = { revision: 0, applied: { index: 0 }, events: {}, rights: { table: { users: [] } } }
+  const state = { revision: 0, applied: { index: 0 }, events: {}, accessControl: { table: { users: [] } } }
   const machine = state as unknown as StateMachine
   let nowMs = 0
   const journal = new Journal(machine, {

@@ -7,6 +7,8 @@ import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cl
 import { callConsole } from '../../support/console.ts'
 import { until } from '../../support/until.ts'
 import { balsa } from '../support/balsa.ts'
+import { join } from 'node:path'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 async function rateLimit(node: LiveNode, ...args: string[]): Promise<string> {
   const { exitCode, text, errors } = await balsa('rate-limit', ...args, '--endpoints', node.clientAddress)
@@ -51,6 +53,21 @@ describe('balsa rate-limit', () => {
       const args = ['set', subject, '--requests', '1', '--endpoints', node.clientAddress]
       assert.match((await balsa('rate-limit', ...args)).errors, /without a port or mask/)
     }
+  })
+
+  it("exempts etcd's status and snapshots, as it does Balsa's status and backups", async () => {
+    await using node = await startNode()
+    await post(node, 'kv/put', { key: btoa('large'), value: btoa('x'.repeat(200_000)) })
+    await rateLimit(node, 'set', '*', '--bytes', '1KiB')
+    await (await post(node, 'kv/range', { key: btoa('large') })).text()
+    assert.equal((await post(node, 'kv/range', { key: btoa('k') })).status, 429)
+    for (const path of ['maintenance/status', 'maintenance/snapshot']) {
+      const response = await post(node, path, {})
+      assert.equal(response.status, 200, path)
+      assert.doesNotMatch(await response.text(), /"error"/)
+    }
+    for (const command of [['status'], ['backup', join(temporaryDirectory(), 'backup')]])
+      assert.equal((await balsa(...command, '--endpoints', node.clientAddress)).exitCode, 0)
   })
 
   it('refuses every API after a large response, except for renewals and lifting the limit', async () => {

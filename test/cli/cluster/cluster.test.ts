@@ -337,7 +337,7 @@ describe('the supervisor', () => {
         const onDeath = (death: { how: string }) => resolve(death.how)
         new Supervisor({ nodes, self, env: {}, graceMs: 50, onDeath }).start()
       })
-      assert.match(how, /could not be started: .*ENOENT/)
+      assert.match(how, /could not be started: command not found/)
     }))
 })
 
