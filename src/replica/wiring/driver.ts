@@ -76,7 +76,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     isCurrent: () => driver.status.leader !== undefined,
     mayServe: () => guard.notServing === undefined,
   })
-  events.advanced.subscribe(() => watches.applied())
+  events.advanced.subscribe(watches.applied.bind(watches))
   events.replaced.subscribe(() => watches.stateReplaced())
   events.applied.subscribe(({ index, kind }) => {
     if (kind === EntryKind.Time) parts.digests.add(index, state.machine.stateHash())

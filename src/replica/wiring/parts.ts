@@ -181,7 +181,7 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
     { ...config, tickMs: tickMsOf(config) },
   )
   const applied = new AppliedLog(state)
-  for (const topic of [events.advanced, events.replaced]) topic.subscribe(() => applied.advanced())
+  for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
   const checkLeases = leaseLimitWarning(logger)
   events.ticked.subscribe(() => checkLeases(state.machine.leases.size))
   parts.peers.onFailure((error) => driver.fail(error))
