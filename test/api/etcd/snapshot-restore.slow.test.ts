@@ -22,7 +22,7 @@ const b = (text: string): string => Buffer.from(text).toString('base64')
 const PASSWORD = ['--root-password', 'new']
 
 function recorded(version: string): Buffer {
-  return gunzipSync(readFileSync(new URL(`../recorded/etcd/${version}.db.gz`, import.meta.url)))
+  return gunzipSync(readFileSync(new URL(`../../recorded/etcd/${version}.db.gz`, import.meta.url)))
 }
 
 /** Replaces bytes throughout a snapshot, and recomputes its hash. */
