@@ -146,10 +146,11 @@ export class Scheduler {
     for (let priority = 0 as Priority; priority < this.#queues.length; priority++) {
       const queue = this.#queues[priority]!
       if (queue.size === 0) continue
-      while (queue.size > 0 && this.hasTime(priority)) {
+      // At least one step, because a paused job may take all of the background share in every turn.
+      do {
         const work = queue.shift()!
         queue.charge(this.#time(priority, queue.lastSource, work))
-      }
+      } while (queue.size > 0 && this.hasTime(priority))
       // Without competition, nobody needs to stay in debt.
       if (this.hasTime(priority)) queue.clear()
     }

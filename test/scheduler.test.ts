@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { ManualClock } from './support/manual-clock.ts'
 import { Scheduler, Priority, TURN_LIMITS_MS } from '../src/scheduler.ts'
 import { socketReader } from '../src/rpc/socket-reader.ts'
+import { systemClock } from '../src/clock.ts'
 
 describe('the scheduler', () => {
   it('runs work immediately while there is time, then yields to the event loop and light connections', async () => {
@@ -87,6 +88,18 @@ describe('the scheduler', () => {
     await clock.settle()
     await done
     assert.deepEqual(log, ['step 1', 'step 2', 'heartbeat', 'step 3'])
+  })
+
+  it('does not let an asynchronous job starve other background work', async () => {
+    const clock = systemClock()
+    const scheduler = new Scheduler(clock)
+    let hasRun = false
+    scheduler.later(Priority.Background, 'read', () =>
+      scheduler.later(Priority.Background, 'read', () => (hasRun = true)),
+    )
+    // Each step claims to have taken a whole turn.
+    for (let turn = 0; turn < 5; turn++) await scheduler.pause(clock.now() - 10)
+    assert.ok(hasRun)
   })
 
   it("delivers a socket's bytes in order, and pauses it while many are queued", async () => {
