@@ -12,7 +12,7 @@ export const RECOVERY: readonly Mutant[] = [
         replace: `kinshipOf({ ...head, identity: known.identity }, known)`,
       },
     ],
-    caughtBy: recovery(),
+    caughtBy: tests('standby/verification'),
   },
   {
     name: 'disaster-compacted-counts-as-equal',
