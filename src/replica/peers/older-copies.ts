@@ -43,6 +43,8 @@ export class OlderCopies {
   readonly #knownStarts: Map<NodeId, Start>
   /** The newest log batch that each peer has reported as persisted since that start. */
   readonly #logBatches = new Map<NodeId, number>()
+  /** The random number of each peer's start whose Hello has been dismissed once as possibly delayed. */
+  readonly #dismissedStarts = new Map<NodeId, number>()
   /** Starts that are being persisted. */
   readonly #writing = new Map<NodeId, Promise<void>>()
   /** When this node last lost its leader, in milliseconds, or undefined if it has one. */
@@ -85,7 +87,7 @@ export class OlderCopies {
     if (!peer.inMajority || inMajority()) return { reason, verdict: 'olderCopy' }
     // A majority appears to have moved on with the copy. That is certain only if this node has had no leader for a
     // long time. Otherwise this node may be about to find a leader, and the copy about to lose its own.
-    if (!this.#isIsolated()) return { reason }
+    if (!this.#isIsolated() || this.#dismissOnce(peer)) return { reason }
     failed(leftBehindError(self, id, directory.path))
     return {
       reason: `${reason}, but the cluster has moved on with the older copy, so ${self} is stopping`,
@@ -199,6 +201,18 @@ export class OlderCopies {
     await this.#startStore.forget(id)
     const before = this.#startStore.peers.get(id)
     if (before !== undefined) this.#knownStarts.set(id, before)
+  }
+
+  /**
+   * True the first time a Hello arrives from an earlier start of a peer whose later start has already connected. It
+   * may have been delayed in the network while its sender restarted. A copy that is really running dials again.
+   */
+  #dismissOnce({ id, starts }: Peer): boolean {
+    const { count, random } = starts.at(-1)!
+    const isOvertaken = count < (this.#helloStarts.get(id)?.count ?? 0)
+    if (!isOvertaken || this.#dismissedStarts.get(id) === random) return false
+    this.#dismissedStarts.set(id, random)
+    return true
   }
 
   #isIsolated(): boolean {

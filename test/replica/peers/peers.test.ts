@@ -194,6 +194,16 @@ describe('a peer on an older copy', () => {
     )
   })
 
+  it('does not stop this node with one Hello that its own restart has overtaken, but does with a second', async () => {
+    const fixture = await Fixture.create()
+    await fixture.meet(starts(1, 2, 3))
+    const delayed = await fixture.refusal(starts(1, 2), true)
+    assert.ok(delayed !== undefined && delayed.verdict === undefined)
+    assert.equal(fixture.failures.length, 0)
+    assert.equal((await fixture.refusal(starts(1, 2), true))?.verdict, 'leftBehind')
+    assert.equal(fixture.failures.length, 1)
+  })
+
   it('is refused permanently only once it is clear who has the majority', async () => {
     const fixture = await Fixture.create()
     const { peers, clock } = fixture
