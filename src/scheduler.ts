@@ -42,7 +42,7 @@ export class Scheduler {
   #spentMs = 0
   #chargedUntil = -Infinity
   #maxCostMs = Infinity
-  /** How many calls of `run` are in progress. */
+  /** The nesting depth of `run` calls. */
   #depth = 0
 
   constructor(clock: Clock) {

@@ -1,4 +1,4 @@
-/** What the library has put before an error's own message. The command line words that differently. */
+/** The prefix that the library added to an error's message. The CLI formats it differently. */
 export type ErrorContext = { readonly message: string } & (
   { readonly method: string; readonly subject: string } | { readonly tlsOption: 'ca' | 'cert' | 'key' }
 )

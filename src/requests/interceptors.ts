@@ -19,7 +19,7 @@ export interface Api<Stream> {
   statusOf(error: ErrorDetail): CallStatus
 }
 
-/** What a port calls, by path. */
+/** A port's handlers, by method path. */
 export interface Handlers<Stream> {
   readonly unary: ReadonlyMap<string, (call: UnaryCall & CountedCall) => void>
   readonly streams: ReadonlyMap<string, (stream: Stream) => void>

@@ -2,7 +2,7 @@ import type { Span } from './tracer.ts'
 
 const NO_LISTENERS: readonly ((code: number) => void)[] = Object.freeze([])
 
-/** What observers see of any call or stream that a node serves: its size so far, and its end. */
+/** Tracks the size and completion of a served call or stream, for observers. */
 export class CountedCall {
   /** The bytes of messages, without framing. */
   receivedBytes = 0

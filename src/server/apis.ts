@@ -39,7 +39,7 @@ import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
 
-/** What the APIs need to know about the machine. */
+/** The host dependencies of the APIs. */
 export interface ApiEnvironment {
   readonly clock: Clock
   readonly scheduler: Scheduler
@@ -71,7 +71,7 @@ export interface Apis {
   /** The gRPC handlers of the two ports. The peer port also serves the client requests that other nodes forward. */
   readonly forClients: readonly Handlers<AcceptedStream>[]
   readonly forPeers: readonly Handlers<AcceptedStream>[]
-  /** What the APIs over plain HTTP are built from. */
+  /** The services behind the plain HTTP APIs. */
   readonly etcd: EtcdServices
   readonly forEtcdJson: Handlers<EtcdStream & CountedCall>
   readonly consoleDeps: Omit<ConsoleDeps, 'controlNode'>

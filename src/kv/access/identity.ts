@@ -1,11 +1,11 @@
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 
-/** Who made a request: a user name, credentials that were not accepted, or undefined for an anonymous caller. */
+/** The caller of a request: a user name, rejected credentials, or undefined if anonymous. */
 export type Identity = string | FailedLogin | undefined
 
 /** Credentials that were not accepted. That matters only if access control is on when the request is executed. */
 export interface FailedLogin {
-  /** What a log entry has instead of a user name. No user can have it. */
+  /** The placeholder stored in a log entry instead of a user name. It is not a valid user name. */
   readonly stored: string
   readonly refusal: ErrorDetail
 }

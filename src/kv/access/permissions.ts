@@ -63,7 +63,7 @@ export function permissionsForWrite(
   }
 }
 
-/** What a read accesses. */
+/** The target of a read, for permission checks. */
 export interface ReadTarget {
   readonly keys: readonly Uint8Array[]
   readonly range?: KeyRange | undefined

@@ -10,7 +10,7 @@ export class Applier {
   readonly #scheduler: Scheduler
   readonly #apply: (entry: LogEntry) => boolean
   #entries: readonly LogEntry[] = []
-  /** How many of `#entries` have been applied. */
+  /** The number of `#entries` that have been applied. */
   #applied = 0
 
   /** @param apply applies all or part of an entry, and returns true if the entry is now fully applied */

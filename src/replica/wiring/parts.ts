@@ -118,7 +118,7 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   }
 }
 
-/** What watches over the peers, the disk and the memory. */
+/** Creates the components that monitor peers, disk and memory. */
 function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core) {
   const { clock, directory, logger, members, raft, state } = parts
   const { id } = config
@@ -190,7 +190,7 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
   return { applied, checkpointer, compaction, driver, snapshotReceiver, snapshotSender, store, watches }
 }
 
-/** What changes the membership and the leader, and decides when this node is ready and when it may stop. */
+/** Creates the components for membership changes, leadership transfer, readiness and shutdown. */
 function lifecycleParts(config: NodeConfig, parts: Driven) {
   const { clock, directory, driver, events, notes, peers } = parts
   const { electionMs, id } = config
