@@ -171,8 +171,12 @@ function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, membe
 }
 
 /** Returns "serving", or the reason why this node cannot serve. */
-function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | undefined): string {
+export function healthOf(
+  { leader, memory, notServing, peers }: Pick<ReplicaView, 'leader' | 'memory' | 'notServing' | 'peers'>,
+  disk: DiskStatus | undefined,
+): string {
   if (leader === undefined) return describeNoLeader(peers)
+  if (notServing !== undefined) return `connected, but ${notServing}`
   if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
   if (memory?.isLow) return `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`
   return 'serving'
