@@ -5,12 +5,14 @@ import { FairQueue } from './fair-queue.ts'
 export const Priority = Object.freeze({
   /** Long reads, watches that are catching up, and the archive. */
   Background: 0,
+  /** Writing JSON bodies. Thousands of connections may wait here, so they do not share a queue with other work. */
+  Output: 1,
   /** Decoding what clients send. */
-  Input: 1,
+  Input: 2,
   /** Serving confirmed reads and delivering changes to watches. */
-  Response: 2,
+  Response: 3,
   /** Applying committed entries, and cleaning up after them. */
-  Apply: 3,
+  Apply: 4,
 })
 export type Priority = (typeof Priority)[keyof typeof Priority]
 
@@ -18,7 +20,7 @@ export type Priority = (typeof Priority)[keyof typeof Priority]
  * By priority: work yields once this many milliseconds of the turn are spent. The last is the budget of a whole turn.
  * So each priority is sure of its increment, and may use what the less urgent ones leave.
  */
-export const TURN_LIMITS_MS: readonly number[] = Object.freeze([2, 4, 7, 10])
+export const TURN_LIMITS_MS: readonly number[] = Object.freeze([1, 2, 3, 5, 8])
 
 /** Shorter gaps between two tasks count as time spent: they go to the promises and socket writes that the first caused. */
 const GAP_MS = 1

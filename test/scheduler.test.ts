@@ -40,7 +40,7 @@ describe('the scheduler', () => {
     const endTurn = (): void => void (turns.push([]) < 5 && clock.soon(endTurn))
     clock.soon(endTurn)
     await clock.settle()
-    for (const turn of turns.slice(0, 4)) assert.deepEqual(turn, [0, 0, 1, 1, 2, 2, 2, 3, 3, 3])
+    for (const turn of turns.slice(0, 4)) assert.deepEqual(turn, [0, 1, 2, 3, 3, 4, 4, 4])
     assert.equal(turns[0]!.length, TURN_LIMITS_MS.at(-1))
   })
 
@@ -52,10 +52,10 @@ describe('the scheduler', () => {
       for (clock.spend(1); scheduler.spend(Priority.Apply, startedAt); clock.spend(1)) steps++
       return steps
     }
-    assert.equal(stepsOf(new Scheduler(clock)), 10)
+    assert.equal(stepsOf(new Scheduler(clock)), 8)
     const scheduler = new Scheduler(clock)
     scheduler.run(Priority.Background, 'job', () => clock.spend(50))
-    assert.equal(stepsOf(scheduler), 8)
+    assert.equal(stepsOf(scheduler), 7)
   })
 
   it('neither delays nor schedules anything for a lone request', () => {
@@ -67,8 +67,8 @@ describe('the scheduler', () => {
     })
     let steps = 0
     for (const priority of Object.values(Priority))
-      scheduler.run(priority, 'client', () => (steps++, clock.spend(0.3)))
-    assert.equal(steps, 4)
+      scheduler.run(priority, 'client', () => (steps++, clock.spend(0.15)))
+    assert.equal(steps, 5)
   })
 
   it('pauses an asynchronous job until the next turn once its share is spent', async () => {
@@ -78,7 +78,7 @@ describe('the scheduler', () => {
     clock.soon(() => log.push('heartbeat'))
     const job = async (): Promise<void> => {
       for (let step = 1, resumedAt = clock.now(); step <= 3; step++) {
-        clock.spend(1)
+        clock.spend(0.5)
         log.push(`step ${step}`)
         resumedAt = await scheduler.pause(resumedAt)
       }

@@ -32,7 +32,7 @@ describe('applying entries', () => {
   it('runs in time slices of at least one entry, in log order', async () => {
     const clock = new ManualClock()
     const applied: number[] = []
-    let milliseconds = 4
+    let milliseconds = 3
     const applying = new Applier(new Scheduler(clock), ({ index }) => {
       clock.spend(milliseconds)
       applied.push(index)

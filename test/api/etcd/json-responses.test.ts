@@ -9,7 +9,7 @@ import { type Chunk, JsonResponses } from '../../../src/api/etcd/json/responses.
 import { loadEtcdProtos, type Method, methodsOf } from '../../../src/api/etcd/messages.ts'
 import type { PlainResponse } from '../../../src/rpc/plain-request.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Priority, Scheduler } from '../../../src/scheduler.ts'
 
 const protos = loadEtcdProtos()
 const codec = new JsonCodec(protos)
@@ -120,5 +120,23 @@ describe('JSON responses', () => {
     response.destroy()
     await turn()
     assert.deepEqual([produced, pool.waitingBytes], [2, 0])
+  })
+
+  it('does not delay reads and watch events when a thousand bodies are waiting', async () => {
+    const clock = new ManualClock()
+    const pool = { scheduler: new Scheduler(clock), waitingBytes: 0 }
+    let produced = 0
+    function* chunks(): Generator<string> {
+      clock.spend(1)
+      yield `${produced++}`
+    }
+    for (let connection = 0; connection < 1000; connection++) {
+      const response = new Writable({ write: (_chunk, _encoding, done) => done() })
+      new BodyWriter(response as PlainResponse, pool, connection, () => {}).add(chunks(), 1)
+    }
+    let producedBefore = Infinity
+    pool.scheduler.later(Priority.Response, 'reads', () => (producedBefore = produced))
+    await clock.settle()
+    assert.ok(producedBefore < 10, `${producedBefore} bodies went first`)
   })
 })

@@ -84,13 +84,13 @@ describe('confirmed reads', () => {
   it('that are slow are served in order over several turns, each after all other work', async () => {
     const stage = new Fixture()
     const { clock, reads } = stage
-    stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 3)))
+    stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
     assert.deepEqual(stage.take(), ['a', 'b', 'c'])
     assert.deepEqual([reads.count, reads.ready.size], [4, 4])
     // A read that arrives meanwhile waits its turn.
     reads.ready.push(stage.call('stale', 0))
     reads.ready.serve()
-    stage.confirmed(stage.call('h', 2))
+    stage.confirmed(stage.call('h', 1))
     assert.deepEqual([stage.take(), reads.ready.size], [[], 6])
     clock.soon(() => stage.log.push('something else'))
     await clock.settle()

@@ -93,7 +93,7 @@ export class BodyWriter {
   async #writeAll(): Promise<void> {
     this.#isWriting = true
     while (this.#queue.size > 0) {
-      const { drained } = await this.#pool.scheduler.result(Priority.Response, this.#connection, () =>
+      const { drained } = await this.#pool.scheduler.result(Priority.Output, this.#connection, () =>
         this.#writeSome(),
       )
       await drained
