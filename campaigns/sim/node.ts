@@ -41,6 +41,7 @@ import { environmentOf, portOf, SILENT } from './engine/machine.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
+import { TightBudget } from './tight-budget.ts'
 
 export { SILENT }
 
@@ -61,6 +62,7 @@ export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */
   served?(node: SimulatedNode, request: Request): void
+  countRequest?(what: string): void
 }
 
 /** How a node is installed. */
@@ -108,6 +110,8 @@ export class SimulatedNode {
   #latestImage: DiskImage | undefined
   /** Requests that its router has accepted but not finished. */
   readonly requests = new Set<Request>()
+  /** The response budget of its last process, if the plan has tight limits. */
+  budget: TightBudget | undefined
   /** The number of times it has been started. */
   starts = 0
   /** True while its disk has damage that a fault has caused. */
@@ -416,7 +420,9 @@ export class SimulatedNode {
     const [world, user] = [this.#world, this.#user]
     const features = this.isOld ? OLD_FEATURES : FEATURES
     const served = (request: Request): void => world.served?.(this, request)
+    if (world.plan.quotas) this.budget = new TightBudget(process.clock, (what) => world.countRequest?.(what))
     return {
+      budget: this.budget,
       transportOptions: { features, random: () => this.#rng.unit() },
       wrapTransport: (transport) =>
         new WatchedTransport(transport, {

@@ -75,7 +75,7 @@ export interface PlanOptions {
   readonly recovery?: boolean | undefined
   /** Runs the nodes with self-repair, and also wipes and damages their disks. */
   readonly selfRepair?: boolean | undefined
-  /** Keeps setting and removing tight quotas and rate limits. */
+  /** Keeps setting and removing tight quotas and rate limits, and has a tight response budget. */
   readonly quotas?: boolean | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]

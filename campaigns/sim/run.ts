@@ -112,6 +112,7 @@ class Run {
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
     this.#expectResponses()
+    this.#expectUnusedBudgets()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
     this.#expectLinearizable()
@@ -275,6 +276,14 @@ class Run {
     if (this.#until(events.now + RECOVERY_MS, () => stuck() === undefined)) return
     const [request] = stuck()?.requests ?? []
     this.#world.broken('operations end', `${stuck()?.id} never finished a ${request?.method.name} request`)
+  }
+
+  /** A response that keeps its share of the budget would block large reads forever. */
+  #expectUnusedBudgets(): void {
+    const { events, nodes } = this.#world
+    const leaking = () => nodes.find(({ budget }) => budget?.isUnused === false)
+    if (!this.#until(events.now + RECOVERY_MS, () => leaking() === undefined))
+      this.#world.broken('operations end', `${leaking()?.id} never released its response budget`)
   }
 
   /** With no operations in progress, all nodes converge on the same state. */

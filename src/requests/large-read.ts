@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../clock.ts'
 import type { LocalRead } from '../replica/pending.ts'
 import { tooBusy } from '../replica/refusals.ts'
-import { type BudgetUser, type ResponseBudget, SMALL_BYTES, WORKING_BYTES } from '../rpc/response-budget.ts'
+import type { BudgetUser, ResponseBudget } from '../rpc/response-budget.ts'
 import { type ReadResponse, readResultSize } from '../wire/reads.ts'
 import type { Pacing, ReadAdmission, Request } from './request.ts'
 
@@ -38,7 +38,8 @@ export class LargeRead implements BudgetUser, ReadAdmission {
     this.#request = request
     this.#pacing = pacing
     this.#body = request.body
-    if (request.body.range !== undefined) request.body = { ...request.body, pageBytes: SMALL_BYTES }
+    if (request.body.range !== undefined)
+      request.body = { ...request.body, pageBytes: deps.budget.smallBytes }
   }
 
   isReady(result: ReadResponse): boolean {
@@ -48,9 +49,9 @@ export class LargeRead implements BudgetUser, ReadAdmission {
     const size = readResultSize(revision, entries, rest)
     const limit = this.#body.range?.limit || Infinity
     const isTruncated = rest?.more === true && entries.length < limit
-    if (!isTruncated && size <= SMALL_BYTES) return true
+    if (!isTruncated && size <= budget.smallBytes) return true
     const expected = isTruncated ? Math.min(PAGE_BYTES, (size * limit) / Math.max(1, entries.length)) : size
-    const extra = Math.max(0, Math.ceil(expected) - WORKING_BYTES)
+    const extra = Math.max(0, Math.ceil(expected) - budget.workingBytes)
     this.#request.body = this.#body
     this.#stopListening = this.#pacing.whenGone(() => this.#cancel())
     const isAdmitted = budget.tryAdmit(this)

@@ -1,11 +1,8 @@
 import type { Clock, Timer } from '../clock.ts'
 import { DEFAULT_BACKLOG_BYTES, type NodeBacklog } from './backlog.ts'
 
-/** A response up to this size needs no admission to the budget, and is sent in one write. */
-export const SMALL_BYTES = 128 * 1024
-
-/** The minimum memory needed to produce a large response: one page being read and one being sent. */
-export const WORKING_BYTES = 1024 * 1024
+/** In bytes. Only a simulation changes them. */
+const SIZES = Object.freeze({ smallBytes: 128 * 1024, workingBytes: 1024 * 1024 })
 
 /** The multiple of its budget that a low-memory node can spare for one response, on top of a full index. */
 const MAX_OVERDRAFT = 3
@@ -42,6 +39,10 @@ interface Account {
 export class ResponseBudget {
   /** The most that one response can hold without endangering the node, in bytes. Infinity if memory is plentiful. */
   readonly maxResponseBytes: number
+  /** A response up to this size needs no admission to the budget, and is sent in one write. */
+  readonly smallBytes: number
+  /** The minimum memory needed to produce a large response: one page being read and one being sent. */
+  readonly workingBytes: number
   readonly #clock: Clock
   readonly #backlog: NodeBacklog
   readonly #maxActive: number
@@ -57,12 +58,14 @@ export class ResponseBudget {
   #waiting = 0
 
   /** @param backlog supplies the budget's size, and the unsent responses of all APIs, which count against it */
-  constructor(clock: Clock, backlog: NodeBacklog) {
+  constructor(clock: Clock, backlog: NodeBacklog, { smallBytes, workingBytes } = SIZES) {
+    this.smallBytes = smallBytes
+    this.workingBytes = workingBytes
     this.#clock = clock
     this.#backlog = backlog
     this.maxResponseBytes = backlog.limit < DEFAULT_BACKLOG_BYTES ? MAX_OVERDRAFT * backlog.limit : Infinity
     this.#maxReserved = backlog.limit / 2
-    this.#maxActive = Math.max(1, Math.floor(this.#maxReserved / WORKING_BYTES))
+    this.#maxActive = Math.max(1, Math.floor(this.#maxReserved / workingBytes))
   }
 
   /** Admits a response if it does not have to wait. */
@@ -89,7 +92,7 @@ export class ResponseBudget {
   /** Reserves memory for an admitted response if there is room. */
   tryReserve(user: BudgetUser, bytes: number): boolean {
     const reserved = this.#reserved + bytes
-    const total = reserved + this.#active.size * WORKING_BYTES + this.#backlog.bytes
+    const total = reserved + this.#active.size * this.workingBytes + this.#backlog.bytes
     if (reserved > this.#maxReserved || total > this.#backlog.limit) return false
     this.#reserve(user, bytes)
     return true

@@ -41,6 +41,7 @@ export interface Environment
 export interface Instruments {
   readonly transportOptions?: { readonly features?: readonly string[]; readonly random?: () => number }
   readonly wrapTransport?: (transport: StreamTransport) => Transport
+  readonly budget?: ResponseBudget | undefined
   readonly Callers?: typeof Callers
   readonly RequestObserver?: typeof RequestObserver
 }
@@ -169,7 +170,7 @@ function wireRequests(
   })
   const callers = new (instruments?.Callers ?? Callers)(replica)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
-  const budget = new ResponseBudget(clock, env.backlog)
+  const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
   const router = new Router({ replica, callers, channels, observer, clock, budget })
   return { admission, budget, callers, observer, router }
 }

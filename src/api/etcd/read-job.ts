@@ -1,5 +1,5 @@
 import type { Caller } from '../../rpc/message-stream.ts'
-import { type BudgetUser, SMALL_BYTES } from '../../rpc/response-budget.ts'
+import type { BudgetUser } from '../../rpc/response-budget.ts'
 import { status } from '../../rpc/status.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import type { RangeQuery } from '../../wire/range.ts'
@@ -55,7 +55,7 @@ export class PacedResponse {
       const parts = await job.withRestarts(this.build)
       const length = lengthOf(parts)
       if (length > MAX_MESSAGE_BYTES) throw errors.responseTooLarge
-      if (length > SMALL_BYTES && job.isLarge && call.respondInSlices !== undefined) {
+      if (length > job.node.budget.smallBytes && job.isLarge && call.respondInSlices !== undefined) {
         const body = call.respondInSlices(length)
         for await (const bytes of drain(parts))
           for (let at = 0; at < bytes.length; at += SLICE_BYTES) {

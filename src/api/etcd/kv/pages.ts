@@ -1,4 +1,3 @@
-import { SMALL_BYTES } from '../../../rpc/response-budget.ts'
 import { keyAfter, type RangeQuery } from '../../../wire/range.ts'
 import type { EncodedEntries, ReadResponse } from '../../../wire/reads.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
@@ -40,7 +39,7 @@ export async function* readPages<Entries>(
   pageBytes = PAGE_BYTES,
 ): AsyncGenerator<Page<Entries>> {
   for (let cursor: Cursor | undefined = start; cursor !== undefined;) {
-    if (job.readBytes > SMALL_BYTES) await job.admit()
+    if (job.readBytes > job.node.budget.smallBytes) await job.admit()
     const page: Page<Entries> | undefined = await readPage(job, cursor, translate, pageBytes)
     if (page === undefined) {
       await job.admit()
@@ -65,7 +64,7 @@ async function readPage<Entries>(
     query,
     revision,
     isStale,
-    job.isLarge ? pageBytes : Math.min(pageBytes, SMALL_BYTES),
+    job.isLarge ? pageBytes : Math.min(pageBytes, job.node.budget.smallBytes),
   )
   job.readBytes += (response.entries as EncodedEntries).size
   const { entries, length, lastKey, more, count } = translate(response)

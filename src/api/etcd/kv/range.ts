@@ -1,4 +1,3 @@
-import { SMALL_BYTES } from '../../../rpc/response-budget.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { status } from '../../../rpc/status.ts'
 import { bytesFieldSize, Writer } from '../../../wire/protobuf.ts'
@@ -84,7 +83,7 @@ export async function streamRange(
     if (plan.sort !== undefined) {
       let message: Uint8Array[] = []
       for await (const bytes of drain(await handleRange(job, request))) {
-        if (lengthOf(message) > SMALL_BYTES) {
+        if (lengthOf(message) > node.budget.smallBytes) {
           await job.awaitClient(send(message))
           await job.pause()
           message = []

@@ -1,4 +1,3 @@
-import { SMALL_BYTES } from '../../../rpc/response-budget.ts'
 import { holdsForEntry, isExistenceCheck } from '../../../kv/transactions.ts'
 import { Writer } from '../../../wire/protobuf.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../../wire/range.ts'
@@ -77,7 +76,9 @@ async function confirmedRevision(job: ReadJob, request: TxnRequest): Promise<num
   for (let at = 0; at < ranges.length; at += BATCH_SIZE) {
     const counts = ranges
       .slice(at, at + BATCH_SIZE)
-      .map(({ from, to }) => job.read({ ...WHOLE_RANGE, from, to, countOnly: true }, 0, isStale, SMALL_BYTES))
+      .map(({ from, to }) =>
+        job.read({ ...WHOLE_RANGE, from, to, countOnly: true }, 0, isStale, job.node.budget.smallBytes),
+      )
     for (const response of await Promise.all(counts)) revision = Math.max(revision, response.revision)
   }
   return revision
