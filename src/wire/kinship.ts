@@ -10,9 +10,13 @@ export type Kinship = 'same' | 'unconfirmed' | 'successor' | 'ancestor' | 'unrel
 /** Determines how `other` relates to `known`. */
 export function kinshipOf(other: ClusterIds, known: ClusterIds): Kinship {
   if (isSame(other.clusterId, known.clusterId)) {
-    // After a failback under the old name, the new cluster has its own id among its ancestors.
-    if (known.identity === undefined)
+    if (known.identity === undefined) {
+      // A restored cluster shows its ancestors before it has an identity. One that was founded again has none.
+      if (other.identity !== undefined && other.ancestors.length === 0 && known.ancestors.length > 0)
+        return 'unrelated'
+      // After a failback under the old name, the new cluster has its own id among its ancestors.
       return descentEvidence(other, known) > descentEvidence(known, known) ? 'successor' : 'same'
+    }
     if (other.identity === undefined) return 'unconfirmed'
     if (isSame(other.identity, known.identity)) return 'same'
   }

@@ -26,6 +26,9 @@ describe('the relation of a cluster to a known one', () => {
     ['west:1 east:1', 'east:1', 'successor'],
     ['west:1 east', 'east:1', 'successor'],
     ['west:1 east:1', 'east:2', 'unrelated'],
+    // A restored cluster that was only seen before its first election.
+    ['west:1 east:1', 'west east:1', 'same'],
+    ['west:2', 'west east:1', 'unrelated'],
     // A failback under the old name.
     ['east:2 west:1 east:1', 'west:1 east:1', 'successor'],
     ['west:1 east:1', 'east:2 west:1 east:1', 'ancestor'],
