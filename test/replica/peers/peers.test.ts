@@ -381,3 +381,15 @@ describe('a node that is no longer a member', () => {
     assert.equal(fixture.peers.screen(n2(7, starts(1, 3)))?.verdict, 'olderCopy')
   })
 })
+
+describe('a node that restarts', () => {
+  it('accepts a member whose removal is in its log but not committed, which may be the next leader', async () => {
+    const fixture = new Fixture()
+    fixture.members.changed([
+      { index: 0, configuration: configurationOf(['n1', 'n2', 'n3']) },
+      { index: 9, configuration: configurationOf(['n1', 'n3']) },
+    ])
+    await fixture.restart()
+    assert.deepEqual(fixture.followed, ['n2', 'n3'])
+  })
+})
