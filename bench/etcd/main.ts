@@ -138,6 +138,8 @@ function isFlagSet(option: keyof Options): boolean {
 }
 
 async function main(options: Options, duelOptions: DuelOptions | undefined): Promise<void> {
+  if (options.ops.includes('range') && options.keys < 10 * RANGE_KEYS)
+    program.error(`error: --ops range needs --keys ${10 * RANGE_KEYS} or more`)
   const problem = await checkPrerequisites(options.dir)
   if (problem !== undefined) {
     console.error(problem)
