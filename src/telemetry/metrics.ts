@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
@@ -142,6 +143,7 @@ export interface Reading {
   /** Undefined if nothing was measured since the last reading. */
   readonly eventLoopDelay: EventLoopDelay | undefined
   readonly memory: NodeJS.MemoryUsage
+  readonly config: Pick<NodeConfig, 'memory' | 'memorySource'>
   readonly certificates: readonly CertificateStatus[]
 }
 
@@ -351,6 +353,14 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: '1 if free space is below `--min-free-bytes`',
     read: ({ disk }) => disk && Number(disk.lowOnSpace),
+  },
+  {
+    name: 'balsa_memory_limit_bytes',
+    type: 'gauge',
+    labels: ['source'],
+    help: 'Memory that this node may use, and where that limit comes from',
+    read: ({ config: { memory, memorySource } }) =>
+      memorySource === undefined ? [] : [[memory, memorySource]],
   },
   {
     name: 'balsa_memory_budget_used_ratio',

@@ -153,6 +153,7 @@ function statusOf(
     follow: description.follow(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
+    ...(config.memorySource && { memoryLimit: { bytes: config.memory, source: config.memorySource } }),
     ...(config.selfRepair &&
       config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),
   }

@@ -77,6 +77,8 @@ describe('the memory limit', () => {
   it('can be set, and above 4 GiB affects only the number of watches', () => {
     const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { memory: '4GiB' } })
     const unlimited = resolveConfig({}).config
-    assert.deepEqual({ ...config, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)
+    const { memorySource, ...rest } = config
+    assert.deepEqual({ ...rest, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)
+    assert.equal(memorySource, '--memory')
   })
 })

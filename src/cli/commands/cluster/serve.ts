@@ -75,8 +75,10 @@ async function serve(
   // Listen from the beginning, so that a signal during startup is not missed.
   using stop = stopSignal(context.signals, { withParent: withParent ?? false })
   const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
-  const { env, heapBytes, memoryBytes } = context
-  const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes, memoryBytes })
+  const { env, heapBytes } = context
+  const { bytes: memoryBytes, source: memorySource } = context.memoryLimit?.() ?? {}
+  const sources = { flags, env, file, heapBytes, memoryBytes, memorySource }
+  const { config, warnings, newNodeProblem } = resolveConfig(sources)
   if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
     throw new ConfigurationError(newNodeProblem)
   // Log to the stream rather than the file descriptor, because the stream is flushed before the process exits. JSON
@@ -140,8 +142,9 @@ async function runNode(
     return 'stopped'
   }
   const { clientAddress, peerAddress, healthAddress } = node
+  const { dataDir, memory: memoryLimitBytes, memorySource } = config
   logger.info(
-    { clientAddress, peerAddress, healthAddress, dataDir: config.dataDir, pid: process.pid },
+    { clientAddress, peerAddress, healthAddress, dataDir, memoryLimitBytes, memorySource, pid: process.pid },
     'the node is up',
   )
   const restart = new Promise<undefined>((resolve) => {

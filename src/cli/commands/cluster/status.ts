@@ -84,11 +84,14 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
     address: ({ clientAddress }) => clientAddress || null,
     health: healthCell,
     version: versionOf,
+    'memory limit': ({ memoryLimit }) =>
+      memoryLimit && `${formatBytes(memoryLimit.bytes)} (${memoryLimit.source})`,
   })
   const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
   const shown = ['', 'node', 'role', 'health']
   const version = versionsOf(status).length > 1 || width === Infinity ? ['version'] : []
-  for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last'])
+  const limit = width === Infinity && status.nodes.some((node) => node.memoryLimit) ? ['memory limit'] : []
+  for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last', ...limit])
     if (fitsWidth(only([...shown, title]), width)) shown.push(title)
   return only(shown)
 }
