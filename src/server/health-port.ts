@@ -1,10 +1,10 @@
 import { once } from 'node:events'
-import type { AddressInfo } from 'node:net'
+import type { AddressInfo, Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { pageHandler, newPageServer, type PageSources } from './pages.ts'
 import { listenOn } from './ports.ts'
 
-/** Probes and Prometheus need only a few. */
+/** Probes and Prometheus need only a few. Beyond this, the connection that was used least recently is closed. */
 const MAX_CONNECTIONS = 100
 
 /** A listening port for health checks and metrics that requires no certificate. */
@@ -24,7 +24,14 @@ export async function openHealthPort(
   logger: Pick<Logger, 'warn'>,
 ): Promise<HealthPort> {
   const server = newPageServer()
-  server.maxConnections = MAX_CONNECTIONS
+  const open = new Set<Socket>()
+  server.on('connection', (socket) => {
+    open.add(socket.once('close', () => open.delete(socket)))
+    if (open.size <= MAX_CONNECTIONS) return
+    const [oldest] = open
+    open.delete(oldest!.destroy())
+  })
+  server.on('request', ({ socket }) => open.delete(socket) && open.add(socket))
   server.on('request', pageHandler(sources))
   const listen = async (host: string, port: number): Promise<number> => {
     await once(server.listen({ host, port }), 'listening')
