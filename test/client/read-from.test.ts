@@ -96,6 +96,15 @@ describe('readFrom', () => {
     for (let i = 0; i < 2; i++) assert.deepEqual(await read(4), [2, 0, 0, 2])
   })
 
+  it('does not mistake a hello that waited for a paused node for a slow network', async () => {
+    const { clock, read, n3 } = await connected('any', (cluster) => (cluster.n3.helloMs = 900))
+    await clock.advance(1000)
+    assert.deepEqual(await read(8), [2, 2, 2, 2])
+    await clock.advance(2000)
+    n3.silent = true
+    assert.deepEqual(await read(8, 420), [4, 2, 2, 2])
+  })
+
   it('skips a node of another cluster, and a member without a leader', async () => {
     const { read } = await connected('any', ({ members }) => {
       members[2]!.clusterId = Buffer.from('other')
