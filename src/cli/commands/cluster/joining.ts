@@ -3,7 +3,7 @@ import { type Login, loginHeaders } from '../../../client/credentials.ts'
 import { grpcConnector } from '../../../client/runtime.ts'
 import { systemClock } from '../../../clock.ts'
 import type { NodeConfig } from '../../../config/config.ts'
-import { DamagedDataError, OlderCopyError } from '../../../errors.ts'
+import { DamagedDataError, OlderCopyError, DiskFullError } from '../../../errors.ts'
 import { loadJoinCredentials } from '../../../server/certificates.ts'
 import { Joiner } from '../../../server/joiner.ts'
 import { setAsideCopies, setDirectoryAside } from '../../../storage/recovery/set-aside.ts'
@@ -64,4 +64,12 @@ export async function setDataAside(
     logger.error({ err: error }, 'cannot move the damaged data aside')
     return false
   }
+}
+
+/** If the disk is full and holds data that was set aside, returns an error that names it. Otherwise returns `cause`. */
+export async function withCopiesNamed(cause: unknown, { dataDir }: NodeConfig): Promise<unknown> {
+  const copies = cause instanceof DiskFullError ? await setAsideCopies(dataDir).catch(() => []) : []
+  if (copies.length === 0) return cause
+  const advice = `Data that was set aside takes up space: if the other nodes are healthy, delete ${copies.join(' and ')}.`
+  return new DiskFullError(`${(cause as Error).message} ${advice}`, { cause })
 }

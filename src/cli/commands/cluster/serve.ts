@@ -21,7 +21,7 @@ import { TextError } from '../../../text.ts'
 import { nodeControlFromEnv } from '../../cluster/manager.ts'
 import type { CliContext, Invocation } from '../../context.ts'
 import { escapeText } from '../../output/escape.ts'
-import { openJoiner, setDataAside } from './joining.ts'
+import { openJoiner, setDataAside, withCopiesNamed } from './joining.ts'
 import { type StopSignal, stopSignal } from '../../signals.ts'
 import { readText } from '../../input/text-input.ts'
 
@@ -98,8 +98,9 @@ async function serve(
         const result = await Promise.race([repaired, stop.received])
         if (result === true) continue
       }
-      logger.fatal({ err: outcome.error }, outcome.message)
-      throw outcome.error
+      const error = await withCopiesNamed(outcome.error, config)
+      logger.fatal({ err: error }, outcome.message)
+      throw error
     }
   } finally {
     joining?.close()
