@@ -3,7 +3,7 @@ import { HealthImplementation } from 'grpc-health-check'
 import type { Clock } from '../clock.ts'
 import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
-import { describeNoLeader } from '../api/balsa/cluster-service.ts'
+import { describeNoLeader } from '../replica/health/conditions.ts'
 
 /** How often to check whether a node has finished replaying its log or catching up, in milliseconds. */
 const REPLAY_POLL_MS = 100

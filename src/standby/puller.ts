@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../clock.ts'
-import { CompactedError, UnavailableError } from '../errors.ts'
+import { CompactedError, UnavailableError, ResourceExhaustedError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { missingLeases } from '../kv/replay.ts'
 import { belongsToSource } from '../kv/standby.ts'
@@ -16,7 +16,13 @@ import {
   mirroringChange,
   type MirroringChangeOf,
 } from '../wire/mirroring.ts'
-import { EMPTY_RECORD, type RecordedLease, revisionRecord } from '../wire/revision-record.ts'
+import {
+  EMPTY_RECORD,
+  type RecordedLease,
+  revisionRecord,
+  addsData,
+  hasChanges,
+} from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { QuotaCopier } from './quota-copier.ts'
 import { BATCH_BYTES, type Head, type Source } from './source.ts'
@@ -142,7 +148,16 @@ export class Puller {
           return changes.filter(({ lease }) => !ids.has(lease))
         })
         const leases = [...(await this.#leasesOf(withoutTtl)), ...first.leases]
-        await this.#propose({ type: 'replay', records: [{ ...first, leases }, ...rest] })
+        try {
+          await this.#propose({ type: 'replay', records: [{ ...first, leases }, ...rest] })
+        } catch (error) {
+          // A standby that is out of space still accepts the leading deletes, which may make room for the rest.
+          const leading = batch.slice(0, Math.max(0, batch.findIndex(addsData)))
+          const deletes = leading.slice(0, leading.findLastIndex(hasChanges) + 1)
+          if (error instanceof ResourceExhaustedError && deletes.length > 0)
+            await this.#propose({ type: 'replay', records: deletes })
+          throw error
+        }
       }
       if (clock.now() - polledAt < POLL_INTERVAL_MS) continue
       await this.#head(verified)

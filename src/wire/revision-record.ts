@@ -57,6 +57,11 @@ export function hasChanges({ changes, offset, more }: RevisionRecord): boolean {
   return changes.length > 0 || offset > 0 || more
 }
 
+/** True if a record puts a key, as opposed to only deleting keys or ending leases. */
+export function addsData({ changes }: RevisionRecord): boolean {
+  return changes.some(({ value }) => value !== undefined)
+}
+
 /** True if a record includes leases or users. */
 export function hasEvent({ leases, endedLeases, rights }: Omit<StoreEvent, 'revision'>): boolean {
   return leases.length > 0 || endedLeases.length > 0 || rights !== undefined

@@ -20,8 +20,9 @@ import type { Method } from '../../requests/request.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { DiskStatus } from '../../replica/health/disk-space.ts'
 import type { Members } from '../../replica/membership/members.ts'
-import { mebibytes, notLeader } from '../../replica/refusals.ts'
+import { notLeader } from '../../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../../replica/replica.ts'
+import { conditionsOf } from '../../replica/health/conditions.ts'
 
 /** Information about this node that the replica does not have. */
 export interface NodeDescription {
@@ -134,7 +135,7 @@ function statusOf(
     firstIndex: view.firstIndex,
     lastIndex: view.lastIndex,
     revision: view.revision,
-    health: description.alarm() ?? view.alarm ?? healthOf(view, disk),
+    health: description.alarm() ?? conditionsOf(view)[0]?.message ?? 'serving',
     stateHash: view.stateHash,
     pid,
     version,
@@ -169,24 +170,4 @@ function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, membe
     nextIndex: progress?.nextIndex ?? 0,
     inFlightBytes: progress?.inFlightBytes ?? 0,
   }
-}
-
-/** Returns "serving", or the reason why this node cannot serve. */
-export function healthOf(
-  { leader, memory, notServing, peers }: Pick<ReplicaView, 'leader' | 'memory' | 'notServing' | 'peers'>,
-  disk: DiskStatus | undefined,
-): string {
-  if (leader === undefined) return describeNoLeader(peers)
-  if (notServing !== undefined) return `connected, but ${notServing}`
-  if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
-  if (memory?.isLow) return `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`
-  return 'serving'
-}
-
-/** Explains why no leader is known, as far as the peer connections show. */
-export function describeNoLeader(peers: ReplicaView['peers']): string {
-  const refused = peers.find(({ refusal }) => refusal !== '')
-  if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
-  const connected = peers.filter((peer) => peer.connected).length
-  return `no leader is known; ${connected} of ${peers.length} peers are connected`
 }

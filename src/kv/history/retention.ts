@@ -13,6 +13,12 @@ export interface RetentionPolicy {
   readonly maxIndexBytes?: number
 }
 
+/** A policy, as applied to one compaction. */
+export interface CompactionPolicy extends RetentionPolicy {
+  /** True if the latest revision may be compacted too. */
+  readonly includesLatest?: boolean
+}
+
 /** The space used by readable history. */
 export interface HistoryUsage {
   /** The size of all changes since the compaction, in bytes. */
@@ -36,7 +42,7 @@ export interface RetentionState {
 }
 
 /** The revision to compact to. There is nothing to do unless it is above the last compaction. */
-export function compactionTarget(policy: RetentionPolicy, state: RetentionState): number {
+export function compactionTarget(policy: CompactionPolicy, state: RetentionState): number {
   const { revision, clusterTimeMs, historyBytes, marks, lineage, revisionWithinIndex } = state
   const { maxHistoryBytes, maxIndexBytes = Infinity } = policy
   const byCountAndAge = Math.min(
@@ -46,8 +52,8 @@ export function compactionTarget(policy: RetentionPolicy, state: RetentionState)
   )
   const withinBytes = marks.revisionWithin(maxHistoryBytes, historyBytes)
   const withinIndex = maxIndexBytes === Infinity ? 0 : revisionWithinIndex(maxIndexBytes)
-  // The latest revision is always kept, however large: its writer may read it, and it is still being sent to
+  // The latest revision is normally kept, however large: its writer may read it, and it is still being sent to
   // watchers.
-  const beforeNewest = lineage.revisionOf(lineage.ordinal(revision) - 1)
-  return Math.max(0, Math.min(Math.max(byCountAndAge, withinBytes, withinIndex), beforeNewest))
+  const maxTarget = policy.includesLatest ? revision : lineage.revisionOf(lineage.ordinal(revision) - 1)
+  return Math.max(0, Math.min(Math.max(byCountAndAge, withinBytes, withinIndex), maxTarget))
 }

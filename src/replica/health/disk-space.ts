@@ -29,6 +29,7 @@ export interface SpaceGuardDeps {
   readonly clock: Clock
   readonly logger: Logger
   readonly id: NodeId
+  readonly isVoter: (id: NodeId) => boolean
   /** Undefined if the node's memory limit is unknown. */
   readonly memory?: Pick<MemoryGauge, 'check' | 'refusal' | 'status'> | undefined
 }
@@ -49,7 +50,7 @@ export interface SpaceGuardSettings {
  * does not grow with the disk, so the limit is a number of bytes.
  *
  * Every node checks its own disk, and reports low space to the leader in its heartbeat replies. The leader refuses
- * writes while its own disk is low, or while no majority has enough space. If only a minority is low, writes continue
+ * writes while its own disk is low, or while no majority of the voters has enough space. If only a minority is low, writes continue
  * and may fill those disks, since the cluster can work without them.
  *
  * Memory is guarded too; see `MemoryGauge`.
@@ -113,6 +114,22 @@ export class SpaceGuard {
     this.#updateAlerts()
   }
 
+  /** A node that was removed can no longer report that it has recovered. */
+  membersChanged(ids: readonly NodeId[]): void {
+    for (const id of this.#lowPeers.keys()) if (!ids.includes(id)) this.peerReported(id, undefined)
+  }
+
+  /**
+   * True if a majority of the voters is connected and has enough disk space.
+   *
+   * @param peers the other members
+   */
+  hasMajority(peers: readonly Peer[]): boolean {
+    const voters = peers.filter(({ id }) => this.#deps.isVoter(id))
+    const others = voters.filter(({ id, connected }) => connected && !this.#lowPeers.has(id)).length
+    return 2 * (others + Number(this.lowSpaceBytes === undefined)) > 1 + voters.length
+  }
+
   /**
    * Returns the error with which the leader refuses writes that need space, or undefined if they are allowed.
    *
@@ -125,10 +142,8 @@ export class SpaceGuard {
   #diskRefusal(peers: readonly Peer[]): ErrorDetail | undefined {
     const ownFreeBytes = this.lowSpaceBytes
     if (ownFreeBytes !== undefined) return lowSpace([[this.#deps.id, ownFreeBytes]], this.#minFreeBytes)
-    if (this.#lowPeers.size === 0) return undefined
-    const healthyNodes = 1 + peers.filter(({ id, connected }) => connected && !this.#lowPeers.has(id)).length
-    if (healthyNodes > (1 + peers.length) / 2) return undefined
-    return lowSpace([...this.#lowPeers], this.#minFreeBytes)
+    const low = [...this.#lowPeers].filter(([id]) => this.#deps.isVoter(id))
+    return low.length === 0 || this.hasMajority(peers) ? undefined : lowSpace(low, this.#minFreeBytes)
   }
 
   #updateAlerts(): void {

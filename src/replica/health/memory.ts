@@ -4,7 +4,7 @@ import type { Operation, StateMachine } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Step } from '../../wire/types.ts'
-import { lowMemory } from '../refusals.ts'
+import { lowMemory, tooSmall } from '../refusals.ts'
 
 /** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
@@ -23,17 +23,20 @@ export interface MemoryGaugeDeps {
     readonly connected: boolean
     readonly memoryBytes?: number | undefined
   }[]
+  readonly isVoter: (id: NodeId) => boolean
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
 /** How much of its memory budget the index uses. */
 export interface MemoryStatus {
-  /** The connected member with the least memory, and its limit in bytes. */
+  /** The connected voter with the least memory, and its limit in bytes. */
   readonly node: NodeId
   readonly limitBytes: number
   /** When this reaches 1, writes that grow the index are refused. */
   readonly usedRatio: number
   readonly isLow: boolean
+  /** True if this node is a learner with less memory than the voters, and the index has outgrown it. */
+  readonly isTooSmall: boolean
 }
 
 /**
@@ -42,7 +45,8 @@ export interface MemoryStatus {
  * set includes mapped files and garbage and does not shrink after deletes.
  *
  * Every member has the same index, so each only needs to know the others' limits. Unlike with disks, the smallest
- * member decides even if it is in the minority: only writes fill its memory, and once killed it could not restart.
+ * voter decides even if it is in the minority: only writes fill its memory, and once killed it could not restart. A
+ * learner never stops the voters.
  */
 export class MemoryGauge {
   readonly #deps: MemoryGaugeDeps
@@ -56,23 +60,25 @@ export class MemoryGauge {
   constructor(deps: MemoryGaugeDeps, limitBytes: number) {
     this.#deps = deps
     this.#ownLimitBytes = limitBytes
-    this.status = { node: deps.id, limitBytes, usedRatio: 0, isLow: false }
+    this.status = { node: deps.id, limitBytes, usedRatio: 0, isLow: false, isTooSmall: false }
   }
 
   /** Updates `status`. */
   check(): void {
-    const { id, logger, peers, state } = this.#deps
-    let [node, limitBytes] = [id, this.#ownLimitBytes]
-    for (const { id: peer, connected, memoryBytes } of peers())
-      if (connected && memoryBytes && memoryBytes < limitBytes) [node, limitBytes] = [peer, memoryBytes]
+    const { logger, state } = this.#deps
+    const [node, limitBytes] = this.#smallestVoter()
     const budgets = indexBudgetsFor(limitBytes)
     const { liveBytes, totalBytes } = state.machine.indexUsage
     const totalRatio = totalBytes / budgets.totalBytes
     const usedRatio = Math.max(liveBytes / budgets.liveBytes, totalRatio)
-    const wasLow = this.status.isLow
+    const { isLow: wasLow, isTooSmall: wasTooSmall } = this.status
     const isLow = usedRatio >= (wasLow ? RESUME_RATIO : 1)
     this.#isFull = totalRatio >= (this.#isFull ? RESUME_RATIO : 1)
-    this.status = { node, limitBytes, usedRatio, isLow }
+    const ownRatio =
+      this.#ownLimitBytes < limitBytes ? totalBytes / indexBudgetsFor(this.#ownLimitBytes).totalBytes : 0
+    const isTooSmall = ownRatio >= (wasTooSmall ? RESUME_RATIO : 1)
+    this.status = { node, limitBytes, usedRatio, isLow, isTooSmall }
+    if (isTooSmall && !wasTooSmall) logger.warn({ liveBytes, totalBytes }, this.servingRefusal!.message)
 
     const fields = { member: node, limitBytes, liveBytes, totalBytes }
     const hadWarned = this.#hasWarned
@@ -83,14 +89,33 @@ export class MemoryGauge {
     if (wasLow && !isLow) logger.info(fields, 'memory recovered: new keys and leases are allowed again')
   }
 
+  /** The error for all requests to a learner that is too small, because it may be killed at any time. */
+  get servingRefusal(): ErrorDetail | undefined {
+    return this.status.isTooSmall ? tooSmall(this.#deps.id, this.#ownLimitBytes) : undefined
+  }
+
+  /** A learner that reaches no voter can only go by its own limit. */
+  #smallestVoter(): [NodeId, limitBytes: number] {
+    const { id, isVoter, peers } = this.#deps
+    let smallest: [NodeId, number] | undefined = isVoter(id) ? [id, this.#ownLimitBytes] : undefined
+    for (const { id: peer, connected, memoryBytes } of peers()) {
+      const bytes = memoryBytes || Infinity
+      if (connected && isVoter(peer) && (smallest === undefined || bytes < smallest[1]))
+        smallest = [peer, bytes]
+    }
+    return smallest ?? [id, this.#ownLimitBytes]
+  }
+
   /**
-   * Returns the error for a write that needs space, or undefined if it is allowed. Without an operation, it is
-   * assumed to add keys.
+   * Returns the error for a write that needs space, or undefined if it is allowed.
+   *
+   * @param operation undefined for a standby's copy of its source's changes. Those may use the reserve, because the
+   *   source stops a little later than the standby, and the deletes that free memory come after them.
    */
   refusal(operation: Operation | undefined): ErrorDetail | undefined {
     const { isLow, node, limitBytes } = this.status
     if (!isLow) return undefined
-    const isSafe = !this.#isFull && operation !== undefined && !this.#growsIndex(operation)
+    const isSafe = !this.#isFull && (operation === undefined || !this.#growsIndex(operation))
     return isSafe ? undefined : lowMemory(node, limitBytes, this.#isFull)
   }
 

@@ -5,6 +5,7 @@ import { TRANSFER_FEATURE } from '../../transport/hello.ts'
 import { type LeadershipTransfer, priorityOf } from './leadership-transfer.ts'
 import type { FollowerHealth } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
+import type { SpaceGuard } from '../health/disk-space.ts'
 
 /** How long a voter must be healthy before it gets the leadership, in election timeouts. */
 const STABLE_TIMEOUTS = 10
@@ -15,6 +16,7 @@ const MAX_STABLE_TIMEOUTS = 600
 interface LeaderPriorityDeps extends LifecycleDeps {
   readonly followers: FollowerHealth
   readonly leadership: Pick<LeadershipTransfer, 'transferTo'>
+  readonly spaceGuard: Pick<SpaceGuard, 'hasMajority' | 'lowSpaceBytes'>
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -22,6 +24,9 @@ interface LeaderPriorityDeps extends LifecycleDeps {
  * Moves leadership to the healthy voter with the highest priority, if that is higher than the leader's. Every attempt
  * doubles the time for which its target must be healthy before the next. That includes successful ones: if this node
  * is the leader again soon after, the target has crashed or its disk is too slow.
+ *
+ * A node that is low on disk space never gets the leadership. If it has it, it hands over whatever the priorities,
+ * provided that the others could accept writes without it.
  */
 export class LeaderPriority {
   readonly #settings: Pick<NodeConfig, 'electionMs' | 'leaderPriority'>
@@ -36,12 +41,13 @@ export class LeaderPriority {
 
   /** Call it once per heartbeat. */
   check(): void {
-    const { clock, driver, followers, members, notes, peers } = this.#deps
+    const { clock, driver, followers, members, notes, peers, spaceGuard } = this.#deps
     const { role, transferring } = driver.status
     if (role !== 'leader' || transferring || this.#isTransferring || notes.departure === 'leaving') return
+    const isLow = spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())
     const preferred = []
     for (const peer of peers.view())
-      if (peer.connected && priorityOf(peer) > this.#settings.leaderPriority) preferred.push(peer)
+      if (peer.connected && (isLow || priorityOf(peer) > this.#settings.leaderPriority)) preferred.push(peer)
     if (preferred.length === 0) return
     const health = followers.observe()
     const now = clock.now()
@@ -50,20 +56,23 @@ export class LeaderPriority {
       .find(({ id }) => {
         const follower = health.get(id)
         if (follower === undefined || (follower.problem ?? follower.condition) !== undefined) return false
+        if (notes.replies.get(id)?.lowSpaceBytes !== undefined) return false
         const canLead = members.configuration.voters.includes(id) && peers.has(id, TRANSFER_FEATURE)
-        return canLead && now - follower.healthySince >= this.#stableMs(id, now)
+        return canLead && now - follower.healthySince >= this.#stableMs(id, now, isLow)
       })
     if (target === undefined || members.isChanging) return
     this.#attempts.set(target.id, { count: this.#recentAttempts(target.id, now) + 1, at: now })
     this.#isTransferring = true
+    const reason = isLow
+      ? 'this node is low on disk space'
+      : `it has --leader-priority ${priorityOf(target)}, and this node has ${this.#settings.leaderPriority}`
     // This runs inside the driver's cycle, which must not be reentered.
-    clock.soon(() => void this.#transfer(target.id, priorityOf(target)))
+    clock.soon(() => void this.#transfer(target.id, reason))
   }
 
-  async #transfer(to: NodeId, priority: number): Promise<void> {
+  async #transfer(to: NodeId, reason: string): Promise<void> {
     const { followers, leadership, logger } = this.#deps
-    const priorities = `${priority}, and this node has ${this.#settings.leaderPriority}`
-    logger.info({ to }, `transferring leadership to ${to}, because it has --leader-priority ${priorities}`)
+    logger.info({ to }, `transferring leadership to ${to}, because ${reason}`)
     try {
       await leadership.transferTo(to)
     } catch (error) {
@@ -73,10 +82,10 @@ export class LeaderPriority {
     this.#isTransferring = false
   }
 
-  #stableMs(id: NodeId, now: number): number {
+  #stableMs(id: NodeId, now: number, isLow: boolean): number {
     const { electionMs, leaderPriority } = this.#settings
     const factor = 2 ** this.#recentAttempts(id, now)
-    const timeouts = leaderPriority === 0 ? factor - 1 : STABLE_TIMEOUTS * factor
+    const timeouts = isLow || leaderPriority === 0 ? factor - 1 : STABLE_TIMEOUTS * factor
     return Math.min(timeouts, MAX_STABLE_TIMEOUTS) * electionMs
   }
 

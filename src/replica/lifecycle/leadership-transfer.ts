@@ -24,7 +24,7 @@ export interface LeadershipTransferDeps {
   readonly clock: Clock
   /** The election timeout, in milliseconds. */
   readonly electionMs: number
-  /** False for a peer that is known to be behind or stopping. */
+  /** False for a node that is known to be behind, stopping or low on disk space. */
   readonly isFit: (id: NodeId) => boolean
   /** This node's `--leader-priority`. */
   readonly priority: number
@@ -61,10 +61,10 @@ export class LeadershipTransfer {
    * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
   async transferTo(to?: NodeId): Promise<NewLeader> {
-    const { logger, members, peers, priority } = this.#deps
+    const { isFit, logger, members, peers, priority } = this.#deps
     const result = await this.#transfer(to, (successors) => this.#preferred(successors))
     const successor = peers().find(({ id }) => id === result.leader)
-    if (successor !== undefined && priorityOf(successor) < priority)
+    if (successor !== undefined && priorityOf(successor) < priority && isFit(members.self))
       logger.warn(
         `${successor.id} has a lower --leader-priority than ${members.self}, so it will not stay the leader`,
       )

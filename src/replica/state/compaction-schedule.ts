@@ -26,6 +26,8 @@ export interface RetentionHold {
    * promise of the error, if any.
    */
   release(revision: number): Promise<ErrorDetail | undefined> | undefined
+  /** Called while there is no room for the history that it needs. Returns false if it is not catching up. */
+  hurry(): boolean
 }
 
 /** Returns a policy that limits history by size only, to `factor` times the given limits. */
@@ -46,16 +48,18 @@ export class CompactionSchedule {
   readonly #state: CurrentState
   readonly #clock: Clock
   readonly #settings: CompactionSettings
-  readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>
+  readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'isPressed' | 'policy'>
   #lastAt: number
   #retention: RetentionHold | undefined
+  /** The latest revision, and when it was first seen. */
+  #latest = { revision: 0, since: 0 }
   /** The revisions that clients are paging through, and until when each is retained. */
   readonly #held = new Map<number, number>()
 
   constructor(
     state: CurrentState,
     clock: Clock,
-    limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>,
+    limit: Pick<HistoryLimit, 'check' | 'isLow' | 'isPressed' | 'policy'>,
     settings: CompactionSettings,
   ) {
     this.#limit = limit
@@ -92,17 +96,22 @@ export class CompactionSchedule {
     if (!this.#settings.autoCompaction) return undefined
     const { machine } = this.#state
     const { policy } = this.#limit
+    const includesLatest = this.#isLatestInTheWay()
     const isEarly = this.#clock.now() - this.#lastAt < COMPACTION_INTERVAL_MS
     if (isEarly && machine.compactionTarget(sizeOnlyPolicy(URGENT_FACTOR, policy)) === undefined)
       return undefined
     this.#limit.check(machine.historyUsage)
-    const policyTarget = machine.compactionTarget(policy)
+    const policyTarget = machine.compactionTarget({ ...policy, includesLatest })
     if (policyTarget === undefined) return undefined
-    // For an archive and for paging clients, history may grow to twice its limit, but no further.
-    const minTarget = machine.compactionTarget(sizeOnlyPolicy(2, policy)) ?? 0
+    // For paging clients and a failing archive, history may grow to twice its limit, but no further.
+    const minTarget = machine.compactionTarget({ ...sizeOnlyPolicy(2, policy), includesLatest }) ?? 0
+    const wanted = Math.max(Math.min(policyTarget, this.#oldestHeld()), minTarget)
     // Otherwise an unreachable archive would keep the disk full and writes blocked.
-    const archived = this.#limit.isLow ? Infinity : (this.#retention?.neededAfter() ?? Infinity)
-    const target = Math.max(Math.min(policyTarget, this.#oldestHeld(), archived), minTarget)
+    const required = this.#limit.isLow ? wanted : minTarget
+    const archived = this.#retention?.neededAfter() ?? Infinity
+    // One large delete can use up all the room, and it is the change that the archive must not miss.
+    const mustWait = required <= archived || this.#retention!.hurry()
+    const target = mustWait ? Math.min(wanted, archived) : required
     if (target <= machine.compactedRevision) return undefined
     this.#lastAt = this.#clock.now()
     return target
@@ -112,6 +121,16 @@ export class CompactionSchedule {
   get canWait(): boolean {
     const { isLow, policy } = this.#limit
     return !isLow && this.#state.machine.compactionTarget(sizeOnlyPolicy(2, policy)) === undefined
+  }
+
+  /**
+   * After a large delete, the latest revision may be all that fills a node. No write can follow it then, so it is
+   * compacted once its watchers have had time to receive it.
+   */
+  #isLatestInTheWay(): boolean {
+    const [{ revision }, now] = [this.#state.machine, this.#clock.now()]
+    if (revision !== this.#latest.revision) this.#latest = { revision, since: now }
+    return this.#limit.isPressed && now - this.#latest.since >= COMPACTION_INTERVAL_MS
   }
 
   #oldestHeld(): number {

@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
 import type { HistoryUsage, RetentionPolicy } from '../../kv/history/retention.ts'
+import type { MemoryStatus } from '../health/memory.ts'
 
 /** By default, history may use this fraction of the smallest disk in the cluster, up to a fixed maximum. */
 const DISK_FRACTION = 0.1
@@ -17,8 +18,8 @@ export interface HistoryLimitDeps {
   readonly disks: () => readonly number[]
   /** True while any of those disks is nearly full. */
   readonly isLow: () => boolean
-  /** The smallest memory limit of any node, in bytes. Default: no limit. */
-  readonly memoryBytes?: () => number
+  /** Undefined if the memory limit is unknown. */
+  readonly memory?: { readonly status: Pick<MemoryStatus, 'isLow' | 'limitBytes'> } | undefined
   readonly logger: Pick<Logger, 'warn'>
 }
 
@@ -42,7 +43,7 @@ export class HistoryLimit {
     const { maxHistoryBytes } = this.#settings
     const { historyRevisions, historyMs } =
       this.#keepsAll && this.#deps.isLow() ? LOW_SPACE_RETENTION : this.#settings
-    const budgets = indexBudgetsFor(this.#deps.memoryBytes?.() ?? Infinity)
+    const budgets = indexBudgetsFor(this.#deps.memory?.status.limitBytes ?? Infinity)
     if (maxHistoryBytes !== Infinity) {
       // With no other limit set, far more than a few minutes of history is kept, and it must fit in memory too.
       const indexBytes = budgets.historyBytes * Math.max(1, maxHistoryBytes / MAX_DEFAULT_BYTES)
@@ -61,6 +62,11 @@ export class HistoryLimit {
   /** True while a disk is nearly full. */
   get isLow(): boolean {
     return this.#deps.isLow()
+  }
+
+  /** True while a disk or the memory is so full that writes may be refused. */
+  get isPressed(): boolean {
+    return this.isLow || this.#deps.memory?.status.isLow === true
   }
 
   /** True if history is discarded only for lack of space. */

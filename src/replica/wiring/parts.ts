@@ -122,12 +122,21 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
 function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core) {
   const { clock, directory, logger, members, raft, state } = parts
   const { id } = config
+  const isVoter = (node: NodeId): boolean =>
+    members.configuration.voters.includes(node) || members.configuration.outgoing.includes(node)
   const memory: MemoryGauge | undefined =
     config.memory === Infinity
       ? undefined
-      : new MemoryGauge({ id, state, logger, peers: () => peers.view() }, config.memory)
-  const spaceGuard = new SpaceGuard({ disk: directory, clock, logger, id, memory }, config)
-  const servingGuard = new ServingGuard({ id, incarnation: directory.identity.incarnation, state, initial })
+      : new MemoryGauge({ id, state, logger, isVoter, peers: () => peers.view() }, config.memory)
+  const spaceGuard = new SpaceGuard({ disk: directory, clock, logger, id, isVoter, memory }, config)
+  parts.events.reconfigured.subscribe(() => spaceGuard.membersChanged(members.ids))
+  const servingGuard = new ServingGuard({
+    id,
+    incarnation: directory.identity.incarnation,
+    state,
+    initial,
+    memory,
+  })
   const peers: Peers = new Peers(members, config.electionMs, {
     ...parts,
     servingGuard,
@@ -142,7 +151,7 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
   const historyLimit = new HistoryLimit(config, {
     logger,
     isLow: () => spaceGuard.diskAlert,
-    memoryBytes: () => memory?.status.limitBytes ?? Infinity,
+    memory,
     disks: () =>
       [spaceGuard.diskBytes, ...peers.view().map(({ diskBytes }) => diskBytes)].filter((bytes) => bytes > 0),
   })
@@ -192,7 +201,7 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
 
 /** Creates the components for membership changes, leadership transfer, readiness and shutdown. */
 function lifecycleParts(config: NodeConfig, parts: Driven) {
-  const { clock, directory, driver, events, notes, peers } = parts
+  const { clock, directory, driver, events, notes, peers, spaceGuard } = parts
   const { electionMs, id } = config
   const { incarnation } = directory.identity
   const addresses = new PeerAddresses({
@@ -211,7 +220,11 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     ...parts,
     electionMs,
     peers: () => peers.view(),
-    isFit: (peer) => notes.replies.get(peer)?.condition === undefined,
+    isFit(node) {
+      if (node === id) return spaceGuard.lowSpaceBytes === undefined
+      const { condition, lowSpaceBytes } = notes.replies.get(node) ?? {}
+      return (condition ?? lowSpaceBytes) === undefined
+    },
     priority: config.leaderPriority,
   })
   const followers = new FollowerHealth(electionMs, parts)

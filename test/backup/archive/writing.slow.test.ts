@@ -218,6 +218,20 @@ describe('archiving on a single node', () => {
     assert.match(await run('archive', 'status'), new RegExp(`Revisions ${lost} to ${kept - 1} are missing`))
   })
 
+  it('archives changes that exceed twice the history limit before they are compacted', async () => {
+    await stop()
+    await start({ maxHistoryBytes: '1MiB' })
+    await run('archive', 'start', target.path, '--archive-lag', '1h')
+    const first = await put('large', 'u'.repeat(1_200_000))
+    for (const letter of 'vw') await put('large', letter.repeat(1_200_000))
+    const last = await put('large')
+    await until('a compaction', async () => (await client.status()).nodes[0]!.compactedRevision! >= first)
+    await run('archive', 'start', target.path, '--archive-lag', '100ms')
+    assert.equal(keysIn(await archived(client, first - 1, last)).length, 4)
+    await stop()
+    await start()
+  })
+
   it('starts over when the target is emptied', async () => {
     const archive = await caughtUp(client)
     target.become('away')

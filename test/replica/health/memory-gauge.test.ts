@@ -14,22 +14,26 @@ const SMALL = indexBudgetsFor(256 * MIB)
 const put = (key: string) => ({ type: 'put', key: Buffer.from(key) }) as unknown as Operation
 
 /** The guard of n1, which has the key `old`, and a peer n2. */
-async function guarded(ownBytes: number, peerBytes?: number) {
+async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2']) {
   const clock = new ManualClock()
   const messages: string[] = []
   const logger = pino({}, { write: (line) => void messages.push((JSON.parse(line) as { msg: string }).msg) })
   const peer = { id: 'n2', connected: true, memoryBytes: peerBytes }
   const machine = { indexUsage: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
-  const memory = new MemoryGauge({ id: 'n1', state: { machine }, peers: () => [peer], logger }, ownBytes)
+  const isVoter = (id: string): boolean => voters.includes(id)
+  const memory = new MemoryGauge(
+    { id: 'n1', isVoter, state: { machine }, peers: () => [peer], logger },
+    ownBytes,
+  )
   const disk = { space: async () => ({ freeBytes: 1, totalBytes: 1 }) }
-  const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', memory }, { minFreeBytes: 0 })
+  const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', isVoter, memory }, { minFreeBytes: 0 })
   await guard.start()
   const use = async (liveBytes: number, totalBytes = liveBytes): Promise<void> => {
     machine.indexUsage = { liveBytes, totalBytes }
     await clock.advance(100)
   }
-  const refusal = (operation: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)
-  return { messages, peer, use, refusal }
+  const refusal = (operation?: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)
+  return { memory, messages, peer, use, refusal }
 }
 
 describe('the memory guard', () => {
@@ -57,7 +61,32 @@ describe('the memory guard', () => {
     assert.match(refusal(put('old'))!.message, /until history is compacted/)
   })
 
-  it('respects the smallest connected member', async () => {
+  it("lets a standby use the reserve, to reach its source's deletes", async () => {
+    const { use, refusal } = await guarded(256 * MIB)
+    await use(1.1 * SMALL.liveBytes)
+    assert.equal(refusal(), undefined)
+    await use(SMALL.totalBytes)
+    assert.ok(refusal())
+  })
+
+  it('ignores a small learner', async () => {
+    const { use, refusal } = await guarded(4096 * MIB, 256 * MIB, ['n1'])
+    await use(SMALL.totalBytes)
+    assert.equal(refusal(put('new')), undefined)
+  })
+
+  it('stops a learner from serving only while it is smaller than the voters, and full', async () => {
+    const { memory, peer, use } = await guarded(256 * MIB, 4096 * MIB, ['n2'])
+    await use(SMALL.liveBytes)
+    assert.deepEqual([memory.servingRefusal, memory.status.isLow], [undefined, false])
+    await use(SMALL.totalBytes)
+    assert.match(memory.servingRefusal?.message ?? '', /n1's 256.0 MiB cannot hold the cluster's keys/)
+    peer.memoryBytes = 256 * MIB
+    await use(SMALL.totalBytes)
+    assert.deepEqual([memory.servingRefusal, memory.status.isLow], [undefined, true])
+  })
+
+  it('respects the smallest connected voter', async () => {
     const { peer, use, refusal } = await guarded(4096 * MIB, 256 * MIB)
     await use(SMALL.liveBytes)
     assert.match(refusal(put('new'))!.message, /n2's 256.0 MiB/)

@@ -17,6 +17,7 @@ class Fixture {
   readonly lines: { level: number; msg: string; freeBytes?: number }[] = []
   free: number | Error = 5000
   connected = ['n2', 'n3']
+  voters = ['n1', 'n2', 'n3']
   readonly guard: SpaceGuard
 
   constructor(minFreeBytes = LIMIT) {
@@ -30,7 +31,13 @@ class Fixture {
       },
     }
     this.guard = new SpaceGuard(
-      { disk, clock: this.clock, logger: pino({}, stream), id: 'n1' },
+      {
+        disk,
+        clock: this.clock,
+        logger: pino({}, stream),
+        id: 'n1',
+        isVoter: (id) => this.voters.includes(id),
+      },
       { minFreeBytes },
     )
   }
@@ -62,6 +69,19 @@ describe('the disk space guard', () => {
       assert.ok(free >= 108 * mib, `${free / mib} MiB left`)
       guarded.guard.stop()
     }
+  })
+
+  it('counts only voters, and forgets a node that was removed', async () => {
+    const guarded = new Fixture()
+    await guarded.guard.start()
+    guarded.voters = ['n1']
+    for (const id of ['n2', 'n3']) guarded.guard.peerReported(id, 1)
+    assert.equal(guarded.refusal(), undefined)
+    guarded.voters = ['n1', 'n2']
+    guarded.guard.peerReported('n3', undefined)
+    assert.match(guarded.refusal()!.message, /n2 has/, 'a learner with room is no substitute')
+    guarded.guard.membersChanged(['n1', 'n3'])
+    assert.equal(guarded.guard.alert, false)
   })
 
   it('refuses below the limit, reports the node and bytes, and recovers a quarter above it', async () => {

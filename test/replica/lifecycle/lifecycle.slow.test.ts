@@ -219,6 +219,35 @@ describe('leader priority', () => {
       assert.match(cluster.log.join('\n'), /n1 has a lower --leader-priority than n\d, so it will not stay/)
     }))
 
+  it('keeps leadership away from a full disk, as long as a majority has room', () =>
+    SimulatedCluster.run(3, withPriorities(2, 1, 1), (cluster) => {
+      cluster.setLowOnSpace('n1')
+      cluster.advance(2000)
+      const { leader, term } = cluster.replica('n1').status
+      assert.notEqual(leader, 'n1')
+      assert.match(
+        cluster.log.join('\n'),
+        /n1: transferring leadership to n\d, because this node is low on disk/,
+      )
+      assert.doesNotMatch(cluster.log.join('\n'), /will not stay/)
+      cluster.advance(30_000)
+      cluster.setLowOnSpace(leader!)
+      cluster.advance(5000)
+      assert.equal(cluster.replica('n1').status.term, term)
+      cluster.setLowOnSpace('n1', false)
+      cluster.advance(2000)
+      assert.equal(cluster.leader, 'n1')
+    }))
+
+  it('does not choose a full disk to succeed a stopping leader', () =>
+    SimulatedCluster.run(3, withPriorities(3, 2, 1), (cluster) => {
+      cluster.setLowOnSpace('n2')
+      cluster.advance(2000)
+      cluster.stop('n1')
+      cluster.advance(500)
+      assert.equal(cluster.leader, 'n3')
+    }))
+
   it('chooses the successor of a stopping leader', async () => {
     for (const [priorities, successor] of [
       [[3, 1, 2], 'n3'],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { RetentionPolicy } from '../../../src/kv/history/retention.ts'
+import type { RetentionPolicy, CompactionPolicy } from '../../../src/kv/history/retention.ts'
 import type { PastRead, StateMachine } from '../../../src/kv/types.ts'
 import {
   COMPACTION_INTERVAL_MS,
@@ -152,11 +152,17 @@ describe('compaction by the leader', () => {
     const clock = new ManualClock()
     const machine = {
       target: 7 as number | undefined,
+      revision: 8,
       compactedRevision: 0,
       compactionTarget: (policy: RetentionPolicy) =>
         policy.historyMs === Infinity ? undefined : machine.target,
     }
-    const limit = { policy: { ...settings, maxIndexBytes: Infinity, ...overrides }, isLow: false, check() {} }
+    const limit = {
+      policy: { ...settings, maxIndexBytes: Infinity, ...overrides },
+      isLow: false,
+      isPressed: false,
+      check() {},
+    }
     const state = { machine: machine as unknown as StateMachine }
     return {
       clock,
@@ -221,7 +227,7 @@ describe('compaction by the leader', () => {
     const { clock, machine, schedule: compaction } = schedule()
     let forced = 0
     machine.compactionTarget = ({ historyMs }: RetentionPolicy) => (historyMs === Infinity ? forced : 7)
-    compaction.retain({ neededAfter: () => 4, release: () => undefined })
+    compaction.retain({ neededAfter: () => 4, release: () => undefined, hurry: () => false })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 4)
     forced = 6
@@ -230,12 +236,33 @@ describe('compaction by the leader', () => {
 
   it('does not wait for the archive while a disk is nearly full', async () => {
     const { clock, limit, schedule: compaction } = schedule()
-    compaction.retain({ neededAfter: () => 4, release: () => undefined })
+    compaction.retain({ neededAfter: () => 4, release: () => undefined, hurry: () => false })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.canWait, true)
     limit.isLow = true
     assert.equal(compaction.canWait, false)
     assert.equal(compaction.due(), 7)
+  })
+
+  it('waits for an archive that is catching up, however little room there is', async () => {
+    const { clock, limit, machine, schedule: compaction } = schedule()
+    let hurried = 0
+    machine.compactionTarget = () => 7
+    limit.isLow = true
+    compaction.retain({ neededAfter: () => 4, release: () => undefined, hurry: () => ++hurried > 0 })
+    await clock.advance(COMPACTION_INTERVAL_MS)
+    assert.deepEqual([compaction.due(), hurried], [4, 1])
+  })
+
+  it('includes the latest revision only if writes may be refused, and not immediately', async () => {
+    const { clock, limit, machine, schedule: compaction } = schedule()
+    machine.compactionTarget = ({ includesLatest }: CompactionPolicy) =>
+      includesLatest ? machine.revision : undefined
+    const dueLater = () => clock.advance(COMPACTION_INTERVAL_MS).then(() => compaction.due())
+    assert.deepEqual([await dueLater(), await dueLater()], [undefined, undefined])
+    limit.isPressed = true
+    machine.revision = 9
+    assert.deepEqual([await dueLater(), await dueLater()], [undefined, 9])
   })
 
   it('can be turned off', async () => {

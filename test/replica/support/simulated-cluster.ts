@@ -75,6 +75,11 @@ export class SimulatedCluster {
     while (this.events.next(end));
   }
 
+  /** Leaves a node's disk with less than `--min-free-bytes`, or frees it again. */
+  setLowOnSpace(id: string, isLow = true): void {
+    this.#disks.get(id)!.behavior.freeBytes = isLow ? 1000 : 2 ** 40
+  }
+
   write(value = 'v'): void {
     const write = new RecordedWrite('k', value)
     this.replica(this.leader).store.write(decodeCommand(write.data), write)

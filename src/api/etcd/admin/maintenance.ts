@@ -10,6 +10,7 @@ import { memberIdOf, type EtcdNode } from '../node.ts'
 import { uint } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
+import { type Alarm, alarmsOf } from './health.ts'
 
 /** The etcd release whose API this implements. Clients use it for feature detection. */
 export const ETCD_VERSION = '3.7.4'
@@ -20,9 +21,9 @@ const DEFAULT_QUOTA = 2 * 1024 ** 3
 
 const BLOCK_BYTES = 4096
 
-/** Values of the `AlarmType` and `AlarmAction` enums. */
-const NO_SPACE = 1
-const CORRUPT = 2
+const ALARM_TYPES: Readonly<Record<Alarm, number>> = Object.freeze({ NOSPACE: 1, CORRUPT: 2 })
+
+/** Values of the `AlarmAction` enum. */
 const LIST = 0
 const ACTIVATE = 1
 
@@ -36,7 +37,8 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
     async Status(_request: object, caller) {
       // Keep a token alive even if it is only used for this call.
       node.store.touchToken(caller)
-      const { leader, term, lastIndex, lastApplied, alarm } = replica.view()
+      const view = replica.view()
+      const { leader, term, lastIndex, lastApplied, alarm } = view
       const disk = await replica.diskStatus()
       const { stateBytes = 0, logBytes = 0, freeBytes = 0 } = disk ?? {}
       const inUse = sizeOnDisk(stateBytes)
@@ -52,7 +54,11 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
         raftIndex: lastIndex,
         raftTerm: term,
         raftAppliedIndex: lastApplied,
-        errors: [...(leader === undefined ? [errors.noLeader.message] : []), ...(alarm ? [alarm] : [])],
+        errors: [
+          ...(leader === undefined ? [errors.noLeader.message] : []),
+          ...(alarm ? [alarm] : []),
+          ...alarmsOf(view).map((each) => `memberID:${self} alarm:${each} `),
+        ],
         isLearner: member?.voter === false,
         // Clients warn when the database size approaches the quota.
         dbSizeQuota: size < DEFAULT_QUOTA ? DEFAULT_QUOTA : size + freeBytes,
@@ -66,10 +72,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
           status.UNIMPLEMENTED,
           'alarms cannot be activated manually: nodes raise and clear them automatically',
         )
-      const disk = await replica.diskStatus()
-      const { alarm: damage, memory } = replica.view()
-      const alarms = [disk?.lowOnSpace || memory?.isLow ? NO_SPACE : 0, damage === undefined ? 0 : CORRUPT]
-      const raised = alarms.filter((alarm) => alarm !== 0).map((alarm) => ({ memberID: self, alarm }))
+      const raised = alarmsOf(replica.view()).map((alarm) => ({ memberID: self, alarm: ALARM_TYPES[alarm] }))
       return { header: node.header(), alarms: raised }
     },
     // A no-op: the store compacts its files automatically.

@@ -16,6 +16,7 @@ import type { Caller, IncomingListener } from '../../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
 import { CountedCall } from '../../../rpc/counted-call.ts'
 import type { Handlers } from '../../../requests/interceptors.ts'
+import { unhealthyReason } from '../admin/health.ts'
 
 /** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
@@ -172,7 +173,8 @@ export function jsonGateway(
       if (method !== 'GET') sendText(response, 405, TEXT_TYPE, 'Method Not Allowed\n')
       else if (path === '/version') sendText(response, 200, JSON_TYPE, JSON.stringify(VERSIONS))
       else {
-        const reason = node.replica.status.leader === undefined ? 'RAFT NO LEADER' : ''
+        const query = new URLSearchParams(request.url!.replace(/^[^?]*/, ''))
+        const reason = unhealthyReason(node.replica.view(), query)
         const text = JSON.stringify({ health: String(reason === ''), reason })
         sendText(response, reason === '' ? 200 : 503, TEXT_TYPE, text)
       }

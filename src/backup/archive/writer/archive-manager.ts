@@ -27,6 +27,9 @@ const NO_PROGRESS = Object.freeze({
  * seconds.
  */
 const COMPACTION_WAIT_MS = 4000
+
+/** History that has no room is discarded once the archive has taken none of it for this many milliseconds. */
+const MAX_STALL_MS = 60_000
 const POLL_MS = 50
 
 export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock' | 'logger'> {
@@ -50,6 +53,8 @@ export class ArchiveManager {
   #journal: Journal | undefined
   /** Closes the journal and removes its listener and the retention hold. Set while the archive is enabled. */
   #disable: (() => void) | undefined
+  /** The archiver's progress when it was last hurried, and when that progress was first seen. */
+  #hurried: { readonly steps: number; readonly at: number } | undefined
   #archiver: Archiver | undefined
   #failure = ''
 
@@ -89,7 +94,7 @@ export class ArchiveManager {
 
   /**
    * Archives the changes up to a revision immediately. If that fails, refuses to compact them as long as there is
-   * room to keep them.
+   * room to keep them, or the archive is catching up.
    */
   async #catchUp(revision: number): Promise<ErrorDetail | undefined> {
     const { clock, replica } = this.#deps
@@ -99,11 +104,21 @@ export class ArchiveManager {
       await waitAtMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? sleep(clock, POLL_MS))
       if (this.#archiver?.isStalled) break
     }
-    if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
+    if (!this.#needs(revision) || !(replica.compaction.canWait || this.#hurry())) return undefined
     const message =
       `the changes up to revision ${revision} are not archived yet: see \`balsa archive status\`. ` +
       'Compact again once they are, or run `balsa archive stop` to compact without archiving them'
     return { ...refusalFor('NOT_ARCHIVED', message), lasting: true }
+  }
+
+  /** Starts writing the pending changes. Returns false if the archive is failing, or hangs. */
+  #hurry(): boolean {
+    const [archiver, now] = [this.#archiver, this.#deps.clock.now()]
+    const steps = archiver?.steps ?? 0
+    if (this.#hurried?.steps !== steps) this.#hurried = { steps, at: now }
+    if (this.#failure !== '' || archiver?.isStalled || now - this.#hurried.at >= MAX_STALL_MS) return false
+    void archiver?.writeNow()
+    return true
   }
 
   /** Writes the pending changes, if this node is the leader. */
@@ -188,6 +203,7 @@ export class ArchiveManager {
     const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
     const removeHold = replica.compaction.retain({
       neededAfter: () => this.#archived,
+      hurry: () => this.#hurry(),
       release: (revision) => {
         const upTo = Math.min(revision, replica.machine.revision)
         return this.#needs(upTo) ? this.#catchUp(upTo) : undefined
@@ -203,7 +219,7 @@ export class ArchiveManager {
 
   async #write(signal: AbortSignal, setting: ArchiveSettings): Promise<void> {
     signal.addEventListener('abort', () => {
-      this.#archiver = undefined
+      this.#archiver = this.#hurried = undefined
       this.#failure = ''
     })
     try {

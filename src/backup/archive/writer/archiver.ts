@@ -49,6 +49,8 @@ export interface ArchiverDeps {
  * still running does no harm.
  */
 export class Archiver {
+  /** Grows while changes are being written, even within one large revision. */
+  steps = 0
   readonly #settings: ArchiveSettings
   readonly #journal: Journal
   readonly #deps: ArchiverDeps
@@ -293,6 +295,7 @@ export class Archiver {
     while (replica.machine.isBusy && !this.#signal.aborted) await nextTurn(clock)
     // Nothing that happens after a change of keys may be written with the old ones.
     this.#signal.throwIfAborted()
+    this.steps++
     return feed.read(replica.machine, upTo)
   }
 

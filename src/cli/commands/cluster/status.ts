@@ -85,7 +85,7 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
     health: healthCell,
     version: versionOf,
     'memory limit': ({ memoryLimit }) =>
-      memoryLimit && `${formatBytes(memoryLimit.bytes)} (${memoryLimit.source})`,
+      memoryLimit ? `${formatBytes(memoryLimit.bytes)} (${memoryLimit.source})` : null,
   })
   const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
   const shown = ['', 'node', 'role', 'health']
