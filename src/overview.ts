@@ -165,7 +165,12 @@ export function summaryOf(cluster: {
 /** Something that needs an operator's attention. */
 export interface Problem {
   readonly kind:
-    Exclude<Condition, 'serving' | 'other cluster'> | 'certificate' | 'stray endpoint' | 'archive' | 'standby'
+    | Exclude<Condition, 'serving' | 'other cluster'>
+    | 'certificate'
+    | 'stray endpoint'
+    | 'archive'
+    | 'standby'
+    | 'quota'
   /** The id of the affected node. Absent for a cluster-wide problem, or if the id is unknown. */
   readonly node?: string
   readonly message: string
@@ -181,6 +186,7 @@ interface ClusterHealth<Archive = ArchiveProgress, Follow = FollowProgress> {
     readonly certificates?: readonly { readonly warning: string }[] | null
     readonly archive?: Archive | null
     readonly follow?: Follow | null
+    readonly quotaExceeded?: boolean | undefined
   }[]
   readonly strayEndpoints?: readonly Readonly<Record<'endpoint' | 'nodeId' | 'clusterName', string>>[]
 }
@@ -205,6 +211,10 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
     const node = clusterName === '' ? nodeId : `${nodeId} of "${clusterName}"`
     const message = `${endpoint || 'A node'} ${IN_OTHER_CLUSTER} (${node}): check the endpoints, and that node's data.`
     problems.push({ kind: 'stray endpoint', message })
+  }
+  if (cluster.nodes.some(({ quotaExceeded }) => quotaExceeded)) {
+    const message = 'A quota has rejected writes within the last minute: see `balsa quota ls`.'
+    problems.push({ kind: 'quota', message })
   }
   const archive = archiveOf(cluster)
   if (archive && isArchiveFailing(archive))

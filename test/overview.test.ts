@@ -22,6 +22,7 @@ const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind'
   ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
   ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
   ['a second cluster', { health: 'two clusters: another still runs on n2' }, 'two clusters'],
+  ['a quota that rejects writes', { quotaExceeded: true }, 'quota'],
   ['a full disk', { health: 'low on disk space' }, 'disk low'],
   ['too little memory', { health: 'low on memory' }, 'memory low'],
   [
@@ -77,6 +78,7 @@ describe('the list of problems', () => {
       'two clusters': ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
       archive: ['balsa_archive_failing'],
+      quota: ['balsa_quota_max_used_ratio'],
       standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],
     }
     const alerts = readFileSync(new URL('../deploy/monitoring/alerts.yaml', import.meta.url), 'utf8')

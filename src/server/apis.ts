@@ -210,6 +210,7 @@ function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): Nod
     archive: () => status().archive,
     follow: () => status().follow,
     alarm: () => status().alarm,
+    quotaExceeded: () => status().quotas.isRejecting,
     certificates: () => env.certificates?.status ?? [],
   }
 }

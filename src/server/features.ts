@@ -114,7 +114,15 @@ function backgroundTasks(deps: FeatureDeps): Feature {
 
 function quotas({ clock, config, logger, replica }: FeatureDeps): Feature {
   const monitor = new QuotaMonitor(replica, clock, logger)
-  return { status: () => ({ quotas: { exceeded: monitor.counts, showsPrefixes: config.metricsPrefixes } }) }
+  return {
+    status: () => ({
+      quotas: {
+        exceeded: monitor.counts,
+        isRejecting: monitor.isRejecting,
+        showsPrefixes: config.metricsPrefixes,
+      },
+    }),
+  }
 }
 
 function etcdMetrics(deps: FeatureDeps): Feature {

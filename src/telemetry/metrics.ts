@@ -129,7 +129,11 @@ export interface Reading {
   readonly isReady: boolean
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
-  readonly quotas: { readonly exceeded: Readonly<Record<LimitMode, number>>; readonly showsPrefixes: boolean }
+  readonly quotas: {
+    readonly exceeded: Readonly<Record<LimitMode, number>>
+    readonly isRejecting: boolean
+    readonly showsPrefixes: boolean
+  }
   readonly replica: Replica
   readonly meter: RequestMeter
   readonly limiter: Pick<RateLimiter, 'exceeded' | 'usage'>

@@ -7,6 +7,9 @@ import type { LimitMode, Quota } from '../wire/limits.ts'
 /** The minimum time between two log lines about one quota, in milliseconds. */
 const LOG_INTERVAL_MS = 10_000
 
+/** The status reports a rejected write for this many milliseconds. */
+const REJECTING_MS = 60_000
+
 /**
  * Counts and logs the writes that exceed a quota. Every node applies them, some again after a restart, so only the
  * leader reports them.
@@ -17,6 +20,7 @@ export class QuotaMonitor {
   readonly #logger: Logger
   readonly #counts: Record<LimitMode, number> = { enforce: 0, log: 0 }
   readonly #logs = new WeakMap<Quota, { readonly isDue: () => boolean; writes: number }>()
+  #rejectedAt = -Infinity
   /** Set while this node is the leader. */
   #unsubscribe: (() => void) | undefined
 
@@ -40,11 +44,18 @@ export class QuotaMonitor {
     return this.#counts
   }
 
+  /** True if a quota has recently rejected a write while this node was the leader. */
+  get isRejecting(): boolean {
+    this.#collect()
+    return this.#clock.now() - this.#rejectedAt < REJECTING_MS
+  }
+
   #collect(): void {
     const violations = this.#replica.machine.takeQuotaViolations()
     if (this.#unsubscribe === undefined) return
     for (const { quota, count, message } of violations) {
       this.#counts[quota.mode] += count
+      if (quota.mode === 'enforce') this.#rejectedAt = this.#clock.now()
       const log = this.#logs.get(quota) ?? { isDue: throttle(this.#clock, LOG_INTERVAL_MS), writes: 0 }
       this.#logs.set(quota, log)
       log.writes += count

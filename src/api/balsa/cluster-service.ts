@@ -39,6 +39,7 @@ export interface NodeDescription {
   readonly follow: () => StatusResponse['follow']
   /** A description of a state mismatch between nodes, or undefined if none is known. */
   readonly alarm: () => string | undefined
+  readonly quotaExceeded: () => boolean
   readonly certificates: () => readonly CertificateStatus[]
 }
 
@@ -154,6 +155,7 @@ function statusOf(
     follow: description.follow(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
+    quotaExceeded: description.quotaExceeded() || undefined,
     ...(config.memorySource && { memoryLimit: { bytes: config.memory, source: config.memorySource } }),
     ...(config.selfRepair &&
       config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),
