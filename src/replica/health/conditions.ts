@@ -5,7 +5,7 @@ import type { MemoryStatus } from './memory.ts'
 /** Something that is wrong with a node. `REMEDIES` has the advice for each kind. */
 export interface NodeCondition {
   readonly kind: 'alarm' | 'no leader' | 'connected' | 'disk low' | 'memory low'
-  /** What it prevents. Clients of all releases recognize the kind by how this starts: see `conditionOf`. */
+  /** Describes its effect. Clients of all releases recognize the kind by this text's prefix: see `conditionOf`. */
   readonly message: string
 }
 
