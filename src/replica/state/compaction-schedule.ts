@@ -117,6 +117,11 @@ export class CompactionSchedule {
     return target
   }
 
+  /** True while writes may be refused for lack of space. */
+  get isPressed(): boolean {
+    return this.#limit.isPressed
+  }
+
   /** True while there is room to keep more history for an archive. */
   get canWait(): boolean {
     const { isLow, policy } = this.#limit

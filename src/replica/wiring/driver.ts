@@ -21,7 +21,7 @@ export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapsh
   HeartbeatNotesDeps &
   RequestGuardDeps & {
     readonly checkpointer: Checkpointer
-    readonly compaction: Pick<CompactionSchedule, 'due'>
+    readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed'>
     readonly digests: Pick<StateDigests, 'add'>
     readonly installState: InstallState
     readonly levels: Pick<FeatureLevels, 'common'>

@@ -16,9 +16,17 @@ import { ManualClock } from '../../support/manual-clock.ts'
 /** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
 function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const clock = new ManualClock()
-  const own = ownEntries(clock, { due: () => revision }, levels, (count) => new Uint8Array(count))
+  const compactions = { due: () => revision, isPressed: false }
+  const own = ownEntries(clock, compactions, levels, (count) => new Uint8Array(count))
   const applied = { index: 9, term: 3, checksum: 0 }
-  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, archiveAndStandby: {}, lineage: {} }
+  const state = {
+    applied,
+    clusterTimeMs: stampMs,
+    featureLevel: 0,
+    archiveAndStandby: {},
+    lineage: {},
+    accessControl: { enabled: false },
+  }
   const due = (role: Role = 'leader') =>
     own({ role, term: applied.term, leader: 'n1' }, state as unknown as StateMachine)
   due()
@@ -28,7 +36,7 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
     if (first !== undefined) applied.index++
     return first && decodeTimeStamp(first.data)
   }
-  return { due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
+  return { compactions, due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
 }
 
 describe('the cluster identity', () => {
@@ -36,7 +44,7 @@ describe('the cluster identity', () => {
     const levels = { common: Level.EtcdRules as number }
     const own = ownEntries(
       new ManualClock(),
-      { due: () => undefined },
+      { due: () => undefined, isPressed: false },
       levels,
       (count) => new Uint8Array(count),
     )
@@ -82,6 +90,27 @@ describe("a leader's timestamps", () => {
     assert.deepEqual(decodeCommand(compaction!.data).operation, { type: 'compact', revision: 7 })
     pass(IDLE_STAMP_MS)
     assert.deepEqual(due('follower'), [])
+  })
+
+  it('do not wait for the idle interval while a full node needs a compaction', () => {
+    const { compactions, due, pass, stamp } = leader(0)
+    pass(BUSY_STAMP_MS)
+    stamp(false)
+    pass(BUSY_STAMP_MS)
+    compactions.isPressed = true
+    assert.deepEqual(due(), [])
+    compactions.due = () => 7
+    assert.equal(due().length, 2)
+  })
+
+  it('compact as root while access control is on, because nobody else may', () => {
+    const { due, pass, state } = leader(0, 7)
+    const users = [false, true].map((enabled) => {
+      state.accessControl = { enabled }
+      pass(IDLE_STAMP_MS)
+      return decodeCommand(due()[1]!.data).user
+    })
+    assert.deepEqual(users, [undefined, 'root'])
   })
 })
 
