@@ -99,6 +99,8 @@ export class DurationHistogram {
   }
 }
 
+const SLOW_MS = 1000
+
 /** Times sequential operations. */
 export class Stopwatch {
   readonly durations = new DurationHistogram()
@@ -106,9 +108,16 @@ export class Stopwatch {
   lastMs = 0
   readonly #clock: Clock
   #startedAt: number | undefined
+  #slow = { ms: 0, endedAt: -Infinity }
 
   constructor(clock: Clock) {
     this.#clock = clock
+  }
+
+  /** The duration of the last operation that took a second or more, if it is running or ended within this time. */
+  slowWithin(milliseconds: number): number | undefined {
+    if (this.runningMs >= SLOW_MS) return this.runningMs
+    return this.#clock.now() - this.#slow.endedAt < milliseconds ? this.#slow.ms : undefined
   }
 
   /** The elapsed time of the current operation, in milliseconds; 0 if there is none. */
@@ -123,6 +132,7 @@ export class Stopwatch {
   stop(): void {
     this.lastMs = this.runningMs
     this.durations.add(this.lastMs)
+    if (this.lastMs >= SLOW_MS) this.#slow = { ms: this.lastMs, endedAt: this.#clock.now() }
     this.#startedAt = undefined
   }
 }

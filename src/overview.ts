@@ -96,18 +96,72 @@ export function conditionOf({ reachable, health }: { reachable: boolean; health:
   return health.startsWith('low on disk') ? 'disk low' : 'alarm'
 }
 
-/** The suggested fix for each node condition. Commands are in backticks. */
-export const REMEDIES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
-  unreachable:
-    'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
-  alarm:
-    'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
-  'other cluster':
-    'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
-  'disk low':
-    'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
-  'memory low': 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
-})
+/** The kinds of problem that leave a node's health at `serving`. */
+type MinorCondition =
+  'no writes' | 'disk slow' | 'behind' | 'quota' | 'rate limit' | 'archive' | 'standby' | 'certificate'
+
+export type ConditionKind = Exclude<Condition, 'serving'> | MinorCondition
+
+/** A refusal or a slow write counts as a condition for this many milliseconds. */
+export const RECENT_MS = 15_000
+
+/**
+ * Every condition, with its effect and its remedy. The runbook in docs/operations.md repeats this table, which a test
+ * enforces. Commands are in backticks.
+ */
+export const CONDITIONS: Readonly<Record<ConditionKind, { effect: string; remedy?: string }>> = Object.freeze(
+  {
+    'no leader': { effect: 'Only stale reads work.' },
+    unreachable: {
+      effect: 'The cluster tolerates one failure less.',
+      remedy:
+        'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
+    },
+    connected: { effect: 'The node serves nothing until it is a member and has the data.' },
+    behind: { effect: 'The node is not ready, and is not chosen as the leader.' },
+    'disk low': {
+      effect: 'The node is not chosen as the leader, and may fill up and exit.',
+      remedy:
+        'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
+    },
+    'no writes': { effect: 'Writes that need space fail, because too many voters are low on disk space.' },
+    'memory low': {
+      effect: 'New keys and leases are refused. A read replica that is too small serves nothing.',
+      remedy: 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
+    },
+    'disk slow': {
+      effect: 'Writes wait for this node if the majority needs it.',
+      remedy: 'Stop other heavy users of the slow disk, or move the node to a faster one.',
+    },
+    quota: {
+      effect: 'Writes under a prefix are refused.',
+      remedy: 'Delete keys or raise the quota: see `balsa quota ls`.',
+    },
+    'rate limit': {
+      effect: "A client's requests are refused or delayed.",
+      remedy: 'Slow the client down or raise its limit: see `balsa clients` and `balsa rate-limit ls`.',
+    },
+    archive: { effect: 'Recent changes cannot be restored, and compactions may be refused.' },
+    standby: { effect: 'A promotion would lose recent changes.' },
+    certificate: { effect: 'Connections fail once it expires.' },
+    alarm: {
+      effect: 'Data is damaged or has diverged, so reads may be wrong.',
+      remedy:
+        'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
+    },
+    'two clusters': { effect: 'Clients may write to different clusters.' },
+    'other cluster': {
+      effect: 'The node is lost to this cluster.',
+      remedy:
+        'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
+    },
+  },
+)
+
+/** Undefined if the problem's own message says what to do, or a newer node has reported an unknown kind. */
+export function remedyOf(kind: string): string | undefined {
+  return Object.hasOwn(CONDITIONS, kind) ? CONDITIONS[kind as ConditionKind].remedy : undefined
+}
 
 /** The replication state that a node reports as part of its status. */
 interface NodeReport {
@@ -164,13 +218,7 @@ export function summaryOf(cluster: {
 
 /** Something that needs an operator's attention. */
 export interface Problem {
-  readonly kind:
-    | Exclude<Condition, 'serving' | 'other cluster'>
-    | 'certificate'
-    | 'stray endpoint'
-    | 'archive'
-    | 'standby'
-    | 'quota'
+  readonly kind: Exclude<ConditionKind, 'other cluster'> | 'stray endpoint'
   /** The id of the affected node. Absent for a cluster-wide problem, or if the id is unknown. */
   readonly node?: string
   readonly message: string
@@ -186,10 +234,13 @@ interface ClusterHealth<Archive = ArchiveProgress, Follow = FollowProgress> {
     readonly certificates?: readonly { readonly warning: string }[] | null
     readonly archive?: Archive | null
     readonly follow?: Follow | null
-    readonly quotaExceeded?: boolean | undefined
+    readonly conditions?: readonly { readonly kind: string; readonly message: string }[] | undefined
   }[]
   readonly strayEndpoints?: readonly Readonly<Record<'endpoint' | 'nodeId' | 'clusterName', string>>[]
 }
+
+/** Older nodes list no conditions, so these are derived from the fields that every release reports. */
+const DERIVED_KINDS: readonly string[] = ['certificate', 'archive', 'standby']
 
 /**
  * Lists a cluster's problems, for `balsa status`, `balsa top` and the console. The metrics behind the alerts use the
@@ -212,9 +263,13 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
     const message = `${endpoint || 'A node'} ${IN_OTHER_CLUSTER} (${node}): check the endpoints, and that node's data.`
     problems.push({ kind: 'stray endpoint', message })
   }
-  if (cluster.nodes.some(({ quotaExceeded }) => quotaExceeded)) {
-    const message = 'A quota has rejected writes within the last minute: see `balsa quota ls`.'
-    problems.push({ kind: 'quota', message })
+  for (const { id, conditions = [], health } of cluster.nodes) {
+    for (const { kind, message } of conditions as readonly Problem[]) {
+      const isShared = kind === 'no writes' || kind === 'quota'
+      const isKnown = message === health || (isShared && problems.some((each) => each.kind === kind))
+      if (!isKnown && !DERIVED_KINDS.includes(kind))
+        problems.push({ kind, ...(!isShared && { node: id }), message })
+    }
   }
   const archive = archiveOf(cluster)
   if (archive && isArchiveFailing(archive))
@@ -226,7 +281,7 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
 }
 
 /** A subset of `ArchiveStatus`, which documents the fields. */
-interface ArchiveProgress {
+export interface ArchiveProgress {
   readonly location: string
   readonly lagMs: number
   readonly revision: number
@@ -294,7 +349,7 @@ export function formatElapsed(ms: number, digits?: number): string {
 }
 
 /** A subset of `FollowStatus`, which documents the fields. */
-interface FollowProgress {
+export interface FollowProgress {
   readonly source: string
   readonly prefix: string
   readonly copying: boolean

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import type { ClusterStatus } from '../src/client/status.ts'
 import { ClusterSurvey } from '../src/api/console/cluster/survey.ts'
-import { MAX_STANDBY_LAG_MS, type Problem } from '../src/overview.ts'
+import { CONDITIONS, MAX_STANDBY_LAG_MS, type Problem } from '../src/overview.ts'
 import { archiveStatus } from '../src/wire/archive.ts'
 import { statusResponse, type StatusResponse } from '../src/wire/cluster.ts'
 import { followStatus } from '../src/wire/follow.ts'
@@ -22,7 +22,13 @@ const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind'
   ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
   ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
   ['a second cluster', { health: 'two clusters: another still runs on n2' }, 'two clusters'],
-  ['a quota that rejects writes', { quotaExceeded: true }, 'quota'],
+  ['a quota that rejects writes', { conditions: [{ kind: 'quota', message: 'Rejecting.' }] }, 'quota'],
+  ['a slow disk', { conditions: [{ kind: 'disk slow', message: 'a write took 2 s' }] }, 'disk slow'],
+  [
+    'a condition that is also in the health',
+    { health: 'low on memory', conditions: [{ kind: 'memory low', message: 'low on memory' }] },
+    'memory low',
+  ],
   ['a full disk', { health: 'low on disk space' }, 'disk low'],
   ['too little memory', { health: 'low on memory' }, 'memory low'],
   [
@@ -68,11 +74,23 @@ describe('the list of problems', () => {
     })
   }
 
+  it('is in the runbook, with each effect and remedy', () => {
+    const rows = readFileSync(new URL('../docs/operations.md', import.meta.url), 'utf8').split('\n')
+    for (const [kind, { effect, remedy = '' }] of Object.entries(CONDITIONS)) {
+      const row = rows.find((each) => each.startsWith(`| \`${kind}\` `)) ?? ''
+      assert.ok(row.includes(effect) && row.includes(remedy), kind)
+    }
+  })
+
   it('has an alert for each kind that a node can detect', () => {
     const conditions: Record<Exclude<Problem['kind'], 'connected' | 'stray endpoint'>, string[]> = {
       unreachable: ['up{'],
       'no leader': ['balsa_ready == 0'],
       'disk low': ['balsa_disk_low'],
+      'no writes': ['balsa_disk_low'],
+      'disk slow': ['balsa_log_write_duration_seconds', 'balsa_log_write_running_seconds'],
+      behind: ['balsa_ready == 0'],
+      'rate limit': ['balsa_rate_limit_usage_ratio'],
       'memory low': ['balsa_memory_low'],
       alarm: ['balsa_alarm'],
       'two clusters': ['balsa_alarm'],

@@ -15,6 +15,9 @@ export interface Call {
   readonly options: GlobalOptions
 }
 
+/** These move much data, so they slow down to a rate limit instead of timing out. */
+const BULK_COMMANDS: ReadonlySet<string> = new Set(['copy', 'du', 'export', 'import', 'ls', 'move'])
+
 /**
  * Runs an action with a client, always closes the client, and stores the exit code in the invocation. Reports early
  * if a majority of nodes is unreachable, and then also aborts the action, unless the user set a timeout.
@@ -29,7 +32,9 @@ export async function withClient(
   const { endpoints, timeoutMs, tls, login, name } = options
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
   if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
-  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name }))
+  const bulk = BULK_COMMANDS.has(command.name()) && !options.isTimeoutGiven && { waitForRateLimit: true }
+  const client =
+    context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name, ...bulk }))
   const finished = new AbortController()
   const noMajority = new AbortController()
   let problem: string | undefined

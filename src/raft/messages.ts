@@ -64,6 +64,8 @@ export interface Heartbeat extends Envelope {
   readonly fullCommit?: LogIndex
   /** Not part of Raft, for a receiver that wants to stop: why it must stay, or empty if it may go. */
   readonly stopVerdict?: string
+  /** Not part of Raft: the leader refuses writes for lack of disk space. */
+  readonly isOutOfSpace?: true
 }
 
 export interface HeartbeatReply extends Envelope {

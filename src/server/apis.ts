@@ -38,6 +38,7 @@ import { forwardMethod, kvMethods } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
+import type { NodeCondition } from '../replica/health/conditions.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -65,6 +66,7 @@ interface ApiDeps extends ApiEnvironment, FeatureDeps {
   readonly transport: StreamTransport
   readonly features: readonly Feature[]
   readonly status: () => FeatureStatus
+  readonly conditions: () => readonly NodeCondition[]
 }
 
 export interface Apis {
@@ -209,8 +211,7 @@ function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): Nod
     peerAddress: config.peerAdvertise,
     archive: () => status().archive,
     follow: () => status().follow,
-    alarm: () => status().alarm,
-    quotaExceeded: () => status().quotas.isRejecting,
+    conditions: env.conditions,
     certificates: () => env.certificates?.status ?? [],
   }
 }

@@ -19,6 +19,7 @@ import type { Transport } from '../transport/transport.ts'
 import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
 import { type Feature, type FeatureDeps, featuresOf, type FeatureStatus } from './features.ts'
 import { NodeHealth } from './health.ts'
+import { conditionsOf, type NodeCondition } from '../replica/health/conditions.ts'
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -51,6 +52,7 @@ export interface AssembledNode extends Apis, ReturnType<typeof wireRequests>, Re
   readonly features: ReturnType<typeof featuresOf>
   readonly health: NodeHealth
   readonly status: () => FeatureStatus
+  readonly conditions: () => NodeCondition[]
   /** Resolves once the replica and all features have stopped. */
   readonly stopped: Replica['stopped']
   /** @param peerAddress the address at which other nodes reach this one */
@@ -73,7 +75,18 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const all: readonly Feature[] = Object.values(features)
   const status = (): FeatureStatus =>
     Object.assign({}, ...all.map((each) => each.status?.())) as FeatureStatus
-  const apis = wireApis({ ...parts, features: all, status })
+  const conditions = (): NodeCondition[] => {
+    const [view, { alarm, archive, follow, quotas }] = [replica.view(), status()]
+    return conditionsOf({
+      ...view,
+      ...(view.role === 'leader' && { archive, follow }),
+      alarm: alarm ?? view.alarm,
+      isQuotaRejecting: quotas.isRejecting,
+      rateLimited: requests.admission.limiter.recentlyRefused,
+      certificates: env.certificates?.status,
+    })
+  }
+  const apis = wireApis({ ...parts, features: all, status, conditions })
   const health = new NodeHealth(() => replica.view(), env.clock)
   const { events } = replica
   for (const topic of [events.readiness, events.status, events.cluster])
@@ -109,7 +122,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     await stopped
   }
   return {
-    ...{ ...core, ...requests, ...apis, features, health, status, stopped },
+    ...{ ...core, ...requests, ...apis, conditions, features, health, status, stopped },
     async start(peerAddress) {
       for (const feature of all) await feature.start?.()
       await replica.start(peerAddress)

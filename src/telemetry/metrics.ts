@@ -4,7 +4,7 @@ import { Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind } from '../overview.ts'
+import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind, CONDITIONS } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
 import type { RateLimiter } from '../requests/rate-limits/limiter.ts'
@@ -14,9 +14,15 @@ import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
 import { type LimitMode, usageRatio } from '../wire/limits.ts'
+import type { NodeCondition } from '../replica/health/conditions.ts'
 
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const SAMPLE_INTERVAL_MS = 100
+
+/** A node cannot observe the other conditions in itself. */
+const NODE_CONDITIONS = Object.keys(CONDITIONS).filter(
+  (kind) => kind !== 'unreachable' && kind !== 'other cluster',
+)
 
 /** Reads the node's state. `NodeMetrics` adds the event loop delay. */
 export type ReadNode = () => Promise<Omit<Reading, 'eventLoopDelay'>>
@@ -127,6 +133,7 @@ export interface Reading {
   readonly version: string
   readonly buildCommit?: string | undefined
   readonly isReady: boolean
+  readonly conditions: readonly NodeCondition[]
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
   readonly quotas: {
@@ -204,6 +211,14 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: '1 if /readyz passes',
     read: ({ isReady }) => Number(isReady),
+  },
+  {
+    name: 'balsa_condition',
+    type: 'gauge',
+    labels: ['kind'],
+    help: '1 while the node has this condition',
+    read: ({ conditions }) =>
+      NODE_CONDITIONS.map((kind) => [Number(conditions.some((each) => each.kind === kind)), kind]),
   },
   {
     name: 'balsa_alarm',

@@ -3,12 +3,10 @@ import type { Clock } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import { throttle } from '../transport/throttle.ts'
 import type { LimitMode, Quota } from '../wire/limits.ts'
+import { RECENT_MS } from '../overview.ts'
 
 /** The minimum time between two log lines about one quota, in milliseconds. */
 const LOG_INTERVAL_MS = 10_000
-
-/** The status reports a rejected write for this many milliseconds. */
-const REJECTING_MS = 60_000
 
 /**
  * Counts and logs the writes that exceed a quota. Every node applies them, some again after a restart, so only the
@@ -47,7 +45,7 @@ export class QuotaMonitor {
   /** True if a quota has recently rejected a write while this node was the leader. */
   get isRejecting(): boolean {
     this.#collect()
-    return this.#clock.now() - this.#rejectedAt < REJECTING_MS
+    return this.#clock.now() - this.#rejectedAt < RECENT_MS
   }
 
   #collect(): void {

@@ -77,6 +77,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(3, message.leaseFrom ?? 0)
       writer.optionalBool(4, message.isNews === true)
       if (message.fullCommit !== undefined) writer.optionalUint(5, message.fullCommit)
+      if (message.isOutOfSpace) writer.optionalBool(6, true)
       if (message.stopVerdict !== undefined) writer.bytes(7, Buffer.from(message.stopVerdict))
       break
     case 'heartbeatReply':
@@ -225,14 +226,19 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     case BODY_FIELD.heartbeat: {
       const verdicts: Uint8Array[] = []
-      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit] = readNumbers(body, 0x3a, verdicts)
+      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace] = readNumbers(
+        body,
+        0x3a,
+        verdicts,
+      )
       if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
-      if (leaseFrom + fullCommit + verdicts.length === 0) return heartbeat
+      if (leaseFrom + fullCommit + isOutOfSpace + verdicts.length === 0) return heartbeat
       return {
         ...heartbeat,
         ...(leaseFrom > 0 && { leaseFrom }),
         ...(fullCommit > 0 && { fullCommit }),
+        ...(isOutOfSpace > 0 && { isOutOfSpace: true }),
         ...(verdicts.length > 0 && { stopVerdict: Buffer.from(verdicts.at(-1)!).toString() }),
       }
     }

@@ -340,7 +340,7 @@ describe('operator requests', () => {
       clusterId: bytes,
       clusterIdentity: bytes,
       rivals: fc.array(fc.record({ id: text, peerAddress: text }), { maxLength: 2 }),
-      quotaExceeded: fc.constant(true),
+      conditions: fc.array(fc.record({ kind: text, message: text }), { maxLength: 2 }),
       memoryLimit: fc.record({ bytes: uint, source: text }),
       clusterName: text,
       clientAddress: text,

@@ -351,6 +351,7 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
       leaseFrom: fc.integer({ min: 1 }),
       fullCommit: fc.integer({ min: 1 }),
       stopVerdict: text,
+      isOutOfSpace: fc.constant(true as const),
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'leaderCommit', 'readContext'] },
   ),

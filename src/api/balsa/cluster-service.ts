@@ -22,7 +22,7 @@ import type { DiskStatus } from '../../replica/health/disk-space.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../../replica/replica.ts'
-import { conditionsOf } from '../../replica/health/conditions.ts'
+import { healthOf, type NodeCondition } from '../../replica/health/conditions.ts'
 
 /** Information about this node that the replica does not have. */
 export interface NodeDescription {
@@ -37,9 +37,7 @@ export interface NodeDescription {
   readonly pid: number
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
-  /** A description of a state mismatch between nodes, or undefined if none is known. */
-  readonly alarm: () => string | undefined
-  readonly quotaExceeded: () => boolean
+  readonly conditions: () => readonly NodeCondition[]
   readonly certificates: () => readonly CertificateStatus[]
 }
 
@@ -121,6 +119,7 @@ function statusOf(
   description: NodeDescription,
 ): Omit<StatusResponse, 'activity'> {
   const { config, members, clusterId, clusterName, clientAddress, peerAddress, version, pid } = description
+  const conditions = description.conditions()
   return {
     id: view.id,
     clusterId,
@@ -136,7 +135,7 @@ function statusOf(
     firstIndex: view.firstIndex,
     lastIndex: view.lastIndex,
     revision: view.revision,
-    health: description.alarm() ?? conditionsOf(view)[0]?.message ?? 'serving',
+    health: healthOf(conditions),
     stateHash: view.stateHash,
     pid,
     version,
@@ -155,7 +154,7 @@ function statusOf(
     follow: description.follow(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
-    quotaExceeded: description.quotaExceeded() || undefined,
+    conditions,
     ...(config.memorySource && { memoryLimit: { bytes: config.memory, source: config.memorySource } }),
     ...(config.selfRepair &&
       config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),

@@ -15,6 +15,7 @@ import { errorOf, errors } from './errors.ts'
 import { type EtcdStore, hasCredentials } from './store.ts'
 import type { Header } from './messages.ts'
 import type { Admission } from '../../requests/admission.ts'
+import type { NodeCondition } from '../../replica/health/conditions.ts'
 
 /**
  * How long a request waits for this node to receive the cluster's data, and the polling interval, in milliseconds.
@@ -27,6 +28,7 @@ export interface EtcdNodeDeps {
   readonly clusterId: Uint8Array
   readonly store: EtcdStore
   readonly replica: Replica
+  readonly conditions: () => readonly NodeCondition[]
   readonly callers: Pick<Callers, 'userOf'>
   readonly clock: Clock
   /** Cluster administration methods, which only the leader handles. */

@@ -19,6 +19,8 @@ export class Pacer {
   refusal: ErrorDetail | undefined = undefined
   /** The number of calls that may still be sent before the next tick. */
   allowance = 0
+  /** The time of the latest refusal. */
+  refusedAt = -Infinity
   readonly #clock: Clock
   readonly #random: () => number
   readonly #ready: () => void
@@ -34,6 +36,7 @@ export class Pacer {
   }
 
   refused(refusal: ErrorDetail): void {
+    this.refusedAt = this.#clock.now()
     if (this.#isPaused) return
     const isFirst = this.refusal === undefined
     this.#window = isFirst ? INITIAL_WINDOW : Math.max(1, this.#window / 2)

@@ -1,15 +1,26 @@
+import {
+  type ArchiveProgress,
+  type ConditionKind,
+  conditionOf,
+  describeArchive,
+  describeStandby,
+  type FollowProgress,
+  formatElapsed,
+  isArchiveFailing,
+  isStandbyFailing,
+  isStandbyLagging,
+} from '../../overview.ts'
 import type { PeerView } from '../peers/peers.ts'
 import { mebibytes } from '../refusals.ts'
 import type { MemoryStatus } from './memory.ts'
 
-/** Something that is wrong with a node. `REMEDIES` has the advice for each kind. */
+/** Something that is wrong with a node. `CONDITIONS` has the effect and the remedy of each kind. */
 export interface NodeCondition {
-  readonly kind: 'alarm' | 'no leader' | 'connected' | 'disk low' | 'memory low'
-  /** Describes its effect. Clients of all releases recognize the kind by this text's prefix: see `conditionOf`. */
+  readonly kind: ConditionKind
   readonly message: string
 }
 
-/** The parts of a replica's view that reveal its conditions. */
+/** The facts that reveal a node's conditions. */
 export interface HealthView {
   readonly alarm: string | undefined
   readonly leader: string | undefined
@@ -17,14 +28,27 @@ export interface HealthView {
   readonly notServing: string | undefined
   readonly lowSpaceBytes?: number | undefined
   readonly memory?: MemoryStatus | undefined
+  readonly isOutOfSpace?: boolean
+  readonly slowWriteMs?: number | undefined
+  readonly catchingUp?: string | undefined
+  readonly isQuotaRejecting?: boolean
+  /** A client that has recently been refused for exceeding its rate limit. */
+  readonly rateLimited?: string | undefined
+  /** Set only on the leader, which alone knows their progress. */
+  readonly archive?: ArchiveProgress | null
+  readonly follow?: FollowProgress | null
+  readonly certificates?: readonly { readonly warning: string }[] | undefined
 }
 
-/** Lists a node's conditions, the most serious first. Its status and etcd's health checks and alarms derive from them. */
+/**
+ * Lists a node's conditions, the most serious first. Its status, the console, `balsa_condition`, and etcd's health
+ * checks and alarms derive from them.
+ */
 export function conditionsOf(view: HealthView): NodeCondition[] {
-  const { alarm, leader, lowSpaceBytes, memory, notServing, peers } = view
+  const { alarm, archive, follow, leader, lowSpaceBytes, memory, notServing, peers, slowWriteMs } = view
   const conditions: NodeCondition[] = []
-  const add = (kind: NodeCondition['kind'], message: string): number => conditions.push({ kind, message })
-  if (alarm !== undefined) add('alarm', alarm)
+  const add = (kind: ConditionKind, message: string): number => conditions.push({ kind, message })
+  if (alarm !== undefined) add(alarm.startsWith('two clusters') ? 'two clusters' : 'alarm', alarm)
   if (leader === undefined) add('no leader', describeNoLeader(peers))
   if (memory?.isTooSmall) add('memory low', `low on memory: ${notServing}`)
   else if (notServing !== undefined) add('connected', `connected, but ${notServing}`)
@@ -32,7 +56,24 @@ export function conditionsOf(view: HealthView): NodeCondition[] {
     add('disk low', `low on disk space, ${mebibytes(lowSpaceBytes)} left: no writes`)
   if (memory?.isLow)
     add('memory low', `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`)
+  if (view.isOutOfSpace && lowSpaceBytes === undefined)
+    add('no writes', 'Writes are refused, because too many voters are low on disk space.')
+  if (slowWriteMs !== undefined) add('disk slow', `a write to the log took ${formatElapsed(slowWriteMs)}`)
+  if (view.catchingUp !== undefined && notServing === undefined) add('behind', view.catchingUp)
+  if (view.isQuotaRejecting) add('quota', 'A quota is rejecting writes.')
+  if (view.rateLimited !== undefined) add('rate limit', `${view.rateLimited} exceeds its rate limit`)
+  if (archive && isArchiveFailing(archive)) add('archive', describeArchive(archive))
+  if (follow && (isStandbyFailing(follow) || isStandbyLagging(follow)))
+    add('standby', describeStandby(follow))
+  for (const { warning } of view.certificates ?? []) if (warning !== '') add('certificate', warning)
   return conditions
+}
+
+/** The `health` of a status: the first condition that clients of all releases recognize by its text, or `serving`. */
+export function healthOf(conditions: readonly NodeCondition[]): string {
+  const isRecognized = ({ kind, message }: NodeCondition): boolean =>
+    conditionOf({ reachable: true, health: message }) === kind
+  return conditions.find(isRecognized)?.message ?? 'serving'
 }
 
 /** Explains why no leader is known, as far as the peer connections show. */

@@ -139,6 +139,11 @@ export class SpaceGuard {
     return this.#diskRefusal(peers) ?? this.#deps.memory?.refusal(operation)
   }
 
+  /** True if this node, as the leader, refuses writes for lack of disk space. */
+  isOutOfSpace(peers: readonly Peer[]): boolean {
+    return this.#diskRefusal(peers) !== undefined
+  }
+
   #diskRefusal(peers: readonly Peer[]): ErrorDetail | undefined {
     const ownFreeBytes = this.lowSpaceBytes
     if (ownFreeBytes !== undefined) return lowSpace([[this.#deps.id, ownFreeBytes]], this.#minFreeBytes)

@@ -22,6 +22,8 @@ export class LifecycleNotes {
   /** The highest commit index that a leader has reported. */
   leaderCommit: LogIndex = 0
   isBehind = false
+  /** True while the leader refuses writes for lack of disk space. */
+  isOutOfSpace = false
   departure: 'stopping' | 'leaving' | undefined
   /** The last heartbeat with a stop verdict for this node. */
   verdict: Heartbeat | undefined
@@ -60,6 +62,7 @@ export class HeartbeatNotes {
         const fullCommit = this.#deps.raft.commitIndex
         const stopVerdict = this.#deps.lifecycle.verdicts.get(message.to)
         if (fullCommit > message.leaderCommit) messages[i] = { ...message, fullCommit }
+        if (this.lifecycle.isOutOfSpace) messages[i] = { ...(messages[i] as Heartbeat), isOutOfSpace: true }
         if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
       }
       if (message.type !== 'heartbeatReply') continue

@@ -27,6 +27,7 @@ interface ReadinessDeps extends LifecycleDeps {
 }
 
 const NO_COMMIT_INDEX = "waiting for the leader's commit index"
+const CATCHING_UP = 'catching up'
 
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
 
@@ -51,6 +52,11 @@ export class Readiness {
   /** Why the node was not ready at the last update, or undefined if it was. */
   get notReady(): string | undefined {
     return this.#notReady
+  }
+
+  /** The same, if the reason is that it lacks entries. */
+  get catchingUp(): string | undefined {
+    return this.#notReady?.startsWith(CATCHING_UP) ? this.#notReady : undefined
   }
 
   /** Must be called at least once per election timeout. Publishes any change. */
@@ -91,7 +97,7 @@ export class Readiness {
     notes.isBehind = !this.#lag.isCaughtUp
     if (notes.isBehind)
       return commit > applied.index
-        ? `catching up: ${commit - applied.index} log entries behind the leader`
+        ? `${CATCHING_UP}: ${commit - applied.index} log entries behind the leader`
         : NO_COMMIT_INDEX
     if (!this.#needsVote) return undefined
     if (!members.configuration.voters.includes(members.self)) return 'caught up, but not a voter yet'

@@ -244,6 +244,8 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     if (now < checkAt) return
     const isSettled = readiness.notReady === undefined && driver.status.role !== 'leader'
     checkAt = now + 0.8 * (isSettled ? electionMs : config.heartbeatMs)
+    if (driver.status.role === 'leader')
+      notes.isOutOfSpace = spaceGuard.diskAlert && spaceGuard.isOutOfSpace(peers.view())
     departure.decide()
     priority.check()
     peers.rivals.check()

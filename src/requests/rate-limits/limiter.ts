@@ -8,6 +8,7 @@ import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
 import { Account, REFUSAL_MS } from './account.ts'
 import type { Identity } from '../../kv/access/identity.ts'
+import { RECENT_MS } from '../../overview.ts'
 
 /** Beyond this, the least recently active subject starts over with full buckets. */
 export const MAX_ACCOUNTS = 10_000
@@ -42,6 +43,8 @@ export class RateLimiter {
   #limits = new Map<string, RateLimit>()
   #accessControl: AccessControl | undefined
   #nextLogAt = -Infinity
+  #refusedSubject = ''
+  #refusedAt = -Infinity
 
   constructor(deps: RateLimiterDeps) {
     this.#deps = deps
@@ -103,9 +106,22 @@ export class RateLimiter {
       account.requests.record(1)
       account.bytes.record(bytes)
     }
-    if (isOver) this.exceeded[mode]++
+    if (isOver) this.countExcess(account)
     if (account.now >= account.nextLogAt) this.#log(account, isOver)
     return !isOver || mode === 'log'
+  }
+
+  /** Counts a request that is over its limit. */
+  countExcess({ limit, now, subject }: Account): void {
+    this.exceeded[limit.mode]++
+    if (limit.mode === 'log') return
+    this.#refusedSubject = subject
+    this.#refusedAt = now
+  }
+
+  /** The subject that was last refused or delayed, if that was recent. */
+  get recentlyRefused(): string | undefined {
+    return this.clock.now() - this.#refusedAt < RECENT_MS ? this.#refusedSubject : undefined
   }
 
   /** The error for a request that was not admitted. */
@@ -128,7 +144,7 @@ export class RateLimiter {
       if (mode === 'log') return void this.admit(account, 0)
       const waitMs = account.requests.waitMs(1 - requestsPerSecond)
       if (waitMs === 0) return account.requests.take(1)
-      if (isFirst) this.exceeded.enforce++
+      if (isFirst) this.countExcess(account)
       if (account.now >= account.nextLogAt) this.#log(account, true)
       const delayMs = Math.max(waitMs, MIN_RETRY_MS, account.refusalDelayMs(REFUSAL_MS.call))
       await sleep(this.clock, delayMs)

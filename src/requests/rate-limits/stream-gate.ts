@@ -111,7 +111,7 @@ export class StreamGate {
     gap.next = Math.max(gap.next, firstUnacked)
     gap.last = Math.max(gap.last, sequence)
     if (sequence > gap.next && account.limit.mode === 'enforce') {
-      this.#limiter.exceeded.enforce++
+      this.#limiter.countExcess(account)
       return false
     }
     gap.expiresAt = expiresAt

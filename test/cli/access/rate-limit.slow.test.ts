@@ -45,6 +45,22 @@ describe('balsa rate-limit', () => {
     assert.deepEqual(revisions, [...revisions.keys()])
   })
 
+  it('shows in the status, and outlasts the timeout of a client that waits for it', async () => {
+    await using node = await startNode()
+    const options = { endpoints: [node.clientAddress], timeoutMs: 2500 }
+    await using hasty = new BalsaClient(options)
+    await using patient = new BalsaClient({ ...options, waitForRateLimit: true })
+    await patient.put('large', 'x'.repeat(50_000))
+    await rateLimit(node, 'set', '*', '--bytes', '10KiB')
+    await patient.get('large')
+    const waiting = patient.put('k', 'v')
+    await assert.rejects(hasty.get('k'), { code: 'TIMEOUT' })
+    await waiting
+    const { text } = await balsa('status', '--wide', '--endpoints', node.clientAddress)
+    assert.match(text, /127\.0\.0\.1 exceeds its rate limit\nSlow the client down/)
+    assert.match(await metricsOf(node), /^balsa_condition{kind="rate limit"} 1$/m)
+  })
+
   it('stores addresses as nodes see them, and rejects ports and masks', async () => {
     await using node = await startNode()
     assert.match(await rateLimit(node, 'set', '2001:DB8:0:0::1', '--requests', '1'), / for 2001:db8::1:/)

@@ -2,13 +2,14 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { alarmsOf, unhealthyReason } from '../../../src/api/etcd/admin/health.ts'
 import { conditionOf } from '../../../src/overview.ts'
-import { conditionsOf, type HealthView } from '../../../src/replica/health/conditions.ts'
+import { conditionsOf, healthOf, type HealthView } from '../../../src/replica/health/conditions.ts'
 
 const HEALTHY: HealthView = { alarm: undefined, leader: 'n2', notServing: undefined, peers: [] }
 const MEMORY = { node: 'n1', limitBytes: 2 ** 28, usedRatio: 1, isLow: true, isTooSmall: false }
 
 const CASES: readonly (readonly [Partial<HealthView>, kind: string, alarms: string[]])[] = [
   [{ alarm: 'the state differs from that of n3' }, 'alarm', ['CORRUPT']],
+  [{ alarm: 'two clusters: another runs on n3' }, 'two clusters', ['CORRUPT']],
   [{ leader: undefined }, 'no leader', []],
   [{ notServing: "n1 does not have the cluster's data yet" }, 'connected', []],
   [{ lowSpaceBytes: 1 }, 'disk low', ['NOSPACE']],
@@ -21,22 +22,35 @@ const CASES: readonly (readonly [Partial<HealthView>, kind: string, alarms: stri
 ]
 
 const reasonFor = (view: Partial<HealthView>, query: string): string =>
-  unhealthyReason({ ...HEALTHY, ...view }, new URLSearchParams(query))
+  unhealthyReason(conditionsOf({ ...HEALTHY, ...view }), new URLSearchParams(query))
 
 describe("a node's conditions", () => {
   it('are none if it is healthy', () => {
-    assert.deepEqual([conditionsOf(HEALTHY), alarmsOf(HEALTHY), reasonFor({}, '')], [[], [], ''])
+    assert.deepEqual([conditionsOf(HEALTHY), healthOf([]), reasonFor({}, '')], [[], 'serving', ''])
   })
 
   it("are recognized by clients, and raise etcd's alarms", () => {
     for (const [change, kind, alarms] of CASES) {
-      const view = { ...HEALTHY, ...change }
-      const kinds = conditionsOf(view).map((each) => [
-        each.kind,
-        conditionOf({ reachable: true, health: each.message }),
-      ])
-      assert.deepEqual([kinds, alarmsOf(view)], [[[kind, kind]], alarms])
+      const conditions = conditionsOf({ ...HEALTHY, ...change })
+      const recognized = conditionOf({ reachable: true, health: healthOf(conditions) })
+      assert.deepEqual(
+        [conditions.map((each) => each.kind), recognized, alarmsOf(conditions)],
+        [[kind], kind, alarms],
+      )
     }
+  })
+
+  it('leave the health at `serving` if older clients would mistake them for an alarm', () => {
+    const conditions = conditionsOf({
+      ...HEALTHY,
+      ...{ isOutOfSpace: true, slowWriteMs: 1500, catchingUp: 'catching up', isQuotaRejecting: true },
+      ...{ rateLimited: 'ann', certificates: [{ warning: 'expires' }, { warning: '' }] },
+    })
+    assert.deepEqual(
+      conditions.map(({ kind }) => kind),
+      ['no writes', 'disk slow', 'behind', 'quota', 'rate limit', 'certificate'],
+    )
+    assert.deepEqual([healthOf(conditions), alarmsOf(conditions)], ['serving', ['NOSPACE']])
   })
 
   it("fail etcd's /health unless the probe excludes them", () => {

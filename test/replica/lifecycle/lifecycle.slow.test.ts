@@ -239,6 +239,15 @@ describe('leader priority', () => {
       assert.equal(cluster.leader, 'n1')
     }))
 
+  it('tells a node with room that the others are too full to accept writes', () =>
+    SimulatedCluster.run(3, withPriorities(2, 1, 1), (cluster) => {
+      for (const isLow of [true, false]) {
+        for (const id of ['n1', 'n2']) cluster.setLowOnSpace(id, isLow)
+        cluster.advance(3000)
+        assert.equal(cluster.replica('n3').view().isOutOfSpace, isLow)
+      }
+    }))
+
   it('does not choose a full disk to succeed a stopping leader', () =>
     SimulatedCluster.run(3, withPriorities(3, 2, 1), (cluster) => {
       cluster.setLowOnSpace('n2')

@@ -37,8 +37,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
     async Status(_request: object, caller) {
       // Keep a token alive even if it is only used for this call.
       node.store.touchToken(caller)
-      const view = replica.view()
-      const { leader, term, lastIndex, lastApplied, alarm } = view
+      const { leader, term, lastIndex, lastApplied, alarm } = replica.view()
       const disk = await replica.diskStatus()
       const { stateBytes = 0, logBytes = 0, freeBytes = 0 } = disk ?? {}
       const inUse = sizeOnDisk(stateBytes)
@@ -57,7 +56,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
         errors: [
           ...(leader === undefined ? [errors.noLeader.message] : []),
           ...(alarm ? [alarm] : []),
-          ...alarmsOf(view).map((each) => `memberID:${self} alarm:${each} `),
+          ...alarmsOf(node.deps.conditions()).map((each) => `memberID:${self} alarm:${each} `),
         ],
         isLearner: member?.voter === false,
         // Clients warn when the database size approaches the quota.
@@ -72,7 +71,10 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
           status.UNIMPLEMENTED,
           'alarms cannot be activated manually: nodes raise and clear them automatically',
         )
-      const raised = alarmsOf(replica.view()).map((alarm) => ({ memberID: self, alarm: ALARM_TYPES[alarm] }))
+      const raised = alarmsOf(node.deps.conditions()).map((alarm) => ({
+        memberID: self,
+        alarm: ALARM_TYPES[alarm],
+      }))
       return { header: node.header(), alarms: raised }
     },
     // A no-op: the store compacts its files automatically.

@@ -174,7 +174,7 @@ export function jsonGateway(
       else if (path === '/version') sendText(response, 200, JSON_TYPE, JSON.stringify(VERSIONS))
       else {
         const query = new URLSearchParams(request.url!.replace(/^[^?]*/, ''))
-        const reason = unhealthyReason(node.replica.view(), query)
+        const reason = unhealthyReason(node.deps.conditions(), query)
         const text = JSON.stringify({ health: String(reason === ''), reason })
         sendText(response, reason === '' ? 200 : 503, TEXT_TYPE, text)
       }

@@ -4,7 +4,8 @@ import {
   describeArchive,
   archiveOf,
   conditionOf,
-  REMEDIES,
+  problemsOf,
+  remedyOf,
   describeStandby,
   followStatusOf,
   formatBytes,
@@ -130,12 +131,16 @@ function splitColumns([first, ...others]: readonly Column[], width: number): Col
 }
 
 /** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
-function remedies({ nodes }: ClusterStatus): Set<string> {
+function remedies(status: ClusterStatus): Set<string> {
   const remedyFor = (node: NodeStatus): string | undefined => {
     const access = node.reachable ? undefined : accessAdvice(node.health)
-    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : REMEDIES[conditionOf(node)])
+    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : remedyOf(conditionOf(node)))
   }
-  return new Set(nodes.flatMap((node) => remedyFor(node) ?? []))
+  const others = problemsOf(status).filter(({ kind }) => kind !== 'unreachable')
+  return new Set([
+    ...status.nodes.flatMap((node) => remedyFor(node) ?? []),
+    ...others.flatMap(({ kind }) => remedyOf(kind) ?? []),
+  ])
 }
 
 /** A line about a self-repairing cluster whose size differs from its settings, as after `kubectl scale`. */

@@ -2,7 +2,7 @@ import './cluster.css'
 import { useState } from 'preact/hooks'
 import {
   conditionOf,
-  REMEDIES,
+  remedyOf,
   type ActivityMetric,
   metricOf,
   formatBytes,
@@ -69,6 +69,7 @@ function Summary({ overview }: { readonly overview: ClusterState }) {
       {problems.map(({ message }) => (
         <p class="notice bad">{message}</p>
       ))}
+      <Remedies kinds={problems.map(({ kind }) => kind)} />
     </div>
   )
 }
@@ -117,7 +118,6 @@ function NodeCard({
       Version: details.version,
     }),
   }
-  const remedy = REMEDIES[condition]
   return (
     <section class={`card cluster-node ${tone} ${isLeader ? 'leads' : ''}`} aria-label={`Node ${id}`}>
       <header>
@@ -131,11 +131,9 @@ function NodeCard({
         {id === overview.self && ' · serving this page'}
       </p>
       {problems.map(({ kind, message }) => (
-        <p class={`notice ${kind === 'certificate' ? 'warn' : tone}`}>{message}</p>
+        <p class={`notice ${kind === condition ? tone : 'warn'}`}>{message}</p>
       ))}
-      {remedy && (
-        <p class="muted">{remedy.split('`').map((part, i) => (i % 2 === 1 ? <code>{part}</code> : part))}</p>
-      )}
+      <Remedies kinds={[condition, ...problems.map(({ kind }) => kind)]} />
       <dl>
         {Object.entries(stats).map(([name, value]) => (
           <div>
@@ -153,5 +151,16 @@ function NodeCard({
         </p>
       )}
     </section>
+  )
+}
+
+function Remedies({ kinds }: { readonly kinds: readonly string[] }) {
+  const remedies = new Set(kinds.flatMap((kind) => remedyOf(kind) ?? []))
+  return (
+    <>
+      {[...remedies].map((remedy) => (
+        <p class="muted">{remedy.split('`').map((part, i) => (i % 2 === 1 ? <code>{part}</code> : part))}</p>
+      ))}
+    </>
   )
 }
