@@ -1,3 +1,5 @@
+import type { Feature } from '../sim/swarm/plan.ts'
+
 /** One change to the source. It still applies after files are moved and names are changed; see `SourceLocator`. */
 export interface Edit {
   /** The file's path when the edit was written, relative to the root and with forward slashes. */
@@ -31,8 +33,13 @@ export type Catcher =
       /** By default, no clients hold leases. */
       readonly leaseHolders?: number
     }
-  /** The simulation of archives, standbys and restores, or that of self-repair, seed by seed. */
-  | { readonly kind: 'recovery' | 'self-repair'; readonly seeds: number; readonly faults: readonly string[] }
+  | { readonly kind: 'swarm'; readonly seeds: number; readonly features: readonly Feature[] }
+  /** The simulation of failovers and restores, or that of self-repair, seed by seed. */
+  | {
+      readonly kind: 'recovery' | 'self-repair'
+      readonly seeds: number
+      readonly faults: readonly string[]
+    }
 
 /** A seeded bug: a classic mistake, as a change to the real source. */
 export interface Mutant {
@@ -84,4 +91,9 @@ export function recovery(seeds = 200, faults: readonly string[] = []): Catcher {
 /** Caught within `seeds` runs of the self-repair simulation. Without `faults`, it uses its default mix. */
 export function selfRepair(seeds = 200, faults: readonly string[] = []): Catcher {
   return { kind: 'self-repair', seeds, faults }
+}
+
+/** Caught by the swarm, which chooses its own features and faults. To save time, seeds without these are skipped. */
+export function swarm(...features: Feature[]): Catcher {
+  return { kind: 'swarm', seeds: 400, features }
 }

@@ -130,6 +130,8 @@ export function describe(catcher: Catcher): string {
       const { servers, spares, leases } = catcher
       return `model network of ${servers}${spares > 0 ? `, and ${spares} that join` : leases ? ', with leases' : ''}`
     }
+    case 'swarm':
+      return `swarm with ${catcher.features.join(', ')}`
     case 'recovery':
     case 'self-repair':
       return `simulation of ${catcher.kind}${catcher.faults.length === 0 ? '' : ` under ${catcher.faults.join(', ')}`}`

@@ -33,7 +33,13 @@ export async function runSeeds(
       ? ['campaigns/mutants/model-run.ts', catcher.servers, catcher.spares, catcher.seeds, +catcher.leases]
       : catcher.kind === 'simulation'
         ? [SIMULATION, catcher.nodes, catcher.seeds, catcher.leaseHolders ?? 0, ...(catcher.faults ?? [])]
-        : [SIMULATION, catcher.kind, catcher.seeds, 0, ...catcher.faults]
+        : [
+            SIMULATION,
+            catcher.kind,
+            catcher.seeds,
+            0,
+            ...(catcher.kind === 'swarm' ? catcher.features : catcher.faults),
+          ]
   const ended = await runProgram(root, args.map(String), timeoutMs, signal)
   if (ended.timedOut || signal.aborted) return {}
   const last = ended.output.trimEnd().split('\n').at(-1) ?? ''

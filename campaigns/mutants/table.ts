@@ -1,6 +1,7 @@
 import { DURABILITY } from './table/durability.ts'
 import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
+import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
 import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
@@ -40,4 +41,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...PERMISSIONS,
   ...SERVING,
   ...RECOVERY,
+  ...GUARDS,
 ]

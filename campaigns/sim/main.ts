@@ -10,6 +10,7 @@ import { shrink } from './shrink.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
+import { type Feature, FEATURES } from './swarm/plan.ts'
 
 interface Flags {
   readonly seeds: number
@@ -18,7 +19,8 @@ interface Flags {
   readonly jobs: number
   readonly recovery?: boolean
   readonly selfRepair?: boolean
-  readonly quotas?: boolean
+  readonly core?: boolean
+  readonly features?: Feature[]
   readonly nodes?: number[]
   readonly faults?: string[]
   readonly seconds?: number
@@ -60,8 +62,15 @@ function parseSizes(text: string): number[] {
   return found
 }
 
-function parseFaultNames(text: string): string[] {
+function parseNames(text: string): string[] {
   return text === 'none' ? [] : text.split(',')
+}
+
+function parseFeatures(text: string): Feature[] {
+  const names = parseNames(text) as Feature[]
+  if (!names.every((name) => FEATURES.includes(name)))
+    throw new InvalidArgumentError(`Expected some of ${FEATURES.join(', ')}.`)
+  return names
 }
 
 function parseWindow(text: string): [number, number] {
@@ -75,24 +84,35 @@ const program = new Command('npm run campaign -- sim')
   .description(
     'Runs whole clusters on simulated machines, injects faults, and checks invariants at every step.',
   )
-  .option('--recovery', 'simulate archives, standbys, failovers and restores across several clusters')
   .addOption(
-    new Option('--self-repair', 'run the nodes with self-repair, and also wipe and damage disks').conflicts(
+    new Option(
+      '--features <names>',
+      'features to turn on, or `none` (default: a random subset for each seed)',
+    )
+      .argParser(parseFeatures)
+      .conflicts(['core', 'recovery', 'selfRepair']),
+  )
+  .addOption(
+    new Option('--core', 'concentrate on consensus and storage: longer runs, with few features').conflicts([
+      'recovery',
+      'selfRepair',
+    ]),
+  )
+  .addOption(
+    new Option('--self-repair', "concentrate on lost disks, followed by an operator's mistakes").conflicts(
       'recovery',
     ),
   )
-  .addOption(
-    new Option('--quotas', 'keep setting and removing tight quotas and rate limits').conflicts('recovery'),
-  )
+  .option('--recovery', 'concentrate on failovers and restores across several clusters')
   .option('--seeds <count>', 'number of runs', parseInteger, 100)
   .option('--from <seed>', 'first seed', parseInteger, 1)
   .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', parsePositive)
   .option(
     '--nodes <sizes>',
-    'cluster sizes to choose from (default: 1,3,5,7; 1,3 with --recovery; 3,5 with --self-repair)',
+    'cluster sizes to choose from (default: 1,3,5; 1,3,5,7 with --core; 1,3 with --recovery; 3,5 with --self-repair)',
     parseSizes,
   )
-  .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseFaultNames)
+  .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseNames)
   .option('--jobs <count>', 'number of parallel processes', parseInteger, defaultJobs())
   .option('--seconds <seconds>', 'how long to inject faults in each run', parsePositive)
   .option('--rate <operations>', 'client operations per simulated second', parsePositive)
@@ -115,7 +135,8 @@ const program = new Command('npm run campaign -- sim')
 program.options.find(({ long }) => long === '--window')!.argParser(parseWindow)
 
 const flags = program.parse().opts<Flags>()
-const defaults = defaultsOf(flags)
+const swarm = !(flags.core ?? flags.recovery ?? flags.selfRepair)
+const defaults = defaultsOf({ ...flags, swarm })
 const known = [...defaults.faults, ...(flags.recovery ? [LAGGING_SUCCESSOR.name] : [])]
 const unknown = flags.faults?.find((name) => !known.includes(name))
 if (unknown !== undefined)
@@ -123,7 +144,8 @@ if (unknown !== undefined)
 const options: PlanOptions = {
   recovery: flags.recovery,
   selfRepair: flags.selfRepair,
-  quotas: flags.quotas,
+  swarm,
+  features: flags.features,
   nodes: flags.nodes ?? defaults.nodes,
   faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
@@ -195,6 +217,7 @@ async function replay(seed: number): Promise<void> {
   const totals = new Totals()
   totals.add(result)
   console.log(summary(totals, result.realMs))
+  if (result.swarm) console.log(`features: ${result.swarm.features.join(', ') || 'none'}`)
   console.log(`trace hash: ${result.traceHash}`)
   if (result.breach !== undefined) printViolation(seed, result.breach, options)
   console.log(lastLine(totals))
@@ -228,7 +251,8 @@ function replayCommand(seed: number, failing: PlanOptions): string {
 function flagsOf(failing: PlanOptions): string {
   const { nodes, faults, troubleMs, only, rate, leaseHolders, lockTakers, clockDrift } = failing
   const parts = failing.recovery ? [' --recovery'] : failing.selfRepair ? [' --self-repair'] : []
-  if (failing.quotas) parts.push(' --quotas')
+  if (flags.core) parts.push(' --core')
+  if (failing.features) parts.push(` --features ${failing.features.join(',') || 'none'}`)
   if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
   if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)

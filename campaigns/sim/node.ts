@@ -42,6 +42,8 @@ import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { TightBudget } from './tight-budget.ts'
+import type { Caller } from '../../src/rpc/message-stream.ts'
+import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 
 export { SILENT }
 
@@ -62,6 +64,8 @@ export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */
   served?(node: SimulatedNode, request: Request): void
+  /** Called for each error that originates at a node. */
+  refused?(node: SimulatedNode, error: ErrorDetail): void
   countRequest?(what: string): void
 }
 
@@ -70,8 +74,8 @@ export interface NodeSetup {
   readonly clusterName: string
   /** The highest feature level that it supports before its upgrade, if the plan includes one. */
   readonly oldLevel: number
-  /** The user that every caller is authenticated as. */
-  readonly user: string | undefined
+  /** Replaces authentication. */
+  readonly userOf: (caller: Caller) => string | undefined
   /** If true, clients cannot reach it. Default: false. */
   readonly isHidden?: boolean
 }
@@ -79,7 +83,7 @@ export interface NodeSetup {
 export const DEFAULT_SETUP: NodeSetup = Object.freeze({
   clusterName: 'simulated',
   oldLevel: Level.First,
-  user: undefined,
+  userOf: () => undefined,
 })
 
 /** A disk that was taken out of its machine. */
@@ -96,9 +100,9 @@ export class SimulatedNode {
   readonly id: NodeId
   readonly disk: SimulatedDisk
   readonly #world: NodeHost
-  readonly #user: string | undefined
+  readonly #userOf: NodeSetup['userOf']
   readonly #isHidden: boolean
-  readonly #config: NodeConfig
+  #config: NodeConfig
   readonly #rng: Rng
   readonly #idRng: Rng
   #process: Process | undefined
@@ -126,13 +130,13 @@ export class SimulatedNode {
   constructor(
     world: NodeHost,
     id: NodeId,
-    { clusterName, oldLevel, user, isHidden = false } = DEFAULT_SETUP,
+    { clusterName, oldLevel, userOf, isHidden = false } = DEFAULT_SETUP,
   ) {
     const { plan, events, trace } = world
     this.id = id
     this.#world = world
     this.#config = configOf(world, id, clusterName)
-    this.#user = user
+    this.#userOf = userOf
     this.#isHidden = isHidden
     this.#supportedLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
     this.#rng = Rng.of(plan.seed, `node ${id}`)
@@ -166,6 +170,20 @@ export class SimulatedNode {
 
   get replica(): Replica | undefined {
     return this.up ? this.#node!.replica : undefined
+  }
+
+  /** As its status lists them; none while the node is down. */
+  get conditions(): readonly NodeCondition[] {
+    return this.up ? this.#node!.conditions() : []
+  }
+
+  /** Its memory limit. A change takes effect at the next start. */
+  get memoryBytes(): number {
+    return this.#config.memory
+  }
+
+  set memoryBytes(memory: number) {
+    this.#config = Object.freeze({ ...this.#config, memory })
   }
 
   /** Starts the node unless it is already running. */
@@ -298,7 +316,6 @@ export class SimulatedNode {
     behavior.slowness = 1
     behavior.full = false
     behavior.hangs = false
-    behavior.freeBytes = 2 ** 40
     behavior.failNext = undefined
     behavior.crashIn = behavior.crashAt = undefined
     this.setClockRate(this.#normalClockRate)
@@ -315,7 +332,7 @@ export class SimulatedNode {
 
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
-    const joiner = plan.selfRepair && this.#newJoiner(process)
+    const joiner = this.#config.join === undefined ? undefined : this.#newJoiner(process)
     const loaded = await loadReplica(this.#config, {
       disk: this.disk.mount(process),
       clock: process.clock,
@@ -365,30 +382,36 @@ export class SimulatedNode {
     void joiner
       ?.join({ ...addresses, featureLevel: this.#supportedLevel, standing: () => replica.standing() })
       .then((outcome) => (outcome === 'restart' ? replica.stop() : undefined))
+      .catch((error: unknown) => this.#exited(process, error))
     this.#exited(process, await node.stopped)
   }
 
   /** As with the Helm chart, founding is usually turned off once the cluster exists. */
   #newJoiner(process: Process): Joiner {
     const { invariants, plan } = this.#world
-    const bootstrap = plan.selfRepair!.keepsBootstrap || !invariants?.leaders.size
+    const bootstrap = plan.selfRepair?.keepsBootstrap === true || !invariants?.leaders.size
     const connector = joinerConnector(this.#world, process)
     return new Joiner({ ...this.#config, bootstrap }, { connector, clock: process.clock, logger: SILENT })
   }
 
   #assemble(process: Process, loaded: LoadedReplica): AssembledNode {
-    const { network, invariants, trace } = this.#world
+    const { network, invariants, plan, trace } = this.#world
     const { id } = this
+    const indexScale = plan.swarm?.memory.has(id) ? plan.swarm.indexScale : 1
     const watch = (machine: StateMachine): StateMachine =>
-      new WatchedMachine(machine, {
-        applied: (entry, result, hash) => {
-          if (!process.alive) return
-          invariants?.applied(id, entry, result, hash)
-          this.#expectSupported(entry)
-          this.#world.applied(entry, result, machine, hash)
+      new WatchedMachine(
+        machine,
+        {
+          applied: (entry, result, hash) => {
+            if (!process.alive) return
+            invariants?.applied(id, entry, result, hash)
+            this.#expectSupported(entry)
+            this.#world.applied(entry, result, machine, hash)
+          },
+          checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
         },
-        checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
-      })
+        indexScale,
+      )
     const restore: LoadedReplica['restore'] = async (store) => {
       const machine = await loaded.restore(store)
       if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
@@ -417,10 +440,12 @@ export class SimulatedNode {
 
   #instrumentsOf(process: Process): Instruments {
     const { id, requests } = this
-    const [world, user] = [this.#world, this.#user]
+    const [world, userOf] = [this.#world, this.#userOf]
     const features = this.isOld ? OLD_FEATURES : FEATURES
     const served = (request: Request): void => world.served?.(this, request)
-    if (world.plan.quotas) this.budget = new TightBudget(process.clock, (what) => world.countRequest?.(what))
+    const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
+    if (world.plan.swarm?.features.has('rate-limits'))
+      this.budget = new TightBudget(process.clock, (what) => world.countRequest?.(what))
     return {
       budget: this.budget,
       transportOptions: { features, random: () => this.#rng.unit() },
@@ -438,7 +463,7 @@ export class SimulatedNode {
           },
         }),
       Callers: class extends Callers {
-        override userOf = () => user
+        override userOf = userOf
       },
       RequestObserver: class extends RequestObserver {
         override attempted(request: Request): void {
@@ -452,6 +477,12 @@ export class SimulatedNode {
           if (!requests.delete(request))
             world.broken('operations end', `${id} finished a ${request.method.name} request twice`)
           if (error === undefined) served(request)
+          else if (error !== request.leaderError) refused(error)
+        }
+
+        override rejected(error: ErrorDetail): void {
+          super.rejected(error)
+          refused(error)
         }
       },
     }
@@ -509,8 +540,9 @@ export function isRetired(why: unknown): boolean {
 }
 
 function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): NodeConfig {
-  const { selfRepair } = plan
-  const founders = selfRepair?.founders ?? ids
+  const { selfRepair, swarm } = plan
+  const founders = selfRepair?.founders ?? ids.filter((other) => other !== swarm?.readReplica)
+  const join = ids.map(clientAddress).join(',')
   return Object.freeze({
     ...resolveConfig({}).config,
     id,
@@ -521,7 +553,10 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     peerAdvertise: peerAddress(id),
     peers: new Map(founders.map((other) => [other, peerAddress(other)])),
     clusterName,
-    writeMode: 'nilext',
+    ...(swarm?.features.has('fast-writes') !== false && { writeMode: 'nilext' }),
+    memory: swarm?.memory.get(id) ?? Infinity,
+    leaderPriority: plan.priorities.get(id) ?? 1,
+    ...(id === swarm?.readReplica && { join, joinAs: 'learner' }),
     heartbeatMs: plan.heartbeatMs,
     electionMs: plan.electionMs,
     maxValueBytes: MiB,
@@ -539,12 +574,11 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     logLevel: 'silent',
     ...(selfRepair && {
       selfRepair: true,
-      join: ids.map(clientAddress).join(','),
+      join,
       isFounder: founders.includes(id),
       voters: selfRepair.voters,
       removeAfterMs: selfRepair.removeAfterMs,
       stopWaitMs: selfRepair.stopWaitMs,
-      leaderPriority: selfRepair.priorities.get(id)!,
     }),
   })
 }

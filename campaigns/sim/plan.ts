@@ -8,6 +8,7 @@ import { FAULTS } from './faults/index.ts'
 import { SELF_REPAIR_FAULTS } from './self-repair/faults.ts'
 import { type SelfRepairPlan, selfRepairPlanOf } from './self-repair/plan.ts'
 import type { World } from './world.ts'
+import type { Feature, SwarmPlan } from './swarm/plan.ts'
 
 /** A scheduled fault. */
 export interface PlannedFault<Target = World> {
@@ -67,7 +68,11 @@ export interface Plan {
   /** The nodes that start on an older release, with the times at which they are upgraded. */
   readonly upgrades: ReadonlyMap<NodeId, number>
   readonly selfRepair?: SelfRepairPlan | undefined
-  readonly quotas?: boolean | undefined
+  /** Leader priorities. Default: 1. */
+  readonly priorities: ReadonlyMap<NodeId, number>
+  /** A run continues until this many operations have succeeded. */
+  readonly minResponses: number
+  readonly swarm?: SwarmPlan | undefined
 }
 
 export interface PlanOptions {
@@ -75,8 +80,10 @@ export interface PlanOptions {
   readonly recovery?: boolean | undefined
   /** Runs the nodes with self-repair, and also wipes and damages their disks. */
   readonly selfRepair?: boolean | undefined
-  /** Keeps setting and removing tight quotas and rate limits, and has a tight response budget. */
-  readonly quotas?: boolean | undefined
+  /** Turns on a random subset of all features. */
+  readonly swarm?: boolean | undefined
+  /** With `swarm`: turns on exactly these features. */
+  readonly features?: readonly Feature[] | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from. If empty, no faults are injected. */
@@ -159,6 +166,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     options,
   )
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
+  const selfRepair = options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined
   return {
     seed,
     nodes,
@@ -194,8 +202,9 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
       options.faults.length === 0 || options.selfRepair
         ? new Map()
         : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
-    quotas: options.quotas,
-    selfRepair: options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined,
+    minResponses: 200,
+    priorities: selfRepair?.priorities ?? new Map(),
+    selfRepair,
   }
 }
 

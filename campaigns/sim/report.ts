@@ -1,4 +1,5 @@
 import type { Totals } from './totals.ts'
+import { FEATURES } from './swarm/plan.ts'
 
 /** A one-line progress report. `elapsedMs` is the time since the start. */
 export function progressLine(totals: Totals, elapsedMs: number): string {
@@ -29,6 +30,8 @@ export function summary(totals: Totals, elapsedMs: number): string {
     section('fast writes', totals.fastWrites),
     section('seeds with', totals.cleaning),
     section('role transitions', totals.transitions),
+    ...sectionsOf(totals.guards).map((line) => `seeds with ${line}`),
+    ...(totals.seeds > 1 && totals.pairs.size > 0 ? pairTable(totals.pairs) : []),
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated: ` +
       `${(simulatedMs / elapsedMs).toFixed(1)}x real time, ` +
       `${(simulatedMs / realMs).toFixed(1)}x per process`,
@@ -40,16 +43,31 @@ export function summary(totals: Totals, elapsedMs: number): string {
   return lines.join('\n')
 }
 
-/** Counts named `subject: what` are grouped by subject. */
-function recoverySummary({ faults, recovery, simulatedMs, events }: Totals, elapsedMs: number): string {
+/** Groups counts named `subject: what` by subject. */
+function sectionsOf(all: ReadonlyMap<string, number>): string[] {
   const subjects = new Map<string, Map<string, number>>()
-  for (const [name, count] of recovery) {
+  for (const [name, count] of all) {
     const [subject, what] = name.split(': ') as [string, string]
     subjects.set(subject, (subjects.get(subject) ?? new Map<string, number>()).set(what, count))
   }
+  return [...subjects].map(([subject, counts]) => section(subject, counts)).sort()
+}
+
+/** The lower half of a matrix, whose columns are in the order of its rows. */
+function pairTable(pairs: ReadonlyMap<string, number>): string[] {
+  const rows = FEATURES.map((one, i) => {
+    const counts = FEATURES.slice(0, i + 1).map((other) =>
+      String(pairs.get(`${one} ${other}`) ?? 0).padStart(5),
+    )
+    return `  ${one.padEnd(15)}${counts.join('')}`
+  })
+  return ['seeds with each pair of features (the last column of a row is the feature itself):', ...rows]
+}
+
+function recoverySummary({ faults, recovery, simulatedMs, events }: Totals, elapsedMs: number): string {
   return [
     section('faults', faults),
-    ...[...subjects].map(([subject, counts]) => section(subject, counts)).sort(),
+    ...sectionsOf(recovery),
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated, ${events} events`,
   ].join('\n')
 }

@@ -3,7 +3,7 @@ import type { NodeId } from '../../src/raft/types.ts'
 import { CHECK_MS } from '../../src/replica/leases/lease-keeper.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
-import { runUntilRepaired } from './self-repair/faults.ts'
+import { describeNode, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
@@ -43,10 +43,9 @@ export interface RunResult {
   readonly history: readonly RecordedOp[]
   /** Recovery simulations only: how often each case was exercised. */
   readonly recovery?: Readonly<Record<string, number>>
+  /** Swarm runs only: the features that were on, and the guards that tripped, such as `refusals: quota`. */
+  readonly swarm?: { readonly features: readonly string[]; readonly guards: readonly string[] } | undefined
 }
-
-/** A run continues until this many operations have succeeded. */
-const MIN_RESPONSES = 200
 
 /** After the faults end, all nodes must agree on a leader within this many election timeouts, plus `RECOVERY_MS`. */
 const ELECTIONS = 20
@@ -71,6 +70,12 @@ const TURN_MS = 1000
  */
 const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
 
+/** The extra time for each check in a swarm run, in which an operator may have to act first, in milliseconds. */
+const REMEDY_MS = 30_000
+
+/** The interval between two attempts of a probe or an expensive check, in milliseconds. */
+const RETRY_MS = 250
+
 /** The maximum duration of a run, in milliseconds of virtual time. */
 const MAX_RUN_MS = 240_000
 
@@ -94,7 +99,7 @@ class Run {
     for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
       client.start()
     for (const watcher of world.watchers) watcher.start()
-    world.quotas?.start()
+    world.swarm?.start()
     runMicrotasks()
     this.#schedule()
     this.#until(world.plan.troubleMs)
@@ -107,12 +112,14 @@ class Run {
     makeMistake(world)
     this.#expectLeader()
     this.#expectNoQuota()
+    this.#expectWork()
     this.#expectLocks()
     this.#expectService()
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
     this.#expectResponses()
     this.#expectUnusedBudgets()
+    this.#expectRecovery()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
     this.#expectLinearizable()
@@ -129,11 +136,17 @@ class Run {
     return this.#world.until(end, done)
   }
 
+  /** Returns false unless `done` holds within this many milliseconds, plus the time for remedies. */
+  #within(milliseconds: number, done: () => boolean): boolean {
+    const { events, swarm } = this.#world
+    return this.#until(events.now + milliseconds + (swarm === undefined ? 0 : REMEDY_MS), done)
+  }
+
   /** Ends all faults. From here on, the cluster must be available. */
   #heal(): void {
-    const { nodes, clients, takers } = this.#world
+    const { nodes, clients, swarm, takers } = this.#world
     this.#world.endFaults()
-    for (const node of nodes) node.heal()
+    for (const node of [...nodes, ...(swarm?.sites?.standby?.nodes ?? [])]) node.heal()
     for (const client of [...clients, ...takers]) client.heal()
     runMicrotasks()
   }
@@ -147,24 +160,25 @@ class Run {
     const isLost = !isDone && world.plan.selfRepair!.isReckless && world.leader === undefined
     world.countRequest(isLost ? 'runs that lost the majority' : 'runs that repaired themselves')
     if (!isDone && !isLost)
-      world.broken('self-repair', `${broken.map(({ id }) => id).join(' and ')} did not become a voter again`)
+      world.broken('self-repair', `${broken.map(describeNode).join(' and ')} did not become a voter again`)
     return isDone
   }
 
   #expectLeader(): void {
-    const { events, plan } = this.#world
+    const { plan } = this.#world
     const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
-    const found = this.#until(events.now + limit, () => this.#agreedLeader() !== undefined)
+    const found = this.#within(limit, () => this.#agreedLeader() !== undefined)
     if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
   }
 
   /** The checks that follow need room for their writes. */
   #expectNoQuota(): void {
-    const { events, quotas } = this.#world
+    const { events, swarm } = this.#world
+    const quotas = swarm?.quotas
     if (quotas === undefined) return
     // The last change before the faults ended may still be in progress.
     this.#until(events.now + 2 * WRITE_MS)
-    if (!this.#until(events.now + 2 * RECOVERY_MS, () => quotas.count === 0))
+    if (!this.#within(2 * RECOVERY_MS, () => quotas.count === 0))
       this.#world.broken('liveness', 'a quota could not be removed after the faults ended')
   }
 
@@ -186,14 +200,22 @@ class Run {
       this.#world.broken('operations end', 'an operation is still in progress after its deadline')
   }
 
-  /** The workload completes enough operations, none is left hanging, and every client is served. */
-  #expectService(): void {
-    const { events, history } = this.#world
-    const clients = [...this.#world.clients, ...this.#world.unaryClients]
-    if (!this.#until(MAX_RUN_MS, () => this.#world.responseCount >= MIN_RESPONSES)) {
+  /** The workload completes enough operations, and none is left hanging. */
+  #expectWork(): void {
+    const { history, plan, swarm } = this.#world
+    if (!this.#until(MAX_RUN_MS, () => this.#world.responseCount >= plan.minResponses)) {
       this.#world.broken('liveness', `only ${history.length} operations in ${MAX_RUN_MS} ms`)
     }
     this.#endClients()
+    if (swarm === undefined) return
+    this.#within(plan.timeoutMs, () => swarm.bulkWriter?.isDone !== false)
+    swarm.operator.mayDeleteKeys = true
+  }
+
+  /** Every client can write. */
+  #expectService(): void {
+    const { events } = this.#world
+    const clients = [...this.#world.clients, ...this.#world.unaryClients]
     const unserved = new Map(clients.map((client) => [client, 'no response']))
     for (const client of clients) {
       const probe = async (attempt = 1): Promise<void> => {
@@ -201,13 +223,13 @@ class Run {
         if (outcome.type === 'ok') unserved.delete(client)
         else {
           unserved.set(client, outcome.message)
-          await probe(attempt + 1)
+          events.after(RETRY_MS, () => void probe(attempt + 1))
         }
       }
       void probe()
     }
     runMicrotasks()
-    if (!this.#until(events.now + RECOVERY_MS, () => unserved.size === 0)) {
+    if (!this.#within(RECOVERY_MS, () => unserved.size === 0)) {
       const [[client, reason] = []] = unserved
       this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${reason}`)
     }
@@ -218,9 +240,9 @@ class Run {
    * may first have to detect that their node is unresponsive.
    */
   #expectLocks(): void {
-    const { events, takers } = this.#world
+    const { takers } = this.#world
     const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
-    if (!this.#until(events.now + limit, () => takers.every(({ isServed }) => isServed)))
+    if (!this.#within(limit, () => takers.every(({ isServed }) => isServed)))
       this.#world.broken(
         'locks',
         `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`,
@@ -233,10 +255,10 @@ class Run {
   }
 
   #expectNoLease(): void {
-    const { events, holders, takers, ledger } = this.#world
+    const { holders, takers, ledger } = this.#world
     for (const each of [...holders, ...takers]) each.end()
     runMicrotasks()
-    if (!this.#until(events.now + this.#leaseLimitMs, () => ledger.leased.size === 0))
+    if (!this.#within(this.#leaseLimitMs, () => ledger.leased.size === 0))
       this.#world.broken('leases', `${ledger.leased.size} keys outlived their leases`)
   }
 
@@ -244,16 +266,17 @@ class Run {
   #expectExpiryDespiteElections(): void {
     const world = this.#world
     const { events, holders, ledger, nodes } = world
-    if (holders.length === 0 || world.breach !== undefined) return
+    // In a swarm run, a guard may refuse the key.
+    if (holders.length === 0 || world.swarm !== undefined || world.breach !== undefined) return
     const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
-    this.#until(events.now + RECOVERY_MS, isNewest)
+    this.#within(RECOVERY_MS, isNewest)
     let outcome: string | undefined
     holders[0]!.putLast(RESTARTS.ttlMs).then(
       () => (outcome = 'stored'),
       (error: unknown) => (outcome = String(error)),
     )
     runMicrotasks()
-    this.#until(events.now + RECOVERY_MS, () => outcome !== undefined)
+    this.#within(RECOVERY_MS, () => outcome !== undefined)
     if (outcome !== 'stored')
       return world.broken('liveness', `no put succeeded after the faults ended: ${outcome}`)
     for (let term = 0; term < RESTARTS.terms; term++) {
@@ -271,30 +294,50 @@ class Run {
 
   /** No router has lost a request. A client's own timeout would hide that. */
   #expectResponses(): void {
-    const { events, nodes } = this.#world
+    const { nodes } = this.#world
     const stuck = () => nodes.find(({ requests }) => requests.size > 0)
-    if (this.#until(events.now + RECOVERY_MS, () => stuck() === undefined)) return
+    if (this.#within(RECOVERY_MS, () => stuck() === undefined)) return
     const [request] = stuck()?.requests ?? []
     this.#world.broken('operations end', `${stuck()?.id} never finished a ${request?.method.name} request`)
   }
 
   /** A response that keeps its share of the budget would block large reads forever. */
   #expectUnusedBudgets(): void {
-    const { events, nodes } = this.#world
+    const { nodes } = this.#world
     const leaking = () => nodes.find(({ budget }) => budget?.isUnused === false)
-    if (!this.#until(events.now + RECOVERY_MS, () => leaking() === undefined))
+    if (!this.#within(RECOVERY_MS, () => leaking() === undefined))
       this.#world.broken('operations end', `${leaking()?.id} never released its response budget`)
+  }
+
+  /** After the remaining remedies, the archive and the standby reach the present, and every condition clears. */
+  #expectRecovery(): void {
+    const world = this.#world
+    const { events, swarm } = world
+    if (swarm === undefined) return
+    swarm.operator.freesAllDisks = true
+    const deadline = events.now + 2 * REMEDY_MS
+    while (world.breach === undefined) {
+      let problem = swarm.operator.problem
+      let isChecked = false
+      Promise.resolve(problem ?? swarm.sites?.lag())
+        .then((found) => ([problem, isChecked] = [found, true]))
+        .catch((error: unknown) => world.threw(error))
+      runMicrotasks()
+      if (this.#until(Infinity, () => isChecked) && problem === undefined) return
+      if (events.now > deadline) world.broken('liveness', `after the remedies, ${problem}`)
+      this.#until(events.now + 4 * RETRY_MS)
+    }
   }
 
   /** With no operations in progress, all nodes converge on the same state. */
   #expectAgreement(): void {
-    const { events, invariants, nodes } = this.#world
+    const { invariants, nodes } = this.#world
     const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
-    if (!this.#until(events.now + RECOVERY_MS, isNewest))
+    if (!this.#within(RECOVERY_MS, isNewest))
       this.#world.broken('feature levels', 'all nodes support the newest level, but it did not take effect')
     const agree = (): boolean =>
       nodes.every(({ id }) => invariants.shadows.get(id)!.machineIndex === invariants.committedIndex)
-    if (!this.#until(events.now + RECOVERY_MS, agree)) {
+    if (!this.#within(RECOVERY_MS, agree)) {
       this.#world.broken('liveness', 'the nodes did not converge after the faults ended')
       return
     }
@@ -308,8 +351,8 @@ class Run {
 
   /** With no operations in progress, every watcher eventually receives all changes. */
   #expectWatchersCaughtUp(): void {
-    const { events, watchers } = this.#world
-    if (!this.#until(events.now + WATCH_CATCH_UP_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
+    const { watchers } = this.#world
+    if (!this.#within(WATCH_CATCH_UP_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
       this.#world.broken('watches', 'a watcher did not receive all changes after the faults ended')
   }
 
@@ -320,7 +363,7 @@ class Run {
   }
 
   #result(realMs: number): RunResult {
-    const { plan, breach, trace, events, faults, history, invariants, stored } = this.#world
+    const { plan, breach, trace, events, faults, history, invariants, stored, swarm } = this.#world
     const outcomes: Record<string, number> = {}
     for (const { outcome } of history) {
       const name = outcome.type === 'ok' ? 'ok' : `${outcome.type} ${outcome.code}`
@@ -346,6 +389,7 @@ class Run {
       committed: invariants.committedIndex,
       checks: invariants.steps,
       history,
+      swarm: swarm && { features: [...plan.swarm!.features], guards: [...swarm.guards.tripped] },
     }
   }
 }

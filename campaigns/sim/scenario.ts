@@ -10,10 +10,11 @@ import { DEFAULT_RECOVERY, recoveryPlanOf } from './recovery/plan.ts'
 import { runRecovery } from './recovery/run.ts'
 import { run, type RunResult } from './run.ts'
 import type { TraceLine } from './trace.ts'
+import { DEFAULT_SWARM, swarmPlanOf } from './swarm/plan.ts'
 
-/** One seed of either simulation: single-cluster or recovery. */
+/** One seed of any of the simulations. */
 export interface Scenario {
-  readonly plan: Pick<Plan, 'troubleMs'> & { readonly faults: readonly PlannedFault<never>[] }
+  readonly plan: Pick<Plan, 'swarm' | 'troubleMs'> & { readonly faults: readonly PlannedFault<never>[] }
   run(write?: (line: TraceLine) => void): Promise<RunResult>
 }
 
@@ -23,7 +24,7 @@ export function scenarioOf(seed: number, options: PlanOptions): Scenario {
     const plan = recoveryPlanOf(seed, options)
     return { plan, run: (write) => runRecovery(plan, write) }
   }
-  const plan = planOf(seed, options)
+  const plan = (options.swarm ? swarmPlanOf : planOf)(seed, options)
   return { plan, run: (write) => run(plan, write) }
 }
 
@@ -31,6 +32,8 @@ export function scenarioOf(seed: number, options: PlanOptions): Scenario {
 export function defaultsOf({
   recovery,
   selfRepair,
-}: Pick<PlanOptions, 'recovery' | 'selfRepair'>): PlanOptions {
+  swarm,
+}: Pick<PlanOptions, 'recovery' | 'selfRepair' | 'swarm'>): PlanOptions {
+  if (swarm) return DEFAULT_SWARM
   return recovery ? DEFAULT_RECOVERY : selfRepair ? DEFAULT_SELF_REPAIR : DEFAULT_PLAN
 }

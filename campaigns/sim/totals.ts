@@ -29,6 +29,11 @@ export class Totals {
   /** The cases that the recovery simulation exercised. */
   readonly recovery = new Map<string, number>()
 
+  /** The number of seeds with each pair of features, such as `archive quotas`. A feature also pairs with itself. */
+  readonly pairs = new Map<string, number>()
+  /** The number of seeds in which each guard tripped. */
+  readonly guards = new Map<string, number>()
+
   add(result: RunResult): void {
     this.seeds++
     const isChecked = result.breach === undefined || result.breach.rule === 'linearizability'
@@ -50,6 +55,9 @@ export class Totals {
     addAll(this.turns, result.turns)
     addAll(this.fastWrites, result.fastWrites)
     addAll(this.requests, result.requests)
+    const { features = [], guards = [] } = result.swarm ?? {}
+    for (const one of features) for (const other of features) addAll(this.pairs, { [`${one} ${other}`]: 1 })
+    for (const guard of guards) addAll(this.guards, { [guard]: 1 })
     for (const what of Object.keys(result.cleaning)) addAll(this.cleaning, { [what]: 1 })
   }
 

@@ -32,9 +32,12 @@ export interface MachineWatcher {
 export class WatchedMachine implements StateMachine {
   readonly #machine: StateMachine
   readonly #watcher: MachineWatcher
+  readonly #indexScale: number
   #frozen: Checkpoint | undefined
 
-  constructor(machine: StateMachine, watcher: MachineWatcher) {
+  /** @param indexScale makes the index appear this many times as large */
+  constructor(machine: StateMachine, watcher: MachineWatcher, indexScale = 1) {
+    this.#indexScale = indexScale
     this.#machine = machine
     this.#watcher = watcher
   }
@@ -106,11 +109,13 @@ export class WatchedMachine implements StateMachine {
   }
 
   get indexUsage() {
-    return this.#machine.indexUsage
+    const { liveBytes, totalBytes } = this.#machine.indexUsage
+    return { liveBytes: liveBytes * this.#indexScale, totalBytes: totalBytes * this.#indexScale }
   }
 
   get historyUsage() {
-    return this.#machine.historyUsage
+    const usage = this.#machine.historyUsage
+    return { ...usage, indexBytes: usage.indexBytes * this.#indexScale }
   }
 
   get cacheUsage() {
@@ -190,7 +195,8 @@ export class WatchedMachine implements StateMachine {
   }
 
   compactionTarget(policy: RetentionPolicy): number | undefined {
-    return this.#machine.compactionTarget(policy)
+    const maxIndexBytes = (policy.maxIndexBytes ?? Infinity) / this.#indexScale
+    return this.#machine.compactionTarget({ ...policy, maxIndexBytes })
   }
 
   freeze(): Checkpoint | undefined {

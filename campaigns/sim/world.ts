@@ -12,7 +12,7 @@ import { effectsOf, Ledger } from './ledger.ts'
 import type { LedgerPosition } from './ledger-types.ts'
 import { type NodeHost, SimulatedNode } from './node.ts'
 import type { Plan } from './plan.ts'
-import { SimulatedQuotas } from './quotas.ts'
+import { Swarm } from './swarm/swarm.ts'
 import { Stage } from './stage.ts'
 import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
@@ -23,6 +23,9 @@ import { LeaseHolder } from './workload/lease-holder.ts'
 import { UNTRACKED_PREFIX, isFast } from './workload/operation.ts'
 import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
+import { ROOT } from '../../src/kv/access/access-control.ts'
+import type { RightsChange } from '../../src/wire/access-control.ts'
+import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 
 /** A whole cluster with its clients, network, disks and checkers. */
 export class World extends Stage implements FaultTarget, NodeHost {
@@ -32,6 +35,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly ledger: Ledger
   readonly stored: StoredStates
   readonly ids: readonly NodeId[]
+  /** All nodes except the plan's read replica. */
+  readonly voterIds: readonly NodeId[]
   /** All clients that faults can cut off. */
   readonly clientNames: readonly string[]
   readonly nodes: readonly SimulatedNode[]
@@ -43,7 +48,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly locks: readonly WatchedLock[]
   /** One per client process. */
   readonly watchers: readonly SimulatedWatcher[]
-  readonly quotas: SimulatedQuotas | undefined
+  readonly swarm: Swarm | undefined
   readonly history: RecordedOp[] = []
   /** The number of operations in the history that succeeded. */
   responseCount = 0
@@ -62,19 +67,19 @@ export class World extends Stage implements FaultTarget, NodeHost {
   constructor(plan: Plan, write?: (line: TraceLine) => void) {
     super(write)
     this.plan = plan
-    this.ids = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
+    this.voterIds = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
+    const readReplica = plan.swarm?.readReplica
+    this.ids = readReplica === undefined ? this.voterIds : [...this.voterIds, readReplica]
     const clients = Array.from({ length: plan.clients }, (_, i) => `c${i + 1}`)
     const takers = Array.from({ length: plan.lockTakers }, (_, i) => `t${i + 1}`)
     const unary = Array.from({ length: plan.unaryClients }, (_, i) => `u${i + 1}`)
-    this.clientNames = [...clients, ...takers, ...unary]
     const broken = (rule: string, what: string): void => this.broken(rule, what)
-    this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders)
+    this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders ?? this.voterIds)
     this.locks = [1, 2].map((number) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${number}`, broken))
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
-      this.quotas?.changed(change)
+      this.swarm?.changed(change)
     })
-    this.quotas = plan.quotas ? new SimulatedQuotas(this) : undefined
     this.stored = new StoredStates(this.ledger, broken)
     this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame, path) => {
@@ -86,7 +91,10 @@ export class World extends Stage implements FaultTarget, NodeHost {
       },
       lost: (from, to, frame) => this.trace.lost(from, to, frame),
     })
-    this.nodes = this.ids.map((id) => new SimulatedNode(this, id))
+    this.swarm = plan.swarm && new Swarm(this, plan.swarm)
+    const { primary, standby } = this.swarm?.sites ?? {}
+    this.clientNames = [...clients, ...takers, ...unary, ...(standby?.ids ?? [])]
+    this.nodes = primary?.nodes ?? this.ids.map((id) => new SimulatedNode(this, id, this.swarm?.setup))
     this.clients = clients.map((name) => new SimulatedClient(this, name))
     const homes = Rng.of(plan.seed, 'unary clients').shuffled(this.nodes)
     this.unaryClients = unary.map((name, i) => new UnaryClient(this, name, homes[i]!))
@@ -116,6 +124,24 @@ export class World extends Stage implements FaultTarget, NodeHost {
     return found
   }
 
+  get leaderNode(): SimulatedNode | undefined {
+    const { leader } = this
+    return leader === undefined ? undefined : this.node(leader)
+  }
+
+  /** Proposes a change to users or limits at the leader, as root. It may fail. */
+  changeRights(change: RightsChange): void {
+    const command = {
+      session: 0,
+      sequence: 0,
+      firstUnacked: 0,
+      operation: { type: 'rights', ...change },
+    } as const
+    const node = this.leaderNode
+    const user = node?.replica?.accessControl.user(ROOT)?.name
+    node?.store?.write(command, { user, succeed() {}, fail() {} })
+  }
+
   /** Picks a node with a bias toward the leader. */
   leaderOrAny(rng: Rng): NodeId {
     const leader = this.leader
@@ -127,9 +153,13 @@ export class World extends Stage implements FaultTarget, NodeHost {
     return this.ledger.sessions.length === 0 ? undefined : rng.pick(this.ledger.sessions)
   }
 
-  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
     this.ledger.applied(entry, result, (key) => machine.get(key))
-    this.quotas?.applied(entry, result, machine)
+    this.swarm?.applied(entry, result, machine, hash)
+  }
+
+  refused(node: SimulatedNode, error: ErrorDetail): void {
+    this.swarm?.guards.refused(node, error)
   }
 
   served(node: SimulatedNode, { method, leader, caller, responder, confirmedAt }: Request): void {

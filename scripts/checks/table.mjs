@@ -35,10 +35,10 @@ export const CHECKS = [
   check('slow', 310, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
   check('releases', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
-  check('sim', 180, 'Raft and linearizability bugs in simulated clusters', campaign('sim --from SEED --seeds 400 --rate 8'), { gate: 'always' }),
+  check('sim', 170, 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200'), { gate: 'always' }),
+  check('core', 135, 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
   check('self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
-  check('quotas', 70, 'the same with quotas and rate limits', campaign('sim --quotas --from SEED --seeds 100 --rate 10 --lease-holders 1')),
-  check('leases', 80, 'the same with leases and locks', campaign('sim --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
+  check('leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
   check('recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
   check('successors', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
   check('clusters', 540, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
@@ -71,7 +71,7 @@ export const CHECKS = [
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
   check('restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
-  check('mutants', 650, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
+  check('mutants', 740, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
 ]
 
 /** The time for one share, in seconds. With the checks that always run and the installations, a gate has 45 minutes. */

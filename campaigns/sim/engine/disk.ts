@@ -9,6 +9,9 @@ import type { Process } from './process.ts'
 import type { Rows } from './rows.ts'
 import { SlotFileContent } from './slot-file.ts'
 
+/** The size of a disk, and its free space unless a fault reduces that, in bytes. */
+export const AMPLE_SPACE = 2 ** 40
+
 /** The maximum duration of an operation, however slow the disk is. */
 const MAX_LATENCY_MS = 3000
 
@@ -44,7 +47,7 @@ export function healthyDisk(syncMs: number, maxSyncMs: number): DiskBehavior {
     slowness: 1,
     full: false,
     hangs: false,
-    freeBytes: 2 ** 40,
+    freeBytes: AMPLE_SPACE,
     failNext: undefined,
     crashIn: undefined,
     crashAt: undefined,
@@ -260,7 +263,7 @@ class Mount implements DiskWithCopy {
 
   async space(): Promise<DiskSpace> {
     const { full, freeBytes } = this.#disk.behavior
-    return { freeBytes: full ? 0 : freeBytes, totalBytes: 2 ** 40 }
+    return { freeBytes: full ? 0 : freeBytes, totalBytes: AMPLE_SPACE }
   }
 
   async databaseBytes(name: string): Promise<number> {

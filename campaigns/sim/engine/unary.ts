@@ -67,6 +67,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   readonly deadline = Infinity
   readonly needsLeader: boolean
   readonly address: string | undefined
+  readonly authorization: string | undefined
   request: Uint8Array
   /** True once the call has ended. */
   congested = false
@@ -81,6 +82,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.request = request
     this.forwarded = forwarded
     this.address = forwarded ? undefined : stream.address
+    this.authorization = headers.get('authorization')
     this.needsLeader = needsLeader(headers)
   }
 

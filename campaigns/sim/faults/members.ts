@@ -37,7 +37,8 @@ const members: Fault<World> = {
   minNodes: 3,
   durationMs: 3000,
   apply(world, rng) {
-    const changes = Array.from({ length: 1 + rng.below(3) }, () => randomChange(world, rng))
+    const drawn = Array.from({ length: 1 + rng.below(3) }, () => randomChange(world, rng))
+    const changes = drawn.filter(({ id }) => world.voterIds.includes(id))
     requestChanges(world, changes, rng.chance(0.5))
     return () => repair(world)
   },
@@ -51,7 +52,7 @@ const learners: Fault<World> = {
   durationMs: 8000,
   apply(world, rng) {
     if (world.readReplicas.size > 0) return undefined
-    const followers = rng.shuffled(world.ids.filter((id) => id !== world.leader))
+    const followers = rng.shuffled(world.voterIds.filter((id) => id !== world.leader))
     const demoted = followers.slice(0, 1 + rng.below(followers.length / 2))
     requestChanges(
       world,
@@ -76,7 +77,7 @@ function repair(world: World, completeSince?: number): void {
   const listed = leader === undefined ? undefined : world.node(leader).replica?.memberChanges.list()
   const isInPlace = (id: NodeId): boolean =>
     listed?.some((member) => member.id === id && (member.voter || world.readReplicas.has(id))) === true
-  const missing = world.ids.filter((id) => !isInPlace(id))
+  const missing = world.voterIds.filter((id) => !isInPlace(id))
   const { now } = world.events
   const since = missing.length > 0 ? undefined : (completeSince ?? now)
   if (since !== undefined && now - since >= STALE_MS) return

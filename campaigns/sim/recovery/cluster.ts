@@ -5,7 +5,7 @@ import { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { FaultTarget } from '../faults/fault.ts'
-import type { NodeHost } from '../node.ts'
+import type { NodeHost, NodeSetup } from '../node.ts'
 import type { Trace } from '../trace.ts'
 import { History, type State, stateOf } from './history.ts'
 import { RecoveryNode } from './node.ts'
@@ -34,6 +34,9 @@ export interface ClusterSetup {
   readonly mayBeOld?: boolean
   /** Called with the state that the first node loads, before it is recorded. */
   readonly onLoad?: (machine: StateMachine) => void
+  /** Set if another simulation runs the nodes, and passes on what they apply. */
+  readonly host?: NodeHost
+  readonly setup?: NodeSetup
 }
 
 /** One cluster, from its creation or restore until its machines are wiped. */
@@ -63,7 +66,7 @@ export class Cluster implements FaultTarget, NodeHost {
 
   constructor(
     world: RecoveryWorld,
-    { site, name = site, ids = world.idsAt(site), mayBeOld, onLoad }: ClusterSetup,
+    { site, name = site, ids = world.idsAt(site), mayBeOld, onLoad, host, setup }: ClusterSetup,
   ) {
     this.world = world
     this.events = world.events
@@ -79,7 +82,7 @@ export class Cluster implements FaultTarget, NodeHost {
     const old = ids.filter((_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)))
     const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
     this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
-    this.nodes = ids.map((id) => new RecoveryNode(this, id))
+    this.nodes = ids.map((id) => new RecoveryNode(this, id, host, setup))
   }
 
   /** Starts the nodes, replacing any cluster at the same site. */

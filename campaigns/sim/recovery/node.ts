@@ -10,7 +10,7 @@ import type { NodeId } from '../../../src/raft/types.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
-import { SimulatedNode } from '../node.ts'
+import { SimulatedNode, type NodeHost, type NodeSetup, type RemovedDisk } from '../node.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'
 import type { Cluster } from './cluster.ts'
 import { openSource } from './source.ts'
@@ -34,9 +34,14 @@ export class RecoveryNode extends SimulatedNode {
   readonly #pages: Uint8Array[] = []
   #services: Services | undefined
 
-  constructor(cluster: Cluster, id: NodeId) {
+  constructor(
+    cluster: Cluster,
+    id: NodeId,
+    host: NodeHost = cluster,
     // Password hashing runs on other threads, so every caller is treated as root.
-    super(cluster, id, { clusterName: cluster.name, oldLevel: Level.EtcdRules, user: ROOT })
+    setup: NodeSetup = { clusterName: cluster.name, oldLevel: Level.EtcdRules, userOf: () => ROOT },
+  ) {
+    super(host, id, setup)
     this.#cluster = cluster
     this.#rng = Rng.of(cluster.plan.seed, `services ${id}`)
   }
@@ -53,6 +58,11 @@ export class RecoveryNode extends SimulatedNode {
   override crash(power: boolean): boolean {
     if (power) this.#pages.length = Math.max(0, this.#pages.length - this.#rng.below(6))
     return super.crash(power)
+  }
+
+  override swapDisk(next?: RemovedDisk): RemovedDisk {
+    this.#pages.length = 0
+    return super.swapDisk(next)
   }
 
   protected override storesOf(process: Process): Pick<Environment, 'archiveIo' | 'openSource'> {

@@ -1,5 +1,4 @@
 import { openRestorePoint } from '../../../src/backup/archive/reader/rebuild.ts'
-import { BalsaError } from '../../../src/errors.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { encodeBackup } from '../../../src/backup/content.ts'
@@ -10,7 +9,6 @@ import type { FollowRequest } from '../../../src/wire/follow.ts'
 import { Rng } from '../engine/rng.ts'
 import type { DiskImage } from '../engine/disk.ts'
 import { Process } from '../engine/process.ts'
-import { isDiskFailure } from '../node.ts'
 import { Application, PREFIX } from './application.ts'
 import type { KeyChange } from './checks/encryption.ts'
 import { isStopped } from './checks/standbys.ts'
@@ -20,6 +18,7 @@ import type { Services } from './node.ts'
 import { SITES } from './plan.ts'
 import { LOCATION, NO_COMPRESSION } from './target.ts'
 import type { RecoveryWorld } from './world.ts'
+import { runOnLeader } from './commands.ts'
 
 /** A backup, or a restore point in an archive. */
 interface Origin {
@@ -40,9 +39,6 @@ interface Images {
   readonly states: number
   readonly disks: readonly DiskImage[]
 }
-
-/** A command is retried after this many milliseconds without a response. */
-const COMMAND_TIMEOUT_MS = 2000
 
 /** A simulated operator that keeps setting up standbys, failing over and restoring, one action at a time. */
 export class Operator {
@@ -131,7 +127,7 @@ export class Operator {
         ])
         const request = world.encryption.request(change, rng.pick([200, 400, 1000]))
         world.trace.note('operator', () => `${cluster.label}: ${change} [${request.recipients?.join()}]`)
-        void this.#runOnLeader(cluster, ({ archiving }) => archiving.set(request))
+        void runOnLeader(this.process, cluster, ({ archiving }) => archiving.set(request))
         await this.process.sleep(rng.exponential(5))
       }
     }
@@ -169,7 +165,7 @@ export class Operator {
     const { prefix } = standby.step!.archiveAndStandby.following!
     this.#record(recopy ? 'ask for a new copy' : 'change the source', standby)
     standbys.follows(standby, primary.site, recopy)
-    await this.#runOnLeader(standby, (node) =>
+    await runOnLeader(this.process, standby, (node) =>
       node.standby.handle({ ...EMPTY_REQUEST, source: primary.site, prefix, recopy }),
     )
   }
@@ -198,7 +194,7 @@ export class Operator {
   async #takeBackup(): Promise<void> {
     const cluster = this.#rng.pick(this.#world.running)
     if (this.#world.isEtcd(cluster.site)) return
-    await this.#runOnLeader(cluster, async ({ replica, author, process }) => {
+    await runOnLeader(this.process, cluster, async ({ replica, author, process }) => {
       const snapshot = await replica.snapshot(0)
       async function* chunks(): AsyncGenerator<Uint8Array> {
         for await (const { bytes } of snapshot.chunks()) yield bytes
@@ -433,26 +429,9 @@ export class Operator {
     const isPending = (): boolean =>
       cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
     while (isPending()) {
-      await this.#runOnLeader(cluster, command)
+      await runOnLeader(this.process, cluster, command)
       if (isPending()) await this.process.sleep(300)
     }
-  }
-
-  /** Runs a command on the leader, if there is one. It may fail, or take effect after this has resolved. */
-  #runOnLeader(cluster: Cluster, command: (node: Services) => Promise<unknown>): Promise<void> {
-    return new Promise((resolve) => {
-      const node = cluster.leader?.services
-      if (node === undefined) return resolve()
-      this.process.clock.after(COMMAND_TIMEOUT_MS, resolve)
-      const failed = (error: unknown): void =>
-        void (error instanceof BalsaError || isDiskFailure(error) || this.#world.threw(error))
-      node.process.deliver(
-        () =>
-          void command(node)
-            .catch(failed)
-            .then(() => resolve()),
-      )
-    })
   }
 
   #record(action: string, { label }: Cluster): void {

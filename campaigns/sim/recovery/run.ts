@@ -5,6 +5,9 @@ import type { Cluster } from './cluster.ts'
 import { Operator } from './operator.ts'
 import type { RecoveryPlan } from './plan.ts'
 import { RecoveryWorld } from './world.ts'
+import { Network } from '../engine/network.ts'
+import { Rng } from '../engine/rng.ts'
+import { Stage } from '../stage.ts'
 
 /** The interval at which a restore point of each active archive is rebuilt, in milliseconds. */
 const CHECK_MS = 3000
@@ -19,7 +22,12 @@ const RECOVERY_MS = 40_000
 export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => void): Promise<RunResult> {
   return outsidePromises(() => {
     const startedAt = performance.now()
-    const world = new RecoveryWorld(plan, write)
+    const stage = new Stage(write)
+    const network = new Network(stage.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
+      delivered: (from, to, frame) => stage.trace.frame(from, to, frame),
+      lost: (from, to, frame) => stage.trace.lost(from, to, frame),
+    })
+    const world = new RecoveryWorld(stage, network, plan)
     const operator = new Operator(world)
     /** Starts a task and returns a function that reports whether it has finished. */
     const startTask = (task: Promise<void>): (() => boolean) => {
@@ -32,7 +40,7 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
       return () => isDone
     }
 
-    world.schedule(plan.faults, ({ minNodes }, rng) => {
+    stage.schedule(plan.faults, ({ minNodes }, rng) => {
       const clusters = world.running.filter(({ ids }) => ids.length >= minNodes)
       return clusters.length === 0 ? undefined : rng.pick(clusters)
     })
@@ -42,16 +50,16 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
         at,
         () => void world.archives.check(world.running).catch((error) => world.threw(error)),
       )
-    world.until(plan.troubleMs)
+    stage.until(plan.troubleMs)
 
-    world.endFaults()
+    stage.endFaults()
     for (const { nodes } of world.running) for (const node of nodes) node.heal()
     runMicrotasks()
-    if (!world.until(world.events.now + RECOVERY_MS, hasFinished))
+    if (!stage.until(world.events.now + RECOVERY_MS, hasFinished))
       world.broken('liveness', "the operator's last action did not finish")
-    if (!world.until(world.events.now + 2 * RECOVERY_MS, startTask(expectCatchUp(world, operator))))
+    if (!stage.until(world.events.now + 2 * RECOVERY_MS, startTask(expectCatchUp(world, operator))))
       world.broken('liveness', 'the final checks did not finish')
-    return resultOf(world, performance.now() - startedAt)
+    return resultOf(stage, world, performance.now() - startedAt)
   })
 }
 
@@ -73,8 +81,11 @@ async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promi
   await archives.check(world.clusters)
 }
 
-function resultOf(world: RecoveryWorld, realMs: number): RunResult {
-  const { plan, breach, trace, events, faults, counts } = world
+function resultOf(
+  { breach, trace, events, faults }: Stage,
+  { plan, counts }: RecoveryWorld,
+  realMs: number,
+): RunResult {
   return {
     ...NOT_COUNTED,
     seed: plan.seed,

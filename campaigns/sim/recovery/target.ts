@@ -43,6 +43,8 @@ interface Outage {
 /** The bucket that holds all archives. A request that was sent takes effect even if its process dies. */
 export class Target {
   readonly outages = new Set<Outage>()
+  /** True once an outage has affected a request. */
+  hasFailed = false
   /** The objects as they were sent. */
   readonly #objects = new Map<string, Buffer>()
   /** For each object that nodes read with a flipped bit, the offset of that byte. */
@@ -127,6 +129,7 @@ export class Target {
     return new Promise((resolve, reject) => {
       if (!process.alive) return
       events.after(delay(), () => {
+        this.hasFailed ||= has('away') || has('slow') || has('loses-acks')
         let respond = (): void => reject(new UnavailableError(`${LOCATION} is not responding`))
         if (!has('away')) {
           const result = work()

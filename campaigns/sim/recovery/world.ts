@@ -1,8 +1,8 @@
 import type { NodeId } from '../../../src/raft/types.ts'
 import { Rng } from '../engine/rng.ts'
-import { Network } from '../engine/network.ts'
-import { Stage } from '../stage.ts'
-import type { TraceLine } from '../trace.ts'
+import type { Network } from '../engine/network.ts'
+import type { Stage } from '../stage.ts'
+import type { Trace } from '../trace.ts'
 import type { Application } from './application.ts'
 import { ArchiveChecks } from './checks/archives.ts'
 import { EncryptionChecks } from './checks/encryption.ts'
@@ -11,9 +11,12 @@ import { StandbyChecks } from './checks/standbys.ts'
 import type { Cluster } from './cluster.ts'
 import { type RecoveryPlan, SITES } from './plan.ts'
 import { Target } from './target.ts'
+import type { Events } from '../engine/events.ts'
 
 /** Several sites on one network, with their clusters, applications and archives. */
-export class RecoveryWorld extends Stage {
+export class RecoveryWorld {
+  readonly events: Events
+  readonly trace: Trace
   readonly plan: RecoveryPlan
   readonly network: Network
   readonly target: Target
@@ -29,17 +32,29 @@ export class RecoveryWorld extends Stage {
   readonly counts = new Map<string, number>()
   /** The cluster that applications are meant to use. */
   primary!: Cluster
+  readonly #stage: Stage
 
-  constructor(plan: RecoveryPlan, write?: (line: TraceLine) => void) {
-    super(write)
+  constructor(stage: Stage, network: Network, plan: RecoveryPlan) {
+    this.#stage = stage
+    this.events = stage.events
+    this.trace = stage.trace
+    this.network = network
     this.plan = plan
     this.events.epochMs = plan.epochMs
-    this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
-      delivered: (from, to, frame) => this.trace.frame(from, to, frame),
-      lost: (from, to, frame) => this.trace.lost(from, to, frame),
-    })
     this.target = new Target(this, Rng.of(plan.seed, 'target'))
     this.archives = new ArchiveChecks(this, Rng.of(plan.seed, 'archives'))
+  }
+
+  get isInjectingFaults(): boolean {
+    return this.#stage.isInjectingFaults
+  }
+
+  broken(rule: string, what: string): void {
+    this.#stage.broken(rule, what)
+  }
+
+  threw(error: unknown): void {
+    this.#stage.threw(error)
   }
 
   get running(): Cluster[] {

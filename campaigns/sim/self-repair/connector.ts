@@ -8,6 +8,7 @@ import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
 import type { NodeHost } from '../node.ts'
+import { ROOT } from '../../../src/kv/access/access-control.ts'
 
 /** Connects a node's joiner to the simulated network. */
 export function joinerConnector(world: NodeHost, process: Process): JoinerDeps['connector'] {
@@ -24,7 +25,7 @@ export function joinerConnector(world: NodeHost, process: Process): JoinerDeps['
           endpoint,
           membersMethod.path,
           membersMethod.requestSerialize(request),
-          [],
+          [['authorization', ROOT]],
           {
             succeeded(response) {
               timer.cancel()

@@ -20,10 +20,16 @@ export function isRepaired(node: SimulatedNode, { plan }: World): boolean {
     hasLeader &&
     replica.servingGuard.refusal === undefined &&
     configurations.every(
-      ({ configuration: { voters, contacts } }) =>
-        voters.includes(node.id) && isOwn(contacts.get(node.id)?.incarnation),
+      ({ configuration: { voters, learners, contacts } }) =>
+        (node.id === plan.swarm?.readReplica ? learners : voters).includes(node.id) &&
+        isOwn(contacts.get(node.id)?.incarnation),
     )
   )
+}
+
+/** Names a node, with what its status says. */
+export function describeNode({ conditions, id, up }: SimulatedNode): string {
+  return `${id} (${up ? conditions.map(({ message }) => message).join('; ') || 'serving' : 'down'})`
 }
 
 /** The time allowed for all nodes to replace their disks, one at a time, in milliseconds. */
@@ -50,7 +56,7 @@ function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   const { leaders, shadows } = world.invariants
   for (const id of founders)
     if (leaders.size > 0 && shadows.get(id)!.durableTerm === 0) world.lostDisks.add(world.node(id))
-  const margin = voters === world.ids.length && founders.length === voters ? (voters - 1) >> 1 : 1
+  const margin = voters === world.voterIds.length && founders.length === voters ? (voters - 1) >> 1 : 1
   if (!isReckless && new Set(world.lostDisks).add(node).size > margin) return undefined
   world.lostDisks.add(node)
   node.crash(rng.chance(0.5))

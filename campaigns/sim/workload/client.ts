@@ -114,7 +114,7 @@ export class SimulatedClient {
       const startedAt = events.now
       const pausedBefore = this.#pausedMs
       const before = this.#world.ledger.now
-      this.#world.quotas?.sending(request)
+      this.#world.swarm?.quotas?.sending(request)
       this.#working++
       const outcome = await sendRequest(this.#client, request)
       this.#working--

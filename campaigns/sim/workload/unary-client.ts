@@ -11,6 +11,7 @@ import type { World } from '../world.ts'
 import { transientKeyRequest } from './client.ts'
 import { type ClientRequest, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
+import { refusalFor } from '../../../src/wire/error-detail.ts'
 
 /** Enough for a read to arrive while another one waits for its index. */
 const WORKERS = 2
@@ -87,6 +88,9 @@ export class UnaryClient {
         before,
       )
       if (outcome.type === 'unknown') generation++
+      // Admission refuses these calls before the node's observer sees them.
+      if (outcome.type === 'failed' && outcome.message.startsWith('rate limit'))
+        world.refused(this.node, refusalFor('RATE_LIMITED', outcome.message))
       if (outcome.type !== 'ok') continue
       world.countRequest(isEtcd ? 'etcd calls' : 'unary calls')
       const { id, replica } = this.node

@@ -244,7 +244,7 @@ describe('the lock rules detect', () => {
 
 const SHORT = { ...DEFAULT_PLAN, nodes: [3], rate: 20, troubleMs: 10_000, leaseHolders: 2, lockTakers: 3 }
 
-/** `npm run campaign -- sim --lease-holders 2 --lock-takers 3` has more of them. */
+/** `npm run campaign -- sim --core --lease-holders 2 --lock-takers 3` has more of them. */
 const SEEDS = [1, 2, 3]
 
 describe('clients that hold leases and take locks under all faults', () => {

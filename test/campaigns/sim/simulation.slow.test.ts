@@ -5,7 +5,7 @@ import { ALL_FAULTS, DEFAULT_PLAN } from '../../../campaigns/sim/plan.ts'
 import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** `npm run campaign -- sim` has more of them. */
+/** `npm run campaign -- sim --core` has more of them. */
 const SEEDS = 32
 
 /** The `SEEDS` seeds starting here cover every kind of fault. */
@@ -50,7 +50,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
-        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --replay ${seed} --rate ${RATE} --lease-holders ${leaseHoldersOf(seed)}`,
+        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --core --replay ${seed} --rate ${RATE} --lease-holders ${leaseHoldersOf(seed)}`,
     )
     assert.deepEqual(report, [])
     assert.equal(totals.histories, SEEDS)

@@ -92,7 +92,9 @@ export class ArchiveChecks {
     // Below this level, lease and user changes exist only in journals, which a crash or a snapshot can lose.
     dir.mayHaveGap ||= hasOverflowed || after.featureLevel < Level.Identity
     if (after.featureLevel < Level.Identity) dir.unnumberedUpTo = after.state.revision
-    if (after.compactedRevision === before.compactedRevision) return
+    // A compaction may leave a gap only in an archive that has failed.
+    const mayOvertake = this.#world.target.hasFailed || this.#world.plan.swarm === undefined
+    if (after.compactedRevision === before.compactedRevision || !mayOvertake) return
     const archived = (catalog: Catalog): number =>
       reachOf(catalog, catalog.bases[0]?.revision ?? dir.firstRevision)
     void this.#world.target

@@ -1,16 +1,16 @@
-import type { ApplyResult, Command, Operation, StateMachine } from '../../src/kv/types.ts'
-import { EntryKind, type LogEntry, type LogIndex } from '../../src/raft/types.ts'
-import { toRightsChange, type RightsChange } from '../../src/wire/access-control.ts'
-import { decodeCommand } from '../../src/wire/command.ts'
-import { type Quota, DEFAULT_SUBJECT } from '../../src/wire/limits.ts'
-import { Rng } from './engine/rng.ts'
-import { effectsOf } from './ledger.ts'
-import type { LedgerChange } from './ledger-types.ts'
-import { type ClientRequest, UNTRACKED_PREFIX } from './workload/operation.ts'
-import type { World } from './world.ts'
+import type { ApplyResult, Command, Operation, StateMachine } from '../../../src/kv/types.ts'
+import { EntryKind, type LogEntry, type LogIndex } from '../../../src/raft/types.ts'
+import { toRightsChange } from '../../../src/wire/access-control.ts'
+import { decodeCommand } from '../../../src/wire/command.ts'
+import { type Quota, DEFAULT_SUBJECT } from '../../../src/wire/limits.ts'
+import { Rng } from '../engine/rng.ts'
+import { effectsOf } from '../ledger.ts'
+import type { LedgerChange } from '../ledger-types.ts'
+import { type ClientRequest, UNTRACKED_PREFIX } from '../workload/operation.ts'
+import type { World } from '../world.ts'
 
 /** Nested, disjoint, and covering keys that expire. */
-const PREFIXES = ['k', 'k1', 'passing ', 'passing c1', 'passing u', UNTRACKED_PREFIX + 'h']
+const PREFIXES = ['k', 'k1', 'passing ', 'passing c1', 'passing u', UNTRACKED_PREFIX + 'h', UNTRACKED_PREFIX]
 
 /** The mean time between two changes of a quota, in milliseconds. */
 const CHANGE_MS = 700
@@ -54,9 +54,10 @@ export class SimulatedQuotas {
   start(): void {
     this.#world.events.after(this.#rng.exponential(CHANGE_MS), () => {
       const isOver = !this.#world.isInjectingFaults
+      const { features } = this.#world.plan.swarm!
       if (isOver) for (const prefix of this.#quotas.keys()) this.#change(prefix, true)
-      else this.#change(this.#rng.pick(PREFIXES), this.#rng.chance(0.3))
-      if (isOver ? this.#hasRateLimit : this.#rng.chance(0.2))
+      else if (features.has('quotas')) this.#change(this.#rng.pick(PREFIXES), this.#rng.chance(0.3))
+      if (isOver ? this.#hasRateLimit : features.has('rate-limits') && this.#rng.chance(0.3))
         this.#changeRateLimit(isOver || this.#rng.chance(0.5))
       this.start()
     })
@@ -90,7 +91,7 @@ export class SimulatedQuotas {
       maxBytes: limitsKeys && rng.chance(0.6) ? 0 : Math.max(1, bytes - 5 + rng.below(60)),
       mode: rng.chance(0.9) ? 'enforce' : 'log',
     }
-    this.#propose(toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
+    this.#world.changeRights(toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
   }
 
   #changeRateLimit(remove: boolean): void {
@@ -101,18 +102,9 @@ export class SimulatedQuotas {
       bytesPerSecond: rng.chance(0.3) ? 200 : 0,
       mode: 'enforce',
     } as const
-    this.#propose(toRightsChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }))
-  }
-
-  #propose(change: RightsChange): void {
-    const command = {
-      session: 0,
-      sequence: 0,
-      firstUnacked: 0,
-      operation: { type: 'rights', ...change },
-    } as const
-    const { leader } = this.#world
-    if (leader !== undefined) this.#world.node(leader).store?.write(command, { succeed() {}, fail() {} })
+    this.#world.changeRights(
+      toRightsChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }),
+    )
   }
 
   #advance({ data, index, kind }: LogEntry, result: ApplyResult): void {

@@ -1,0 +1,93 @@
+import { type AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
+import type { StateMachine } from '../../../src/kv/types.ts'
+import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
+import type { Permission, RightsChange } from '../../../src/wire/access-control.ts'
+import { decodeCommand } from '../../../src/wire/command.ts'
+import { NO_BYTES } from '../../../src/wire/protobuf.ts'
+import { Rng } from '../engine/rng.ts'
+import type { LedgerChange } from '../ledger-types.ts'
+import type { NodeSetup } from '../node.ts'
+import type { World } from '../world.ts'
+import { STANDBY_SITE } from './plan.ts'
+
+/** The user and role of all applications. */
+const APP = 'app'
+
+/** The permission to write these keys comes and goes. */
+const GUARDED_PREFIX = 'passing '
+
+const range = (from: string, to: string, write: boolean): Permission => ({
+  from: Buffer.from(from),
+  to: Buffer.from(to),
+  read: true,
+  write,
+})
+
+const GUARDED = range(GUARDED_PREFIX, 'passing!', true)
+const PERMANENT = [range('', '', false), range('a', 'p', true), range('probe', 'q', true)]
+
+/** Password hashing runs on other threads, so callers are identified by their machines, or by a bare name. */
+export const userOf: NodeSetup['userOf'] = ({ address = '', authorization }) =>
+  authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE) ? ROOT : APP
+
+/** Sets up access control, then keeps turning it on and off, and granting and revoking a permission. */
+export class SimulatedAccess {
+  readonly #world: World
+  readonly #rng: Rng
+  #hasGuardedChange = false
+
+  constructor(world: World) {
+    this.#world = world
+    this.#rng = Rng.of(world.plan.seed, 'access')
+  }
+
+  start(): void {
+    const world = this.#world
+    const accessControl = world.leaderNode?.replica?.accessControl
+    const [step] = accessControl === undefined ? [] : missingSteps(accessControl)
+    const change = step ?? (accessControl && this.#nextChange(accessControl))
+    if (change !== undefined)
+      world.changeRights({ user: '', role: '', password: NO_BYTES, permission: null, force: true, ...change })
+    world.events.after(accessControl && !step ? this.#rng.exponential(800) : 100, () => this.start())
+  }
+
+  changed({ key }: LedgerChange): void {
+    this.#hasGuardedChange ||= key.startsWith(GUARDED_PREFIX)
+  }
+
+  applied({ data, index, kind }: LogEntry, { accessControl }: StateMachine): void {
+    const isForbidden = this.#hasGuardedChange && accessControl.enabled && !has(accessControl, GUARDED)
+    this.#hasGuardedChange = false
+    if (isForbidden && kind === EntryKind.Command && decodeCommand(data).user !== ROOT)
+      this.#world.broken('permissions', `entry ${index} changed a key that its user may not write`)
+  }
+
+  #nextChange(accessControl: AccessControl): Change | undefined {
+    if (!this.#world.isInjectingFaults) return undefined
+    if (!accessControl.enabled) return { action: 'enable' }
+    if (this.#rng.chance(0.15)) return { action: 'disable' }
+    const action = has(accessControl, GUARDED) ? 'revokePermission' : 'grantPermission'
+    return { action, role: APP, permission: GUARDED }
+  }
+}
+
+type Change = Partial<RightsChange> & Pick<RightsChange, 'action'>
+
+function missingSteps(accessControl: AccessControl): Change[] {
+  const steps: [isDone: boolean, Change][] = [
+    [accessControl.user(APP) !== undefined, { action: 'addUser', user: APP }],
+    [accessControl.user(ROOT) !== undefined, { action: 'addUser', user: ROOT }],
+    [accessControl.table.roles.some(({ name }) => name === APP), { action: 'addRole', role: APP }],
+    [accessControl.user(APP)?.roles.includes(APP) === true, { action: 'grantRole', user: APP, role: APP }],
+    ...PERMANENT.map((permission): [boolean, Change] => [
+      has(accessControl, permission),
+      { action: 'grantPermission', role: APP, permission },
+    ]),
+  ]
+  return steps.flatMap(([isDone, change]) => (isDone ? [] : [change]))
+}
+
+function has({ table }: AccessControl, { from }: Permission): boolean {
+  const role = table.roles.find(({ name }) => name === APP)
+  return role?.permissions.some((each) => Buffer.compare(each.from, from) === 0) === true
+}

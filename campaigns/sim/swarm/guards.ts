@@ -1,0 +1,61 @@
+import type { ConditionKind } from '../../../src/overview.ts'
+import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
+import type { SimulatedNode } from '../node.ts'
+import type { World } from '../world.ts'
+
+interface Guard {
+  readonly name: string
+  /** Matches the error's reason and message. */
+  readonly pattern: RegExp
+  /** The refusing node must report one of these. Empty if a refusal is nothing to report. */
+  readonly conditions: readonly ConditionKind[]
+}
+
+const GUARDS: readonly Guard[] = [
+  { name: 'low disk', pattern: /low on disk space/, conditions: ['disk low', 'no writes'] },
+  { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
+  { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
+  { name: 'too small a learner', pattern: /cannot hold the cluster's keys/, conditions: ['memory low'] },
+  { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
+  { name: 'quota', pattern: /^QUOTA_EXCEEDED/, conditions: ['quota'] },
+  { name: 'rate limit', pattern: /^RATE_LIMITED/, conditions: ['rate limit'] },
+  { name: 'history not archived', pattern: /^NOT_ARCHIVED/, conditions: ['archive'] },
+  { name: 'feature level', pattern: /requires all nodes to be connected/, conditions: [] },
+  { name: 'permission', pattern: /^PERMISSION_DENIED/, conditions: [] },
+]
+
+/**
+ * A single refusal may outlive its cause, as when a retry gets the first attempt's result from a new leader. The
+ * status is dishonest once it has been silent about this many in a row, each at least a second after the last.
+ */
+const MAX_UNREPORTED = 3
+
+/** Records which guards trip, and checks that each is entitled to and that the node's status says so. */
+export class GuardChecks {
+  /** The guards that refused a request, and the conditions that nodes reported. */
+  readonly tripped = new Set<string>()
+  readonly #world: World
+  readonly #unreported = new Map<Guard, { readonly count: number; readonly at: number }>()
+
+  constructor(world: World) {
+    this.#world = world
+  }
+
+  /** A node has refused a request, and not merely passed on the leader's error. */
+  refused(node: SimulatedNode, { code, reason, message }: ErrorDetail): void {
+    const guard = GUARDS.find(({ pattern }) => pattern.test(`${reason ?? code} ${message}`))
+    if (guard === undefined) return
+    const world = this.#world
+    this.tripped.add(`refusals: ${guard.name}`)
+    const { readReplica } = world.plan.swarm!
+    if (message.startsWith('low on') && readReplica !== undefined && message.includes(readReplica))
+      world.broken('read replicas', `${node.id} refused a write because of a read replica: ${message}`)
+    if (guard.conditions.length === 0 || !node.up) return
+    const { now } = world.events
+    const { count = 0, at = -Infinity } = this.#unreported.get(guard) ?? {}
+    if (node.conditions.some(({ kind }) => guard.conditions.includes(kind))) this.#unreported.delete(guard)
+    else if (now - at >= 1000) this.#unreported.set(guard, { count: count + 1, at: now })
+    if (this.#unreported.get(guard)?.count === MAX_UNREPORTED)
+      world.broken('honesty', `the status of ${node.id} does not say that it refuses requests: ${message}`)
+  }
+}

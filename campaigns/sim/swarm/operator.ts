@@ -1,0 +1,136 @@
+import type { BalsaClient } from '../../../src/client/client.ts'
+import { BalsaError } from '../../../src/errors.ts'
+import type { ConditionKind } from '../../../src/overview.ts'
+import { AMPLE_SPACE } from '../engine/disk.ts'
+import { Process } from '../engine/process.ts'
+import { Rng } from '../engine/rng.ts'
+import type { SimulatedNode } from '../node.ts'
+import { createClient } from '../workload/library.ts'
+import type { World } from '../world.ts'
+import type { GuardChecks } from './guards.ts'
+import { AMPLE_MEMORY } from './plan.ts'
+
+const POLL_MS = 500
+
+/** The number of polls after which a standby should have replayed a delete, and after which it gets more memory. */
+const STANDBY_POLLS = Object.freeze({ toDelete: 8, toAddMemory: 12 })
+
+/**
+ * Reads every node's conditions. Once the faults have ended, it applies the remedies that they name, and no others.
+ * It does as little as they allow, so that the cluster has to do the rest by itself.
+ */
+export class SwarmOperator {
+  /** Set once no application depends on its keys. */
+  mayDeleteKeys = false
+  /** Until this is set, a low disk gets more space only if no majority of the voters has enough. */
+  freesAllDisks = false
+  readonly #world: World
+  readonly #guards: GuardChecks
+  readonly #process: Process
+  readonly #client: BalsaClient
+  /** The number of consecutive polls at which the standby was low on memory at this revision. */
+  #stall = { revision: 0, polls: 0 }
+
+  constructor(world: World, guards: GuardChecks) {
+    this.#world = world
+    this.#guards = guards
+    this.#process = new Process('operator', world.events)
+    this.#client = createClient(this.#process, world, world.ids, Rng.of(world.plan.seed, 'operator'))
+  }
+
+  start(): void {
+    this.#work().catch((error: unknown) => this.#world.threw(error))
+  }
+
+  /** Describes a condition that some node still has. */
+  get problem(): string | undefined {
+    for (const { id, up, conditions } of [...this.#world.nodes, ...this.#standbyNodes]) {
+      if (!up) return `${id} is down`
+      if (conditions.length > 0) return `${id}: ${conditions[0]!.message}`
+    }
+    return undefined
+  }
+
+  get #standbyNodes(): readonly SimulatedNode[] {
+    return this.#world.swarm!.sites?.standby?.nodes ?? []
+  }
+
+  async #work(): Promise<void> {
+    for (;;) {
+      await this.#process.sleep(POLL_MS)
+      const own = this.#survey(this.#world.nodes, 'conditions')
+      const standby = this.#survey(this.#standbyNodes, 'conditions of the standby')
+      if (this.#world.isInjectingFaults) continue
+      this.#freeDisks(own('disk low'), standby('disk low'))
+      this.#relieveStandby(standby('memory low'))
+      await this.#relieve(own('memory low')).catch((error: unknown) => {
+        if (!(error instanceof BalsaError)) throw error
+      })
+    }
+  }
+
+  /** Returns a function that lists the nodes with a condition. */
+  #survey(nodes: readonly SimulatedNode[], title: string): (kind: ConditionKind) => SimulatedNode[] {
+    const kinds = nodes.map(({ conditions }) => conditions.map(({ kind }) => kind))
+    for (const kind of kinds.flat()) this.#guards.tripped.add(`${title}: ${kind}`)
+    return (kind) => nodes.filter((_, i) => kinds[i]!.includes(kind))
+  }
+
+  #freeDisks(own: readonly SimulatedNode[], standby: readonly SimulatedNode[]): void {
+    const { voterIds } = this.#world
+    const voters = own.filter(({ id }) => voterIds.includes(id))
+    const needed = 2 * voters.length >= voterIds.length ? voters.slice(0, 1) : []
+    for (const { disk, id } of this.freesAllDisks ? [...own, ...standby] : needed) {
+      this.#note(`frees space on ${id}`)
+      disk.behavior.freeBytes = AMPLE_SPACE
+    }
+  }
+
+  async #relieve(low: readonly SimulatedNode[]): Promise<void> {
+    const world = this.#world
+    const { features, memoryRemedy } = world.plan.swarm!
+    for (const node of low) {
+      const { isTooSmall, node: smallest } = node.replica?.view().memory ?? {}
+      if (isTooSmall) this.#addMemory(node)
+      else if (smallest !== undefined && memoryRemedy === 'add memory') this.#addMemory(world.node(smallest))
+    }
+    if (memoryRemedy === 'add memory' || !low.some(({ replica }) => replica?.view().memory!.isLow)) return
+    if (!this.mayDeleteKeys) return
+    this.#note('deletes all keys')
+    const { revision } = await this.#client.deleteRange({ prefix: '' })
+    // Only these settings make a node keep history for which it has no room.
+    if (features.has('history-limits')) await this.#client.compact(revision)
+  }
+
+  /** A standby's keys can only be deleted at its source. If they do not fit until then, it needs more memory. */
+  #relieveStandby(low: readonly SimulatedNode[]): void {
+    const world = this.#world
+    const { primary, standby } = world.swarm!.sites ?? {}
+    const revision = standby?.revision ?? 0
+    const isStalled = low.length > 0 && revision === this.#stall.revision
+    const { polls } = (this.#stall = { revision, polls: isStalled ? this.#stall.polls + 1 : 0 })
+    if (polls >= STANDBY_POLLS.toAddMemory)
+      for (const { replica } of low) if (replica) this.#addMemory(standby!.node(replica.view().memory!.node))
+    if (polls !== STANDBY_POLLS.toDelete || primary!.step!.compactedRevision > revision) return
+    const next = world.ledger.changesOf(revision + 1)
+    const { copying, error = '' } = standby!.leader?.services?.standby.status ?? {}
+    if (
+      !copying &&
+      error.startsWith('low on') &&
+      next.length > 0 &&
+      next.every(({ now }) => now.value === undefined)
+    )
+      world.broken('standbys', `it refuses revision ${revision + 1}, which only deletes keys: ${error}`)
+  }
+
+  #addMemory(node: SimulatedNode): void {
+    if (node.memoryBytes === AMPLE_MEMORY) return
+    this.#note(`restarts ${node.id} with more memory`)
+    node.memoryBytes = AMPLE_MEMORY
+    if (node.crash(false)) node.start()
+  }
+
+  #note(what: string): void {
+    this.#world.trace.note('operator', () => what)
+  }
+}

@@ -1,0 +1,153 @@
+import { resolveConfig } from '../../../src/config/config.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
+import type { RetentionPolicy } from '../../../src/kv/history/retention.ts'
+import type { NodeId } from '../../../src/raft/types.ts'
+import { GIB, MIB } from '../../../src/units.ts'
+import { Rng } from '../engine/rng.ts'
+import { ALL_FAULTS, DEFAULT_SELF_REPAIR, type Plan, planOf, type PlanOptions } from '../plan.ts'
+import { featureFaultsOf, SWARM_FAULTS } from './faults.ts'
+
+export const FEATURES = Object.freeze([
+  'access-control',
+  'archive',
+  'fast-writes',
+  'history-limits',
+  'large-deletes',
+  'leases',
+  'low-disk',
+  'low-memory',
+  'mixed-releases',
+  'priorities',
+  'quotas',
+  'rate-limits',
+  'read-replicas',
+  'self-repair',
+  'standby',
+] as const)
+
+export type Feature = (typeof FEATURES)[number]
+
+/** The default options of `npm run campaign -- sim`. */
+export const DEFAULT_SWARM: PlanOptions = Object.freeze({
+  swarm: true,
+  nodes: [1, 3, 5],
+  faults: [...new Set([...ALL_FAULTS, ...DEFAULT_SELF_REPAIR.faults, ...SWARM_FAULTS])],
+})
+
+/** The site of the standby. Its nodes are named after it. */
+export const STANDBY_SITE = 'west'
+
+/** A memory limit that no run reaches. */
+export const AMPLE_MEMORY = 64 * GIB
+
+/** The features of a run, and their limits. */
+export interface SwarmPlan {
+  readonly features: ReadonlySet<Feature>
+  /** The feature level that nodes support before their upgrade. */
+  readonly oldLevel: number
+  /** A node that joins as a learner, in addition to `Plan.nodes`. */
+  readonly readReplica: NodeId | undefined
+  readonly standbyNodes: number
+  /** In bytes. A node that is not listed has no limit. */
+  readonly memory: ReadonlyMap<NodeId, number>
+  /** Each byte of the index counts as this many, so that a few dozen keys fill a node. */
+  readonly indexScale: number
+  /** The operator's remedy for low memory. */
+  readonly memoryRemedy: 'delete keys' | 'add memory'
+}
+
+/** Derives the plan from a seed, which also draws the features unless the options list them. */
+export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
+  const rng = Rng.of(seed, 'swarm')
+  const features = new Set(options.features ?? drawFeatures(Rng.of(seed, 'features')))
+  const has = (feature: Feature): boolean => features.has(feature)
+  const replicated = options.nodes.filter((size) => size >= 3)
+  const selfRepair = has('self-repair') && replicated.length > 0
+  if (!selfRepair) features.delete('self-repair')
+  const { troubleMs = 13_000, only } = options
+  const base = planOf(seed, {
+    ...options,
+    selfRepair,
+    nodes: selfRepair ? replicated : options.nodes,
+    troubleMs,
+    only: undefined,
+    rate: options.rate ?? 8,
+    leaseHolders: options.leaseHolders ?? Number(has('leases')),
+    lockTakers: options.lockTakers ?? 2 * Number(has('leases')),
+  })
+  const voters = Array.from({ length: base.nodes }, (_, i) => `n${i + 1}`)
+  const readReplica = has('read-replicas') ? `n${base.nodes + 1}` : undefined
+  const standbyNodes = has('standby') ? rng.pick([1, 1, 3]) : 0
+  const hasLeases = base.leaseHolders + base.lockTakers > 0
+  const faults = [...base.faults, ...featureFaultsOf(seed, features, troubleMs, options)]
+  const old = has('mixed-releases') ? rng.shuffled(voters).filter((_, i) => i === 0 || rng.chance(0.6)) : []
+  // Heartbeats and ticks would otherwise dominate the run time.
+  const heartbeatMs = rng.pick([100, 250, 250, 250])
+  return {
+    ...base,
+    heartbeatMs,
+    electionMs: heartbeatMs * rng.pick([3, 4]),
+    minResponses: 60,
+    history: has('history-limits') ? historyOf(rng) : defaultHistory(),
+    priorities: new Map(has('priorities') ? voters.map((id) => [id, rng.below(3)]) : []),
+    upgrades: new Map(old.map((id) => [id, rng.between(0, troubleMs)])),
+    faults: faults
+      .map((fault, number) => ({ ...fault, number }))
+      .filter(({ number }) => only?.includes(number) ?? true),
+    selfRepair: base.selfRepair && {
+      ...base.selfRepair,
+      isReckless: base.selfRepair.isReckless && rng.chance(0.2),
+      mistake: undefined,
+    },
+    swarm: {
+      features,
+      oldLevel:
+        selfRepair || has('standby') || has('read-replicas') || rng.chance(0.5)
+          ? Level.EtcdRules
+          : Level.First,
+      readReplica,
+      standbyNodes,
+      memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),
+      // A lease takes as much memory as five keys.
+      indexScale: Math.round(rng.between(6000, 14_000) / (hasLeases ? 2 : 1)),
+      // Nobody else may delete the keys of lease holders.
+      memoryRemedy: hasLeases || rng.chance(0.2) ? 'add memory' : 'delete keys',
+    },
+  }
+}
+
+/** The density varies too: a feature can hide a fault of another, and some faults need many features. */
+function drawFeatures(rng: Rng): Feature[] {
+  const density = rng.pick([0.25, 0.4, 0.4, 0.7])
+  return FEATURES.filter(() => rng.chance(density))
+}
+
+function defaultHistory(): RetentionPolicy {
+  const { historyRevisions, historyMs, maxHistoryBytes } = resolveConfig({}).config
+  return { historyRevisions, historyMs, maxHistoryBytes }
+}
+
+function historyOf(rng: Rng): RetentionPolicy {
+  return {
+    historyRevisions: rng.pick([5, 50, Infinity]),
+    historyMs: rng.pick([1, 3000]),
+    maxHistoryBytes: rng.pick([512, 2048, MIB]),
+  }
+}
+
+function memoryOf(
+  rng: Rng,
+  voters: readonly NodeId[],
+  readReplica: NodeId | undefined,
+  standbyNodes: number,
+): Map<NodeId, number> {
+  const [small, usual] = [192 * MIB, 256 * MIB]
+  const isUniform = rng.chance(0.6)
+  const memory = new Map(
+    voters.map((id) => [id, isUniform ? usual : rng.pick([usual, 320 * MIB, AMPLE_MEMORY])]),
+  )
+  if (readReplica !== undefined) memory.set(readReplica, rng.pick([small, small, usual]))
+  const standby = rng.pick([small, usual, usual, usual])
+  for (let i = 1; i <= standbyNodes; i++) memory.set(`${STANDBY_SITE}${i}`, standby)
+  return memory
+}

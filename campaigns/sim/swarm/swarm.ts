@@ -1,0 +1,51 @@
+import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
+import type { LogEntry } from '../../../src/raft/types.ts'
+import type { LedgerChange } from '../ledger-types.ts'
+import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
+import type { World } from '../world.ts'
+import { SimulatedAccess, userOf } from './access.ts'
+import { BulkWriter } from './bulk-writer.ts'
+import { GuardChecks } from './guards.ts'
+import { SwarmOperator } from './operator.ts'
+import type { SwarmPlan } from './plan.ts'
+import { SimulatedQuotas } from './quotas.ts'
+import { SwarmSites } from './sites.ts'
+
+/** The actors and checks that a run's features add to a cluster. */
+export class Swarm {
+  readonly setup: NodeSetup
+  readonly guards: GuardChecks
+  readonly operator: SwarmOperator
+  readonly sites: SwarmSites | undefined
+  readonly quotas: SimulatedQuotas | undefined
+  readonly access: SimulatedAccess | undefined
+  readonly bulkWriter: BulkWriter | undefined
+
+  constructor(world: World, { features, oldLevel }: SwarmPlan) {
+    const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
+      wanted.some((feature) => features.has(feature))
+    this.setup = { ...DEFAULT_SETUP, oldLevel, ...(hasAny('access-control') && { userOf }) }
+    this.guards = new GuardChecks(world)
+    this.operator = new SwarmOperator(world, this.guards)
+    this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
+    this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
+    this.access = hasAny('access-control') ? new SimulatedAccess(world) : undefined
+    this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
+  }
+
+  start(): void {
+    for (const actor of [this.operator, this.sites, this.quotas, this.access, this.bulkWriter]) actor?.start()
+  }
+
+  changed(change: LedgerChange): void {
+    this.quotas?.changed(change)
+    this.access?.changed(change)
+  }
+
+  /** Call whenever any node has applied an entry, after the ledger has seen it. */
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
+    this.quotas?.applied(entry, result, machine)
+    this.access?.applied(entry, machine)
+    this.sites?.primary.applied(entry, result, machine, hash)
+  }
+}

@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict'
+import { before, describe, it } from 'node:test'
+import type { RunResult } from '../../../campaigns/sim/run.ts'
+import { scenarioOf } from '../../../campaigns/sim/scenario.ts'
+import { DEFAULT_SWARM, FEATURES, swarmPlanOf } from '../../../campaigns/sim/swarm/plan.ts'
+
+const EVERYTHING = { ...DEFAULT_SWARM, features: FEATURES, nodes: [3] }
+
+describe('the swarm', () => {
+  const results: RunResult[] = []
+
+  before(async () => {
+    for (const seed of [1, 2, 3]) results.push(await scenarioOf(seed, EVERYTHING).run())
+  })
+
+  it('violates no rule with all features on, although guards trip', () => {
+    assert.deepEqual(
+      results.flatMap(({ breach }) => breach ?? []),
+      [],
+    )
+    const tripped = new Set(results.flatMap(({ swarm }) => swarm!.guards))
+    for (const guard of ['conditions: disk low', 'conditions: memory low', 'refusals: permission'])
+      assert.ok(tripped.has(guard), guard)
+  })
+
+  it('replays a seed exactly', async () => {
+    const again = await scenarioOf(1, EVERYTHING).run(() => {})
+    assert.equal(again.traceHash, results[0]!.traceHash)
+  })
+
+  it('draws every pair of features, and each without the other, within 100 seeds', () => {
+    const drawn = Array.from({ length: 100 }, (_, seed) => swarmPlanOf(seed, DEFAULT_SWARM).swarm!.features)
+    for (const one of FEATURES) {
+      for (const other of FEATURES.filter((each) => each !== one)) {
+        const seen = new Set(drawn.filter((each) => each.has(one)).map((each) => each.has(other)))
+        assert.equal(seen.size, 2, `${one} and ${other}`)
+      }
+    }
+  })
+})
