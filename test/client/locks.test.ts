@@ -42,6 +42,17 @@ describe('a lock', () => {
     if (!first.signal.aborted) await once(first.signal, 'abort')
   })
 
+  it('takes a new lease if the first ends before its key is written', async (t) => {
+    const cas = client.cas.bind(client)
+    const spy = t.mock.method(client, 'cas')
+    spy.mock.mockImplementationOnce(async (key, expected, value, options) => {
+      await client.revokeLease(options!.leaseId!)
+      return cas(key, expected, value, options)
+    })
+    await using lock = await client.lock('late')
+    assert.deepEqual([spy.mock.callCount(), lock.signal.aborted], [2, false])
+  })
+
   it('fails with LOCKED after waitMs, and leaves the queue', async () => {
     const first = await client.lock('job')
     for (const waitMs of [0, 20]) {

@@ -100,6 +100,23 @@ describe('losing the leader', () => {
     })
   }
 
+  it('opens a session although a second node goes quiet while the first has the request', async () => {
+    const cluster = new FakeCluster()
+    const { clock, n1, n2, n3 } = cluster
+    n1.handler = n2.handler = () => undefined
+    n2.leader = n3.leader = undefined
+    const client = cluster.client({ timeoutMs: 10_000 })
+    const put = new Outcome(client.put('k', 'v'))
+    await clock.advance(600)
+    const get = new Outcome(client.get('k', { consistency: 'stale' }))
+    await clock.advance(600)
+    assert.equal(n2.requests.length, 1)
+    cluster.elect(n3, 2)
+    n3.announceLeader()
+    await clock.advance(4000)
+    assert.deepEqual([put.settled, put.error, get.settled], [true, undefined, true])
+  })
+
   it('returns to a leader that was only stalled, and sends it nothing twice', async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
     n1.handler = () => undefined

@@ -261,7 +261,11 @@ export class DriverFixture {
           heldIndex: Infinity,
         },
         installState: async () => {},
-        compaction: { due: () => this.compactTo, hold: (revision) => void this.heldRevisions.push(revision) },
+        compaction: {
+          isPressed: false,
+          due: () => this.compactTo,
+          hold: (revision) => void this.heldRevisions.push(revision),
+        },
         peers: { view: () => [], has: (_id, feature) => this.peerFeatures.has(feature) },
         levels: { common: 0, allows: () => true },
         spaceGuard: this.guard,
