@@ -12,6 +12,9 @@ import { AMPLE_MEMORY } from './plan.ts'
 
 const POLL_MS = 500
 
+/** Memory is added once neither keys nor excess history have been left for this many polls. */
+const MAX_FRUITLESS_POLLS = 30
+
 /** The number of polls after which a standby should have replayed a delete, and after which it gets more memory. */
 const STANDBY_POLLS = Object.freeze({ toDelete: 8, toAddMemory: 12 })
 
@@ -30,6 +33,7 @@ export class SwarmOperator {
   readonly #client: BalsaClient
   /** The number of consecutive polls at which the standby was low on memory at this revision. */
   #stall = { revision: 0, polls: 0 }
+  #fruitlessPolls = 0
 
   constructor(world: World, guards: GuardChecks) {
     this.#world = world
@@ -97,7 +101,12 @@ export class SwarmOperator {
     if (memoryRemedy === 'add memory' || !low.some(({ replica }) => replica?.view().memory!.isLow)) return
     if (!this.mayDeleteKeys) return
     this.#note('deletes all keys')
-    const { revision } = await this.#client.deleteRange({ prefix: '' })
+    const { deleted, revision } = await this.#client.deleteRange({ prefix: '' })
+    // Tiny rows can fill a node with tombstones, which go only after further writes.
+    const leader = world.leaderNode?.replica
+    this.#fruitlessPolls =
+      deleted === 0 && leader && leader.historyUse.usedRatio <= 1 ? this.#fruitlessPolls + 1 : 0
+    if (this.#fruitlessPolls > MAX_FRUITLESS_POLLS) this.#addMemory(world.node(leader!.view().memory!.node))
     // Only these settings make a node keep history for which it has no room.
     if (features.has('history-limits')) await this.#client.compact(revision)
   }
