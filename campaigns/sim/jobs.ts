@@ -26,8 +26,8 @@ export function defaultJobs(): number {
 /** A run is assumed to be stuck in a loop and killed after this many seconds. Most take less than one. */
 const RUN_TIMEOUT_S = 90
 
-/** A worker is replaced after this many runs, which bounds whatever V8 and Node accumulate. */
-const MAX_RUNS_PER_PROCESS = 2000
+/** A worker is replaced after this many runs, which bounds whatever V8 and Node accumulate: megabytes per swarm run. */
+const MAX_RUNS_PER_PROCESS = 250
 
 /**
  * Runs the requests returned by `next` in `jobs` processes, until there are no more. Histories are not sent back, so

@@ -81,7 +81,8 @@ export class SwarmOperator {
   }
 
   #freeDisks(own: readonly SimulatedNode[], standby: readonly SimulatedNode[]): void {
-    const { voterIds } = this.#world
+    const members = this.#world.leaderNode?.replica?.memberChanges.list() ?? []
+    const voterIds = members.filter(({ voter }) => voter).map(({ id }) => id)
     const voters = own.filter(({ id }) => voterIds.includes(id))
     const needed = 2 * voters.length >= voterIds.length ? voters.slice(0, 1) : []
     for (const { disk, id } of this.freesAllDisks ? [...own, ...standby] : needed) {
