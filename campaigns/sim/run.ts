@@ -157,7 +157,11 @@ class Run {
     const broken = runUntilRepaired(world)
     if (world.breach !== undefined) return false
     const isDone = broken.length === 0
-    const isLost = !isDone && world.plan.selfRepair!.isReckless && world.leader === undefined
+    // Founders that lose their disks during the first election may have won it, for all that the others can tell.
+    const { leaders, shadows } = world.invariants
+    const hasVoted = [...shadows.values()].some(({ durableTerm }) => durableTerm > 0)
+    const isUnfounded = leaders.size === 0 && hasVoted && world.lostDisks.size > 0
+    const isLost = !isDone && (world.plan.selfRepair!.isReckless || isUnfounded) && world.leader === undefined
     world.countRequest(isLost ? 'runs that lost the majority' : 'runs that repaired themselves')
     if (!isDone && !isLost)
       world.broken('self-repair', `${broken.map(describeNode).join(' and ')} did not become a voter again`)

@@ -92,6 +92,20 @@ describe('peers', () => {
     assert.notEqual(await fixture.peers.admit(n2(7)), undefined)
   })
 
+  for (const staysConnected of [true, false])
+    it(`that are removed and added back ${staysConnected ? 'keep their open' : 'lose their closed'} stream`, async () => {
+      const { members, peers } = await Fixture.create()
+      peers.connected(n2(7))
+      members.changed([{ index: 5, configuration: configurationOf(['n1', 'n3']) }])
+      assert.deepEqual(
+        peers.view().map(({ id }) => id),
+        ['n3'],
+      )
+      if (!staysConnected) peers.disconnected('n2', 'closed', false)
+      members.changed([{ index: 6, configuration: configurationOf(['n1', 'n2', 'n3']) }])
+      assert.equal(peers.view().find(({ id }) => id === 'n2')?.connected, staysConnected)
+    })
+
   it('that connect concurrently under one name are not both treated as the first', async () => {
     const { peers } = await Fixture.create()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
