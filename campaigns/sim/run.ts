@@ -1,6 +1,7 @@
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { CHECK_MS } from '../../src/replica/leases/lease-keeper.ts'
+import { HOLD_MS } from '../../src/replica/state/compaction-schedule.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
 import { describeNode, runUntilRepaired } from './self-repair/faults.ts'
@@ -233,7 +234,9 @@ class Run {
       void probe()
     }
     runMicrotasks()
-    if (!this.#within(RECOVERY_MS, () => unserved.size === 0)) {
+    // History that a client was paging through may be what fills the memory.
+    const heldMs = this.#world.plan.swarm?.features.has('low-memory') ? HOLD_MS : 0
+    if (!this.#within(RECOVERY_MS + heldMs, () => unserved.size === 0)) {
       const [[client, reason] = []] = unserved
       this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${reason}`)
     }
