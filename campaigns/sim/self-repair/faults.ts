@@ -56,6 +56,9 @@ function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   const { leaders, shadows } = world.invariants
   for (const id of founders)
     if (leaders.size > 0 && shadows.get(id)!.durableTerm === 0) world.lostDisks.add(world.node(id))
+  // So does one that is still catching up after it was replaced for that reason.
+  for (const { configuration } of world.leaderNode?.replica?.core.view().configurations ?? [])
+    for (const id of configuration.learners) if (founders.includes(id)) world.lostDisks.add(world.node(id))
   const margin = voters === world.voterIds.length && founders.length === voters ? (voters - 1) >> 1 : 1
   if (!isReckless && new Set(world.lostDisks).add(node).size > margin) return undefined
   world.lostDisks.add(node)
