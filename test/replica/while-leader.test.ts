@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { ArchiveManager } from '../../src/backup/archive/writer/archive-manager.ts'
+import type { JournalPage } from '../../src/backup/archive/writer/journal-file.ts'
 import type { LogEntry } from '../../src/raft/types.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import type { Replica } from '../../src/replica/replica.ts'
@@ -117,17 +118,35 @@ describe('whileLeader', () => {
 })
 
 describe('the archive', () => {
-  it('listens to entries and holds history only while it is on', async () => {
-    const node = fakeReplica()
-    const { replica, holds } = node
-    await new ArchiveManager({
+  const manage = (replica: Replica, append: (page: JournalPage) => void = () => {}) =>
+    new ArchiveManager({
       replica,
       dataDir: '',
       author: { clusterId: Buffer.from('id'), clusterName: 'c', nodeId: 'n1', version: '1' },
       clock: new ManualClock(),
       logger: pino({ level: 'silent' }),
-      journal: { written: Promise.resolve(), read: async () => [], append() {}, remove() {} },
+      journal: { written: Promise.resolve(), read: async () => [], append, remove() {} },
     }).start()
+
+  it('knows that its journal is incomplete if it was turned on within a snapshot', async () => {
+    const lostUpTo: number[] = []
+    for (const isSnapshot of [false, true]) {
+      const node = fakeReplica()
+      await manage(node.replica, (page) => lostUpTo.push(page.lostUpTo))
+      const archiveAndStandby = { archive: { location: 'a' } }
+      const installed = { applied: { index: 9, term: 1 }, revision: 7, archiveAndStandby }
+      if (isSnapshot) Object.assign(node.replica, { machine: installed })
+      node.setArchive('a')
+      installed.archiveAndStandby = {} as typeof archiveAndStandby
+      node.setArchive(undefined)
+    }
+    assert.deepEqual(lostUpTo, [-1, 7])
+  })
+
+  it('listens to entries and holds history only while it is on', async () => {
+    const node = fakeReplica()
+    const { replica, holds } = node
+    await manage(replica)
     const state = () => [
       replica.events.applied.listeners.length,
       [...holds].map((hold) => hold.neededAfter()),

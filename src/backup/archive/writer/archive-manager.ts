@@ -72,7 +72,12 @@ export class ArchiveManager {
     this.#replayEnd = replica.view().lastIndex
     if (this.#setting === undefined) this.#file.remove()
     else this.#enable(await this.#file.read())
-    replica.events.archiveAndStandby.subscribe(() => this.#mirroringChanged())
+    let { machine } = replica
+    replica.events.archiveAndStandby.subscribe(() => {
+      const isSnapshot = machine !== replica.machine
+      machine = replica.machine
+      this.#mirroringChanged(isSnapshot)
+    })
     whileLeader(
       replica,
       ({ archive }) => archive,
@@ -184,9 +189,10 @@ export class ArchiveManager {
     return this.#deps.replica.machine.archiveAndStandby.archive
   }
 
-  #mirroringChanged(): void {
+  #mirroringChanged(isSnapshot: boolean): void {
     if (this.#setting !== undefined) {
-      if (this.#disable === undefined) this.#enable()
+      // A node that learns of the archive from a snapshot has missed its beginning, like one that lost its pages.
+      if (this.#disable === undefined) this.#enable(isSnapshot ? [] : undefined)
     } else if (this.#disable !== undefined) {
       this.#disable()
       this.#file.remove()
