@@ -9,7 +9,7 @@ import { type DataSet, load } from './data.ts'
 import type { GoodClientOptions } from './good-client.ts'
 import type { HeavyClientOptions } from './heavy-client.ts'
 import type { Scenario } from './scenarios.ts'
-import type { Observations, Result } from './verdict.ts'
+import type { MemorySample, Observations, Result } from './verdict.ts'
 
 /** The settings of a run. */
 export interface CampaignOptions extends ClusterOptions {
@@ -37,6 +37,7 @@ export class Campaign implements AsyncDisposable {
   readonly #loaded = new Map<DataSet, number>()
   readonly #children: ChildProcess[] = []
   #system: Cluster | undefined
+  #initialMemory: MemorySample | undefined
 
   constructor(options: CampaignOptions, signal: AbortSignal, print: (text: string) => void) {
     this.#options = options
@@ -54,6 +55,7 @@ export class Campaign implements AsyncDisposable {
     try {
       if (!this.#system) this.#print(step)
       const system = (this.#system ??= await this.#cluster.start())
+      this.#initialMemory ??= await this.#cluster.memory()
       if (scenario.data && !this.#loaded.has(scenario.data)) {
         this.#print((step = `loading ${scenario.data}`))
         this.#loaded.set(scenario.data, await load(system, scenario.data, this.#options.scale))
@@ -72,17 +74,29 @@ export class Campaign implements AsyncDisposable {
     if (this.#system && !this.#signal.aborted) await settle(this.#system)
     clearInterval(sampler)
     const deaths = this.#cluster.deaths()
-    if (deaths.length > 0 || measured.failure !== undefined) await this[Symbol.asyncDispose]()
-    return { ...measured, deaths, peakMiB }
+    const growth = deaths.length === 0 ? await this.#growth() : undefined
+    // What a scenario leaves behind must not fill the memory for the next.
+    if (deaths.length > 0 || measured.failure !== undefined || scenario.isLastOnCluster)
+      await this[Symbol.asyncDispose]()
+    return { ...measured, deaths, growth, peakMiB }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#system = undefined
+    this.#system = this.#initialMemory = undefined
     this.#loaded.clear()
     await this.#cluster[Symbol.asyncDispose]()
   }
 
-  async #measure(system: Cluster, { name, data }: Scenario): Promise<Omit<Result, 'peakMiB' | 'deaths'>> {
+  async #growth(): Promise<MemorySample | undefined> {
+    const [before, after] = [this.#initialMemory, await this.#cluster.memory().catch(() => undefined)]
+    if (before === undefined || after === undefined) return undefined
+    return { processMiB: after.processMiB - before.processMiB, ledgerMiB: after.ledgerMiB - before.ledgerMiB }
+  }
+
+  async #measure(
+    system: Cluster,
+    { name, data, holdsLog = false }: Scenario,
+  ): Promise<Omit<Result, 'peakMiB' | 'deaths'>> {
     const { etcd, follower, scale, seconds } = this.#options
     await settle(system)
     const leader = await system.leader()
@@ -91,7 +105,12 @@ export class Campaign implements AsyncDisposable {
     const firstRevision = (data && this.#loaded.get(data)) ?? 0
     const heavyClient = this.#fork('heavy-client.ts', { name, address, scale, seconds, firstRevision })
     const goodClients = (etcd ? (['etcd'] as const) : (['balsa', 'etcd'] as const)).map((api) =>
-      this.#fork('good-client.ts', { api, address, prefix: `good/${name}/${api}` }),
+      this.#fork('good-client.ts', {
+        api,
+        address,
+        prefix: `good/${name}/${api}`,
+        timeoutMs: holdsLog ? CLIENT_TIMEOUT_MS : 5000,
+      }),
     )
     const all = [...goodClients, heavyClient]
     await Promise.all(all.map((child) => this.#receive(child)))
@@ -109,7 +128,7 @@ export class Campaign implements AsyncDisposable {
     const clients = await Promise.all(goodClients.map((child) => this.#receive<Observations>(child)))
     // After a crash there may be no leader to query.
     const hasLeaderChanged = this.#cluster.deaths().length === 0 && (await system.term()) !== term
-    return { clients, heavy, hasLeaderChanged }
+    return { clients, heavy, hasLeaderChanged, holdsLog }
   }
 
   #fork(file: string, options: GoodClientOptions | HeavyClientOptions): ChildProcess {

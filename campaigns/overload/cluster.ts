@@ -3,6 +3,7 @@ import { startBalsa } from '../../bench/clusters/balsa.ts'
 import type { Cluster } from '../../bench/clusters/cluster.ts'
 import { startEtcd } from '../../bench/clusters/etcd.ts'
 import { NodeCgroups } from './cgroups.ts'
+import type { MemorySample } from './verdict.ts'
 
 /** Which system runs, and how each node is limited. */
 export interface ClusterOptions {
@@ -47,6 +48,20 @@ export class LimitedCluster implements AsyncDisposable {
   /** The anonymous resident memory of the largest node. */
   largestMiB(): number {
     return Math.max(0, ...(this.#system?.nodes ?? []).map(({ pid }) => anonymousMiB(pid) ?? 0))
+  }
+
+  /** The anonymous memory of an average node, and how much its ledger lists. Undefined for etcd. */
+  async memory(): Promise<MemorySample | undefined> {
+    if (this.#options.etcd || this.#system === undefined) return undefined
+    const { nodes } = this.#system
+    const { BalsaClient } = await import('../../src/index.ts')
+    await using client = new BalsaClient({ endpoints: nodes.map(({ address }) => address) })
+    const parts = (await client.status()).nodes.flatMap(({ memoryUse = [] }) => memoryUse)
+    const mean = (sizes: number[]): number => sizes.reduce((sum, size) => sum + size, 0) / nodes.length
+    return {
+      processMiB: mean(nodes.map(({ pid }) => anonymousMiB(pid) ?? 0)),
+      ledgerMiB: mean(parts.map(({ bytes }) => bytes / 2 ** 20)),
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

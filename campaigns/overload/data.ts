@@ -5,6 +5,7 @@ import type { Cluster } from '../../bench/clusters/cluster.ts'
 export const DATA = Object.freeze({
   changes: { keys: 10_000, valueBytes: 300 },
   pods: { keys: 10_000, valueBytes: 10_000 },
+  jobs: { keys: 300_000, valueBytes: 8 },
   million: { keys: 1_000_000, valueBytes: 8 },
 })
 

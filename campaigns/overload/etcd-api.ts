@@ -50,6 +50,14 @@ export class DiscardingConnection {
     this.#session = session
   }
 
+  /** The store's revision. */
+  async revision(): Promise<number> {
+    const method = ETCD.kv.Range!
+    const stream = this.open(method).end(grpcFrame(method.requestSerialize({ key: Buffer.of(0) })))
+    const response = Buffer.concat((await stream.toArray()) as Buffer[]).subarray(5)
+    return Number((method.responseDeserialize(response) as { header: { revision: number } }).header.revision)
+  }
+
   get isOpen(): boolean {
     return !this.#session.closed && !this.#session.destroyed
   }

@@ -12,27 +12,35 @@ export interface GoodClientOptions {
   readonly address: string
   /** A key prefix that no other client uses. */
   readonly prefix: string
+  readonly timeoutMs: number
 }
 
 interface Store {
   readonly put: (value: string) => Promise<unknown>
   readonly get: () => Promise<unknown>
+  readonly getStale: () => Promise<unknown>
   readonly hasLease: () => Promise<boolean>
 }
 
 const INTERVAL_MS = 20
+const STALE_EVERY = 2
 const WARM_UP_MS = 1000
-const TIMEOUT_MS = 5000
 const LEASE_SECONDS = 3
 
-const { api, address, prefix } = JSON.parse(process.argv[2]!) as GoodClientOptions
+const { api, address, prefix, timeoutMs } = JSON.parse(process.argv[2]!) as GoodClientOptions
 const key = Buffer.from(`${prefix}/key`)
 const leasedKey = Buffer.from(`${prefix}/leased`)
-const latencies = { put: new Array<number>(), get: new Array<number>(), watch: new Array<number>() }
+const latencies = {
+  put: new Array<number>(),
+  get: new Array<number>(),
+  stale: new Array<number>(),
+  watch: new Array<number>(),
+}
 const errors: string[] = []
 const calls: Promise<unknown>[] = []
 /** The send time of each put whose event has not arrived yet, by value. */
 const awaited = new Map<string, number>()
+let ticks = 0
 let measuredFrom = Infinity
 let isLeaseLost = false
 
@@ -48,6 +56,7 @@ const timer = setInterval(() => {
     () => awaited.delete(value),
   )
   measure('get', store.get)
+  if (++ticks % STALE_EVERY === 0) measure('stale', store.getStale)
 }, INTERVAL_MS)
 await sleep(WARM_UP_MS)
 process.send!('ready')
@@ -56,12 +65,12 @@ measuredFrom = performance.now()
 await once(process, 'message')
 clearInterval(timer)
 await Promise.all(calls)
-for (let waited = 0; awaited.size > 0 && waited < TIMEOUT_MS; waited += INTERVAL_MS) await sleep(INTERVAL_MS)
+for (let waited = 0; awaited.size > 0 && waited < timeoutMs; waited += INTERVAL_MS) await sleep(INTERVAL_MS)
 if (awaited.size > 0) errors.push(`watch: ${awaited.size} events never arrived`)
 await store.hasLease().then((has) => (isLeaseLost ||= !has), failure('lease'))
 process.send!({ api, latencies, errors, isLeaseLost } satisfies Observations)
 
-function measure(kind: 'put' | 'get', call: () => Promise<unknown>, onFailure?: () => void): void {
+function measure(kind: 'put' | 'get' | 'stale', call: () => Promise<unknown>, onFailure?: () => void): void {
   const startedAt = performance.now()
   const failed = (error: Error): void => {
     failure(kind)(error)
@@ -90,7 +99,7 @@ function failure(kind: string): (error: Error) => void {
 
 async function connectLibrary(): Promise<Store> {
   const { BalsaClient } = await import('../../src/index.ts')
-  const client = new BalsaClient({ endpoints: [address], timeoutMs: TIMEOUT_MS })
+  const client = new BalsaClient({ endpoints: [address], timeoutMs })
   const lease = await client.lease({ ttlMs: LEASE_SECONDS * 1000 })
   lease.signal.addEventListener('abort', () => (isLeaseLost = true))
   const { revision } = await client.put(leasedKey, '', { leaseId: lease.id })
@@ -103,6 +112,7 @@ async function connectLibrary(): Promise<Store> {
   return {
     put: (value) => client.put(key, value),
     get: () => client.get(key),
+    getStale: () => client.get(key, { consistency: 'stale' }),
     hasLease: async () => (await client.get(leasedKey)) !== undefined,
   }
 }
@@ -123,9 +133,10 @@ async function connectEtcdApi(): Promise<Store> {
   watch.write({ createRequest: { key } })
   await once(watch, 'data')
   return {
-    put: (value) => client.call(ETCD.kv.Put!, { key, value: Buffer.from(value) }, TIMEOUT_MS),
-    get: () => client.call(ETCD.kv.Range!, { key }, TIMEOUT_MS),
+    put: (value) => client.call(ETCD.kv.Put!, { key, value: Buffer.from(value) }, timeoutMs),
+    get: () => client.call(ETCD.kv.Range!, { key }, timeoutMs),
+    getStale: () => client.call(ETCD.kv.Range!, { key, serializable: true }, timeoutMs),
     hasLease: async () =>
-      (await client.call<{ count: number }>(ETCD.kv.Range!, { key: leasedKey }, TIMEOUT_MS)).count === 1,
+      (await client.call<{ count: number }>(ETCD.kv.Range!, { key: leasedKey }, timeoutMs)).count === 1,
   }
 }

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { grpcFrame } from '../../bench/etcd/h2load.ts'
 import { DATA, type DataSet, firstKeys, keyOf, scaled } from './data.ts'
 import { DiscardingConnection, ETCD, openStream, type WatchResponse } from './etcd-api.ts'
+import { HEAVY_WRITES } from './heavy-writes.ts'
 
 /** The input to a heavy client. */
 export interface Target {
@@ -24,12 +25,16 @@ export interface Scenario {
   /** Describes it at full scale. */
   readonly title: string
   readonly data?: DataSet
+  /** True if the next scenario needs a new cluster. */
+  readonly isLastOnCluster?: boolean
+  /** True if writes and linearizable reads have to wait for it. Only stale reads must then be fast. */
+  readonly holdsLog?: boolean
   readonly needsLibrary?: boolean
   /** Resolves to the outcome, for the table. The process exits afterwards, which closes all connections. */
   readonly run: (target: Target) => Promise<string>
 }
 
-/** Ordered so that each data set is loaded once, and the largest last. */
+/** Ordered so that data sets are loaded as rarely as possible. */
 export const SCENARIOS: readonly Scenario[] = Object.freeze([
   {
     name: 'watch-resume',
@@ -60,7 +65,14 @@ export const SCENARIOS: readonly Scenario[] = Object.freeze([
     run: abandonLists,
   },
   { name: 'json-list', title: 'List of 100 MB as JSON', data: 'pods', run: listAsJson },
-  { name: 'sorts', title: 'Ten sorts of a million keys, limit 1', data: 'million', run: sortByModification },
+  {
+    name: 'sorts',
+    title: 'Ten sorts of a million keys, limit 1',
+    data: 'million',
+    isLastOnCluster: true,
+    run: sortByModification,
+  },
+  ...HEAVY_WRITES,
 ])
 
 const GRPC_HEADER_BYTES = 5

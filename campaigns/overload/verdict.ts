@@ -5,9 +5,15 @@ import { percentileOf } from '../../bench/statistics.ts'
 export interface Observations {
   readonly api: Api
   /** In milliseconds. A watch's latency runs from sending a put to receiving its event. */
-  readonly latencies: Readonly<Record<'put' | 'get' | 'watch', readonly number[]>>
+  readonly latencies: Readonly<Record<'put' | 'get' | 'stale' | 'watch', readonly number[]>>
   readonly errors: readonly string[]
   readonly isLeaseLost: boolean
+}
+
+/** A node's anonymous resident memory, and the sum of its ledger. */
+export interface MemorySample {
+  readonly processMiB: number
+  readonly ledgerMiB: number
 }
 
 /** What happened in one scenario. */
@@ -17,7 +23,11 @@ export interface Result {
   readonly hasLeaderChanged: boolean
   /** The highest sample of any node's anonymous resident memory. */
   readonly peakMiB: number
+  /** How much an average node has grown since it started, as of the end of the scenario. */
+  readonly growth?: MemorySample | undefined
   readonly heavy?: { readonly outcome: string; readonly seconds: number } | undefined
+  /** See `Scenario.holdsLog`. */
+  readonly holdsLog?: boolean
   /** Why the scenario did not finish. */
   readonly failure?: string | undefined
 }
@@ -34,11 +44,15 @@ export function problemsOf(result: Result, limitMiB: number, checksLatency = tru
   for (const client of result.clients) {
     const name = API_NAMES[client.api]
     if (client.isLeaseLost) problems.push(`${name} lost its lease`)
-    if (client.errors.length > 0) problems.push(`${name} had ${client.errors.length} errors`)
+    // Writes are refused while a checkpoint catches up with a large delete, and etcd's client does not retry them.
+    const errors = client.errors.filter(
+      (error) => !(result.holdsLog && /^put: .*too many requests/.test(error)),
+    )
+    if (errors.length > 0) problems.push(`${name} had ${errors.length} errors`)
     for (const [kind, latencies] of Object.entries(client.latencies)) {
       if (latencies.length === 0) problems.push(`${name} measured no ${kind}`)
     }
-    if (checksLatency && worstP99(client) >= MAX_P99_MS) problems.push(`${name} too slow`)
+    if (checksLatency && worstP99(client, result.holdsLog) >= MAX_P99_MS) problems.push(`${name} too slow`)
   }
   return problems
 }
@@ -52,16 +66,21 @@ export function tableOf(
     rows.some(([, { clients }]) => clients.some((client) => client.api === api)),
   )
   const columns = apis.map((api) => `p99, ${API_NAMES[api]} (ms)`)
-  const header = ['Heavy client', 'Its outcome', 'Its time (s)', ...columns, 'Peak memory (MiB)', 'Result']
+  const memory = ['Peak memory (MiB)', 'Growth in the ledger (MiB)']
+  const header = ['Heavy client', 'Its outcome', 'Its time (s)', ...columns, ...memory, 'Result']
   const body = rows.map(([title, result]) => [
     title,
     result.heavy?.outcome ?? '',
     result.heavy?.seconds.toFixed(1) ?? '',
     ...apis.map((api) => {
       const client = result.clients.find((each) => each.api === api)
-      return client ? worstP99(client).toFixed(0) : ''
+      if (client === undefined) return ''
+      return (
+        worstP99(client).toFixed(0) + (result.holdsLog ? `; stale ${worstP99(client, true).toFixed(0)}` : '')
+      )
     }),
     result.peakMiB.toFixed(0),
+    result.growth ? `${result.growth.ledgerMiB.toFixed(0)} of ${result.growth.processMiB.toFixed(0)}` : '',
     problemsOf(result, limitMiB).join(', ') || 'passed',
   ])
   return [header, header.map(() => '---'), ...body]
@@ -70,7 +89,9 @@ export function tableOf(
 }
 
 /** Per kind of call, so that fast gets cannot hide slow puts. */
-function worstP99({ latencies }: Observations): number {
-  const measured = Object.values(latencies).filter((each) => each.length > 0)
+function worstP99({ latencies }: Observations, isStaleOnly = false): number {
+  const measured = (isStaleOnly ? [latencies.stale] : Object.values(latencies)).filter(
+    (each) => each.length > 0,
+  )
   return Math.max(0, ...measured.map((each) => percentileOf(Float64Array.from(each).sort(), 99)))
 }

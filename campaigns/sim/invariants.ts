@@ -135,7 +135,7 @@ export class Invariants {
     const reset = output.write?.reset
     if (reset !== undefined) this.#reset(node, reset)
     for (const input of inputs) {
-      if (input.type === 'readIndex') node.reads.set(input.id, this.committedIndex)
+      if (input.type === 'readIndex' && !input.isEarly) node.reads.set(input.id, this.committedIndex)
       if (input.type === 'compact' && input.upTo.index > node.checkpointIndex) {
         this.#fail(
           'compaction',

@@ -53,6 +53,8 @@ const OLD_FEATURES = FEATURES.filter(
   (name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE && name !== LIFECYCLE_FEATURE,
 )
 
+const SLOW_TURN_MS = 8
+
 /** The cluster that a node belongs to, including its checkers. */
 export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   readonly plan: Omit<Plan, 'faults'>
@@ -106,6 +108,7 @@ export class SimulatedNode {
   readonly #rng: Rng
   readonly #idRng: Rng
   #process: Process | undefined
+  #slowUntil = 0
   #node: AssembledNode | undefined
   /** The rate of its clock when no fault affects it. */
   readonly #normalClockRate: number
@@ -284,6 +287,12 @@ export class SimulatedNode {
     this.replica?.leadership.transferTo(to).catch(() => {}) // not the leader, or no node took over in time
   }
 
+  /** Makes the next entry take this long to apply, like a delete of millions of keys. */
+  applySlowly(milliseconds: number): void {
+    this.#world.trace.note(this.id, () => `applies nothing for ${Math.round(milliseconds)} ms`)
+    this.#slowUntil = this.#world.events.now + milliseconds
+  }
+
   /** Returns false if the node is down or already paused. */
   pause(): boolean {
     const process = this.#process
@@ -409,6 +418,11 @@ export class SimulatedNode {
             this.#world.applied(entry, result, machine, hash)
           },
           checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
+          unloaded: () => this.#world.countRequest?.('indexes unloaded for a snapshot'),
+          isSlow: () => {
+            process.turnMs = this.#world.events.now < this.#slowUntil ? SLOW_TURN_MS : 0
+            return process.turnMs > 0
+          },
         },
         indexScale,
       )

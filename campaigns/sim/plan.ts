@@ -228,8 +228,8 @@ function limitsOf(rng: Rng, options: PlanOptions): KvLimits {
   const shortTtl = { minSessionTtlMs: 500, defaultSessionTtlMs: rng.pick([1000, 3000]) }
   return Object.freeze({
     ...KV_LIMITS,
-    // This makes about two thirds of the holders' leases count as long.
-    ...(hasLeases(options) && { longLeaseMs: 2000 }),
+    // This makes about two thirds of the holders' leases count as long. Without faults, none may be lost, so none is long.
+    ...(hasLeases(options) && options.faults.length > 0 && { longLeaseMs: 2000 }),
     ...(rng.chance(0.4) && shortTtl),
     ...(rng.chance(0.15) && { maxSessions: 2 + rng.below(2) }),
   })
@@ -251,7 +251,7 @@ function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
     rowChanges: rng.pick([4, 5, 8, 16]),
     maxTombstones: rng.pick([0, 0, 0, 10]),
     // This makes deleting a few dozen keys behave like deleting a million in production.
-    deletionsPerTurn: rng.pick([1, 1, 3, 1000]),
+    workPerTurn: rng.pick([1, 2, 5, 1500]),
   })
 }
 

@@ -275,6 +275,7 @@ class Run {
     const { events, holders, ledger, nodes } = world
     // In a swarm run, a guard may refuse the key.
     if (holders.length === 0 || world.swarm !== undefined || world.breach !== undefined) return
+    if (world.plan.limits.longLeaseMs > RESTARTS.ttlMs) return
     const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
     this.#within(RECOVERY_MS, isNewest)
     let outcome: string | undefined

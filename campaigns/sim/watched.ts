@@ -8,6 +8,7 @@ import type {
   PastRead,
   RangeRead,
   StateMachine,
+  Operation,
 } from '../../src/kv/types.ts'
 import type { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
 import type { KeyEntry } from '../../src/wire/types.ts'
@@ -26,6 +27,9 @@ import type {
 export interface MachineWatcher {
   applied(entry: LogEntry, result: ApplyResult, hash: string): void
   checkpointWritten(index: LogIndex): void
+  unloaded(): void
+  /** Called for each part of an entry. True makes it take another turn. */
+  isSlow(): boolean
 }
 
 /** Wraps a state machine and reports every applied entry to a watcher. */
@@ -34,6 +38,7 @@ export class WatchedMachine implements StateMachine {
   readonly #watcher: MachineWatcher
   readonly #indexScale: number
   #frozen: Checkpoint | undefined
+  #isStalled = false
 
   /** @param indexScale makes the index appear this many times as large */
   constructor(machine: StateMachine, watcher: MachineWatcher, indexScale = 1) {
@@ -43,13 +48,23 @@ export class WatchedMachine implements StateMachine {
   }
 
   applyPart(entry: LogEntry): ApplyResult | undefined {
-    const result = this.#machine.applyPart(entry)
+    this.#isStalled = this.#watcher.isSlow()
+    const result = this.#isStalled ? undefined : this.#machine.applyPart(entry)
     if (result !== undefined) this.#watcher.applied(entry, result, this.#machine.stateHash())
     return result
   }
 
+  get isUnloaded(): boolean {
+    return this.#machine.isUnloaded
+  }
+
+  unload(): void {
+    this.#watcher.unloaded()
+    this.#machine.unload()
+  }
+
   get isBusy(): boolean {
-    return this.#machine.isBusy
+    return this.#isStalled || this.#machine.isBusy
   }
 
   get applied(): LogPosition {
@@ -109,8 +124,8 @@ export class WatchedMachine implements StateMachine {
   }
 
   get indexUsage() {
-    const { liveBytes, totalBytes } = this.#machine.indexUsage
-    return { liveBytes: liveBytes * this.#indexScale, totalBytes: totalBytes * this.#indexScale }
+    const { liveBytes, totalBytes, ...others } = this.#machine.indexUsage
+    return { ...others, liveBytes: liveBytes * this.#indexScale, totalBytes: totalBytes * this.#indexScale }
   }
 
   get historyUsage() {
@@ -132,6 +147,18 @@ export class WatchedMachine implements StateMachine {
 
   hasRoom(session: number): boolean {
     return this.#machine.hasRoom(session)
+  }
+
+  get responseBytes(): number {
+    return this.#machine.responseBytes * this.#indexScale
+  }
+
+  idleSessions(bytes: number) {
+    return this.#machine.idleSessions(bytes / this.#indexScale)
+  }
+
+  weightOf(operation: Operation): number {
+    return this.#machine.weightOf(operation)
   }
 
   get leases() {

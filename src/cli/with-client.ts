@@ -16,7 +16,7 @@ export interface Call {
 }
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
-const BULK_COMMANDS: ReadonlySet<string> = new Set(['copy', 'du', 'export', 'import', 'ls', 'move'])
+const BULK_COMMANDS: ReadonlySet<string> = new Set(['copy', 'delete', 'du', 'export', 'import', 'ls', 'move'])
 
 /**
  * Runs an action with a client, always closes the client, and stores the exit code in the invocation. Reports early

@@ -4,6 +4,7 @@ import type { Step } from '../wire/types.ts'
 import type { KeySpace } from './key-space.ts'
 import type { KeyEntry } from './types.ts'
 import { partitionPoint } from '../binary-search.ts'
+import { type LongWork, Cost } from './long-work.ts'
 
 type PutStep = Extract<Step, { readonly type: 'put' }>
 
@@ -15,12 +16,12 @@ const FUTURE_LEASE = 1n << 64n
  * puts a key twice, and never puts a key that it deletes.
  */
 export class DryRun {
-  /** Sorted and disjoint. */
+  /** Sorted, with an existing key between any two. A range may extend over keys that do not exist. */
   readonly deletes: KeyRange[] = []
   readonly #keys: KeySpace
   readonly #revision: number
   /** Sorted by key. */
-  readonly #puts: [name: string, step: PutStep][] = []
+  readonly #puts: [name: string, step: PutStep, cell: number, after: KeyEntry][] = []
 
   /** @param revision the revision of the transaction's changes */
   constructor(keys: KeySpace, revision: number) {
@@ -34,14 +35,20 @@ export class DryRun {
 
   put(step: PutStep): void {
     const name = keyString(step.key)
-    this.#puts.splice(lowerBound(this.#puts, name), 0, [name, step])
+    const cell = this.#keys.find(step.key)
+    this.#puts.splice(lowerBound(this.#puts, name), 0, [name, step, cell, this.#entryAfter(step, cell)])
   }
 
   delete({ from, to }: KeyRange): void {
     if (!isBefore(from, to)) return
-    const first = this.#firstDeleteEndingAfter(from)
+    // A condition then passes no more deletes than keys, however many steps delete nothing or adjacent keys.
+    const start = this.#firstKeyFrom(from)
+    if (start === undefined || !isBefore(start, to)) return
+    from = start
+    to &&= this.#firstKeyFrom(to)
+    const first = partitionPoint(this.deletes.length, (i) => !isAtOrBefore(from, this.deletes[i]!.to))
     let next = first
-    for (; next < this.deletes.length && isBefore(this.deletes[next]!.from, to); next++) {
+    for (; next < this.deletes.length && isAtOrBefore(this.deletes[next]!.from, to); next++) {
       const other = this.deletes[next]!
       if (isBefore(other.from, from)) from = other.from
       if (to !== undefined && isBefore(to, other.to)) to = other.to
@@ -49,19 +56,28 @@ export class DryRun {
     this.deletes.splice(first, next - first, { from, to })
   }
 
-  /** The keys in a range: an entry for each that the steps have put, and the cell of each that they have not changed. */
-  *within(range: KeyRange): Iterable<KeyEntry | number> {
+  #firstKeyFrom(from: Uint8Array): Uint8Array | undefined {
+    const [cell] = this.#keys.firstOf({ from, to: undefined }, 1)
+    return cell === undefined ? undefined : this.#keys.key(cell)
+  }
+
+  /**
+   * Like `KeySpace.every`, in no particular order. It visits an entry for each key that the steps have put, and the
+   * cell of each that they have not changed.
+   */
+  *every(range: KeyRange, visit: (key: KeyEntry | number) => boolean): LongWork<boolean> {
     const end = range.to === undefined ? this.#puts.length : lowerBound(this.#puts, keyString(range.to))
     const replaced = new Set<number>()
     for (let i = lowerBound(this.#puts, keyString(range.from)); i < end; i++) {
-      const [, step] = this.#puts[i]!
-      const cell = this.#keys.find(step.key)
-      replaced.add(cell)
-      yield this.#entryAfter(step, cell)
+      const [, , cell, after] = this.#puts[i]!
+      if (cell !== 0) replaced.add(cell)
+      if (!visit(after)) return false
+      this.#keys.work.total += Cost.cell
+      if (this.#keys.work.isSliceSpent) yield
     }
     for (const part of this.#undeleted(range))
-      for (const cells of this.#keys.within(part, false, false))
-        for (const cell of cells) if (!replaced.has(cell)) yield cell
+      if (!(yield* this.#keys.every(part, (cell) => replaced.has(cell) || visit(cell)))) return false
+    return true
   }
 
   #entryAfter({ key, value, lease = 0n, ttlMs }: PutStep, cell: number): KeyEntry {
@@ -94,4 +110,8 @@ export class DryRun {
 
 function isBefore(key: Uint8Array, end: Uint8Array | undefined): boolean {
   return end === undefined || Buffer.compare(key, end) < 0
+}
+
+function isAtOrBefore(key: Uint8Array, end: Uint8Array | undefined): boolean {
+  return end === undefined || Buffer.compare(key, end) <= 0
 }

@@ -291,6 +291,11 @@ export class Leases {
     return undefined
   }
 
+  /** An upper bound on the number of a lease's keys. */
+  maxKeysOf(id: bigint): number {
+    return Math.floor((this.#leases.get(id)?.size ?? 0) / KEY_OVERHEAD_BYTES)
+  }
+
   /** A key's lease, or 0n if it has none. */
   of(cell: number): bigint {
     // Most stores have no leases, and a range read calls this for every key.

@@ -88,8 +88,8 @@ export interface KvTuning {
   readonly rowChanges: number
   /** The number of tombstones to keep, or one per key if that is more; see `Cleaner`. */
   readonly maxTombstones: number
-  /** The number of keys that a transaction deletes before other work can run. */
-  readonly deletionsPerTurn: number
+  /** The work that an entry does before other work can run; see `Cost`. */
+  readonly workPerTurn: number
 }
 
 export const KV_TUNING: KvTuning = Object.freeze({
@@ -98,5 +98,5 @@ export const KV_TUNING: KvTuning = Object.freeze({
   rowChanges: 8,
   maxTombstones: 10_000,
   // This takes two or three milliseconds.
-  deletionsPerTurn: 1000,
+  workPerTurn: 1500,
 })

@@ -6,6 +6,7 @@ import { quotePrefix } from './limit-changes.ts'
 import type { LongWork } from './long-work.ts'
 import type { QuotaMeter, QuotaMeters } from './quota-meters.ts'
 import type { QuotaViolations } from './types.ts'
+import { partitionPoint } from '../binary-search.ts'
 
 /** A put, as far as quotas are concerned. */
 export interface SizedPut {
@@ -38,22 +39,26 @@ export class QuotaGuard {
     return this.#decide(this.#growthOf(meters, puts))
   }
 
-  /** Like `refusalOf`, for the net effect of puts and of deletes that cover none of the puts' keys. */
+  /** Like `refusalOf`, for the net effect of puts and of sorted deletes that cover none of the puts' keys. */
   *netRefusalOf(
     meters: QuotaMeters,
     puts: readonly SizedPut[],
     disjointDeletes: readonly KeyRange[],
   ): LongWork<ErrorDetail | undefined> {
     const growths = this.#growthOf(meters, puts)
-    const counter = this.#keys.byteCounter()
     for (const [meter, growth] of growths) {
-      for (const deleted of disjointDeletes) {
+      const { prefix } = meter.quota
+      const first = partitionPoint(disjointDeletes.length, (i) => {
+        const { to } = disjointDeletes[i]!
+        return to !== undefined && Buffer.compare(to, prefix) <= 0
+      })
+      for (let i = first; i < disjointDeletes.length; i++) {
         // Measuring a delete means visiting its keys, so it is done only while it can change the decision.
         if (violationOf(meter, growth) === undefined) break
-        const range = intersection(deleted, { from: meter.quota.prefix, to: meter.end })
-        if (range === undefined) continue
+        const range = intersection(disjointDeletes[i]!, { from: prefix, to: meter.end })
+        if (range === undefined) break
         growth.keys -= this.#keys.count(range.from, range.to)
-        growth.bytes -= yield* counter.count(range)
+        growth.bytes -= yield* this.#keys.bytesIn(range)
       }
     }
     return this.#decide(growths)

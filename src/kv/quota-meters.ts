@@ -1,9 +1,13 @@
 import type { Quota, QuotaUsage } from '../wire/limits.ts'
-import { keyAfter, type KeyRange, prefixEnd } from '../wire/range.ts'
+import { type KeyRange, prefixEnd } from '../wire/range.ts'
 import { keyString } from '../wire/transaction.ts'
-import type { KeyIndex } from './index/key-index.ts'
 import type { LongWork } from './long-work.ts'
 import { partitionPoint } from '../binary-search.ts'
+
+interface CountedKeys {
+  count(from: Uint8Array, to: Uint8Array | undefined): number
+  bytesIn(range: KeyRange): LongWork<number>
+}
 
 /** The usage of one quota. */
 export interface QuotaMeter extends QuotaUsage {
@@ -33,9 +37,8 @@ export class QuotaMeters {
    */
   static *count(
     quotas: readonly Quota[],
-    index: KeyIndex,
+    keys: CountedKeys,
     previous: QuotaMeters | undefined,
-    keysPerTurn: number,
   ): LongWork<QuotaMeters> {
     const meters: QuotaMeter[] = []
     const children = new Map<QuotaMeter, QuotaMeter[]>()
@@ -47,13 +50,12 @@ export class QuotaMeters {
       if (parent !== undefined) children.get(parent)!.push(meter)
     }
     const known = new Map(previous?.all.map((meter) => [keyString(meter.quota.prefix), meter]))
-    const counter = new ByteCounter(index, keysPerTurn)
     // Nested quotas come first, so that no key is visited twice.
     for (const meter of meters.toReversed()) {
       const { prefix } = meter.quota
       const same = known.get(keyString(prefix))
-      meter.keys = same?.keys ?? index.count(prefix, meter.end)
-      meter.bytes = same?.bytes ?? (yield* counter.countMeter(meter, children.get(meter)!))
+      meter.keys = same?.keys ?? keys.count(prefix, meter.end)
+      meter.bytes = same?.bytes ?? (yield* bytesUnder(meter, children.get(meter)!, keys))
     }
     return new QuotaMeters(meters)
   }
@@ -94,47 +96,18 @@ function compare(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length
 }
 
-/** Adds up the sizes of live keys and their values, a limited number per event loop turn. */
-export class ByteCounter {
-  readonly #index: KeyIndex
-  readonly #keysPerTurn: number
-  #keysLeft: number
-
-  constructor(index: KeyIndex, keysPerTurn: number) {
-    this.#index = index
-    this.#keysPerTurn = this.#keysLeft = keysPerTurn
+/** @param children the meters directly within this one, in order and already counted */
+function* bytesUnder(
+  meter: QuotaMeter,
+  children: readonly QuotaMeter[],
+  keys: CountedKeys,
+): LongWork<number> {
+  let bytes = 0
+  let from = meter.quota.prefix
+  for (const child of children) {
+    bytes += child.bytes + (yield* keys.bytesIn({ from, to: child.quota.prefix }))
+    if (child.end === undefined) return bytes
+    from = child.end
   }
-
-  /** @param children the meters directly within this one, in order and already counted */
-  *countMeter(meter: QuotaMeter, children: readonly QuotaMeter[]): LongWork<number> {
-    let bytes = 0
-    let from = meter.quota.prefix
-    for (const child of children) {
-      bytes += child.bytes + (yield* this.count({ from, to: child.quota.prefix }))
-      if (child.end === undefined) return bytes
-      from = child.end
-    }
-    return bytes + (yield* this.count({ from, to: meter.end }))
-  }
-
-  *count({ from: start, to }: KeyRange): LongWork<number> {
-    const { cells } = this.#index
-    let bytes = 0
-    for (let from: Uint8Array | undefined = start; from !== undefined;) {
-      const batches = this.#index.within({ from, to }, false, false)
-      from = undefined
-      for (const batch of batches) {
-        for (const cell of batch) bytes += cells.keyLength(cell) + cells.valueLength(cell)
-        this.#keysLeft -= batch.length
-        if (this.#keysLeft > 0 || batch.length === 0) continue
-        // Cleanup may rearrange the index during the yield, so the scan resumes by key.
-        from = keyAfter(cells.key(batch.at(-1)!))
-        break
-      }
-      if (from === undefined) break
-      yield
-      this.#keysLeft = this.#keysPerTurn
-    }
-    return bytes
-  }
+  return bytes + (yield* keys.bytesIn({ from, to: meter.end }))
 }

@@ -44,7 +44,6 @@ interface ReplayDeps {
   readonly leases: Leases
   readonly events: EventLog
   readonly compaction: Compaction
-  readonly changesPerTurn: number
 }
 
 /**
@@ -107,16 +106,15 @@ export class Replay {
   }
 
   *#replay(records: readonly RevisionRecord[]): LongWork<ErrorDetail | undefined> {
-    const { store, keys, leases, changesPerTurn } = this.#deps
+    const { store, keys, leases } = this.#deps
     const newRecords = yield* this.#validate(records)
     if ('code' in newRecords) return newRecords
     let { revision, accessControl } = store
-    let count = 0
     for (const record of newRecords) {
       revision = record.revision
       for (const lease of record.leases) leases.adopt(lease, NO_INDEX)
       for (const change of record.changes) {
-        if (++count % changesPerTurn === 0) yield
+        if (keys.work.isSliceSpent) yield
         if (change.value === undefined) keys.delete(keys.find(change.key), revision)
         else this.#put({ ...change, value: change.value }, revision, revision, NO_INDEX)
       }
@@ -137,7 +135,7 @@ export class Replay {
 
   /** Returns the records that the store lacks, or a refusal if they do not continue its history. */
   *#validate(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
-    const { store, keys, changesPerTurn } = this.#deps
+    const { store, keys } = this.#deps
     const { following } = store.archiveAndStandby
     if (following?.stopped !== undefined) return invalid(following.stopped)
     if (following?.copyingAfter !== undefined)
@@ -146,7 +144,6 @@ export class Replay {
     const changed = new Map<string, { readonly revision: number; readonly exists: boolean }>()
     let lastComplete = store.revision
     let unfinished: RevisionRecord | undefined
-    let count = 0
     for (const record of records) {
       const { revision, changes, offset } = record
       const refuse = (problem: string): ErrorDetail =>
@@ -165,7 +162,7 @@ export class Replay {
       if (!record.leases.every(isValidLease) || !isValidAccessControl(record.rights))
         return refuse('its leases or users are invalid')
       for (const change of changes) {
-        if (++count % changesPerTurn === 0) yield
+        if (keys.work.isSliceSpent) yield
         if (!isValidChange(change, revision)) return refuse('a change is invalid')
         const name = keyString(change.key)
         const before = changed.get(name)

@@ -26,6 +26,8 @@ export class ReadRounds {
   #waiting: number[] = []
   /** True if a follower's request is waiting for the next round. */
   #isRequested = false
+  /** The reads that need only steps 1 and 2. */
+  readonly #early = new Set<number>()
   #confirmed: Round[] = []
 
   /** @param lastContext the last context that this node used */
@@ -48,8 +50,9 @@ export class ReadRounds {
     return this.#context
   }
 
-  add(id: number): void {
+  add(id: number, isEarly = false): void {
     this.#waiting.push(id)
+    if (isEarly) this.#early.add(id)
   }
 
   /** Requests a round on behalf of a follower. Returns the context that the round will have. */
@@ -77,7 +80,13 @@ export class ReadRounds {
    */
   confirm(context: number): boolean {
     if (this.#current === undefined || context < this.#current.context) return false
-    this.#confirmed.push(this.#current)
+    const round = this.#current
+    const early = this.#early.size === 0 ? [] : round.ids.filter((id) => this.#early.delete(id))
+    if (early.length === 0) this.#confirmed.push(round)
+    else {
+      this.#confirmed.unshift({ ...round, index: 0, ids: early })
+      this.#confirmed.push({ ...round, ids: round.ids.filter((id) => !early.includes(id)) })
+    }
     this.#current = undefined
     return true
   }
@@ -96,6 +105,7 @@ export class ReadRounds {
       ...this.#waiting,
     ]
     this.#confirmed = []
+    this.#early.clear()
     this.#current = undefined
     this.#waiting = []
     return ids

@@ -29,7 +29,7 @@ export class ReplicaEvents {
   readonly applied = new Topic<(entry: LogEntry, result: ApplyResult) => void>()
   /** A batch of entries has been applied. */
   readonly advanced = new Topic<() => void>()
-  /** A snapshot has replaced the state machine. */
+  /** A snapshot has replaced the state machine, or it was unloaded to make room for one. */
   readonly replaced = new Topic<() => void>()
   /** The configurations in the log have changed. */
   readonly reconfigured = new Topic<(configurations: NonNullable<Output['configurations']>) => void>()

@@ -46,6 +46,13 @@ export interface LocalRead extends ReadRequest {
   readonly scan?: (machine: StateMachine) => PastRead
 }
 
+/** True if a read can be served as of the previous revision while an entry is partly applied. */
+export function ignoresPartialEntry({ leases, range, scan }: LocalRead): boolean {
+  return (
+    scan === undefined && range?.changes !== true && (leases === undefined || (leases.renew && !leases.keys))
+  )
+}
+
 /** The session for entries that the leader itself proposes. It is never assigned to a client. */
 export const OWN_SESSION = 0
 
@@ -66,6 +73,8 @@ export interface PendingWrite extends Proposal {
   readonly featureLevel?: number
   /** True if the write may change users' permissions. */
   readonly changesPermissions?: boolean
+  /** See `StateMachine.weightOf`. Set when the write is queued. */
+  weight?: number
   /** Set if the client requested a fast write. */
   readonly fast?: FastWrite | undefined
 }

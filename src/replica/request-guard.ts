@@ -2,7 +2,7 @@ import type { RoleStatus } from '../raft/boundary.ts'
 import type { PendingWrite } from './pending.ts'
 import { lockoutRefusal } from './writes/lockout.ts'
 import type { Proposals } from './writes/proposals.ts'
-import { upgradeRequired } from './refusals.ts'
+import { upgradeRequired, tooBusy } from './refusals.ts'
 import type { FeatureLevels } from './peers/feature-levels.ts'
 import type { Peers } from './peers/peers.ts'
 import type { ServingGuard } from './peers/serving-guard.ts'
@@ -11,12 +11,14 @@ import type { CurrentState } from './state/current-state.ts'
 import { READ_INDEX_FEATURE } from '../transport/hello.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { NodeId } from '../raft/types.ts'
+import type { KeptResponses } from './health/kept-responses.ts'
 
 export interface RequestGuardDeps {
   readonly state: CurrentState
   readonly levels: Pick<FeatureLevels, 'allows'>
   readonly peers: Pick<Peers, 'has' | 'view'>
   readonly servingGuard: Pick<ServingGuard, 'refusal'>
+  readonly responses: Pick<KeptResponses, 'isFull'>
   readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'refusal'>
 }
 
@@ -42,11 +44,19 @@ export class RequestGuard {
     return servingGuard.refusal === undefined && peers.has(leader, READ_INDEX_FEATURE)
   }
 
+  /** Refuses a heavy write for now if its session would have to keep a response for which there is no room. */
+  responseRefusal({ session, weight }: PendingWrite): ErrorDetail | undefined {
+    return weight !== undefined && session !== undefined && this.#deps.responses.isFull
+      ? tooBusy()
+      : undefined
+  }
+
   refusalOf(
-    { takesSpace, featureLevel = 0, operation, request }: PendingWrite,
+    write: PendingWrite,
     { role, term }: RoleStatus,
     proposals: Pick<Proposals, 'accessChanges'>,
   ): ErrorDetail | undefined {
+    const { takesSpace, featureLevel = 0, operation, request, weight } = write
     const { levels, peers, spaceGuard, state } = this.#deps
     if (!levels.allows(featureLevel)) return upgradeRequired()
     if (operation?.type === 'rights' && !this.#acceptsCertificates) {
@@ -54,6 +64,7 @@ export class RequestGuard {
       const pending = isCaughtUp ? () => proposals.accessChanges() : undefined
       return lockoutRefusal(operation, request?.user, state.machine, pending)
     }
-    return takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
+    const refusal = takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
+    return refusal ?? (weight === undefined ? undefined : this.responseRefusal(write))
   }
 }

@@ -39,6 +39,7 @@ import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
+import { memoryLedgerOf } from './memory-ledger.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -212,6 +213,7 @@ function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): Nod
     archive: () => status().archive,
     follow: () => status().follow,
     conditions: env.conditions,
+    memoryUse: () => memoryLedgerOf(env.replica, env.backlog),
     certificates: () => env.certificates?.status ?? [],
   }
 }

@@ -133,6 +133,7 @@ export interface Reading {
   readonly version: string
   readonly buildCommit?: string | undefined
   readonly isReady: boolean
+  readonly memoryUse: readonly { readonly name: string; readonly bytes: number }[]
   readonly conditions: readonly NodeCondition[]
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
@@ -380,6 +381,13 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     help: 'Memory that this node may use, and where that limit comes from',
     read: ({ config: { memory, memorySource } }) =>
       memorySource === undefined ? [] : [[memory, memorySource]],
+  },
+  {
+    name: 'balsa_memory_used_bytes',
+    type: 'gauge',
+    labels: ['part'],
+    help: 'Memory that grows with what clients do, as calculated',
+    read: ({ memoryUse }) => memoryUse.map(({ bytes, name }) => [bytes, name]),
   },
   {
     name: 'balsa_memory_budget_used_ratio',

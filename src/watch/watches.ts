@@ -140,6 +140,14 @@ export class Watches {
     return this.#size
   }
 
+  /**
+   * True while changes that are already compacted are still being delivered live, as after a large delete. They must not
+   * be cleaned up until then: a watcher that has kept up must not fail, least of all because of other keys.
+   */
+  get needsCompactedChanges(): boolean {
+    return this.#live !== undefined && this.#live.position.next <= this.#deps.state.machine.compactedRevision
+  }
+
   countsByConnection(): Map<unknown, number> {
     return new Map(Array.from(this.#connections, ([connection, { watchers }]) => [connection, watchers.size]))
   }
@@ -178,7 +186,7 @@ export class Watches {
     this.#watchersOn(sink.connection).add(watcher)
     this.#size++
     this.#quota.count(sink.connection, request, 1)
-    if (!this.#deps.mayServe()) this.#end(watcher)
+    if (!this.#deps.mayServe() || machine.isUnloaded) this.#end(watcher)
     else if (this.#checkAccess(watcher)) this.#resume(watcher)
     return new WatchHandle(watcher, this.#controls)
   }
@@ -196,7 +204,8 @@ export class Watches {
 
   /** Called after a snapshot has replaced the state. */
   stateReplaced(): void {
-    this.applied()
+    if (this.#deps.state.machine.isUnloaded) this.close()
+    else this.applied()
   }
 
   /** Ends all watches because the node is stopping. Their clients resume on another node. */
@@ -328,13 +337,12 @@ export class Watches {
   }
 
   *#deliverLive(): Steps {
-    for (let isLate = false; this.#live !== undefined; isLate = true) {
+    while (this.#live !== undefined) {
       const live = this.#live
       const { machine } = this.#deps.state
       const { next } = live.position
-      // The remaining changes may have been compacted, or even deleted, since an earlier turn. A standby's new copy
-      // also skips changes.
-      const mayBeLost = isLate || next <= machine.archiveAndStandby.sparseUpTo
+      // A standby's new copy skips changes.
+      const mayBeLost = next <= machine.archiveAndStandby.sparseUpTo
       if (!live.isReading(machine) || (mayBeLost && next <= machine.compactedRevision)) {
         this.#live = undefined
         this.#addPass(live)

@@ -27,6 +27,7 @@ const CALLS: Record<
   delete: (client, options) => client.delete('a', options),
   cas: (client, options) => client.cas('a', { absent: true }, '', options),
   transaction: (client, options) => client.transaction({}, options),
+  deleteInBatches: (client, options) => client.deleteInBatches({ prefix: 'k' }, options),
   deleteRange: (client, options) => client.deleteRange(ALL, options),
   update: (client, options) => client.update('a', () => '', options),
   touch: (client, options) => client.touch('a', options),

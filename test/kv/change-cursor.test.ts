@@ -65,7 +65,7 @@ describe('a cursor over all changes', () => {
         fc.array(step, { minLength: 20, maxLength: 120 }),
         fc.nat(100),
         async (steps, maxBytes) => {
-          const tuning = { rowChanges: 3, cacheBytes: 0, maxTombstones: 1, deletionsPerTurn: 1 }
+          const tuning = { rowChanges: 3, cacheBytes: 0, maxTombstones: 1, workPerTurn: 1 }
           const replica = await Replica.create({}, tuning)
           const { log, store } = replica
           let { machine } = replica

@@ -182,7 +182,7 @@ describe('leases', () => {
   })
 
   it('can have any number of keys once all nodes support it, and delete them over several turns', async () => {
-    const replica = await Replica.create({ maxLeaseBytes: 2 * 801 }, { deletionsPerTurn: 2 })
+    const replica = await Replica.create({ maxLeaseBytes: 2 * 801 }, { workPerTurn: 2 })
     const { machine } = replica
     for (const lease of [7n, 8n]) replica.run(grant(lease))
     const fill = (lease: bigint) => ['e', 'a', 'd', 'b', 'c'].map((key) => replica.run(putWith(lease, key)))

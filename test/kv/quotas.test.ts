@@ -134,7 +134,7 @@ describe('a quota', () => {
   })
 
   it('counts a large prefix over several turns, and takes effect after the last', async () => {
-    const replica = await withQuotas({}, { deletionsPerTurn: 10 })
+    const replica = await withQuotas({}, { workPerTurn: 10 })
     const puts = Array.from({ length: 2000 }, (_, i) => ({ key: bytes(`a${1000 + i}`), value: bytes('x') }))
     succeeded(replica.run({ type: 'putMany', puts }))
     const hash = replica.machine.stateHash()

@@ -161,7 +161,7 @@ describe('a replay', () => {
       isLast: fc.constantFrom(true, true, false),
       upkeep: fc.constantFrom('none', 'checkpoint', 'checkpoint', 'restart'),
     })
-    const tuning = { rowChanges: 3, maxTombstones: 0, deletionsPerTurn: 2 }
+    const tuning = { rowChanges: 3, maxTombstones: 0, workPerTurn: 2 }
     const accepted = new Set<number>()
     const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 60 }), async (steps) => {
       const steady = await standby()

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { ApplyResult, CommandResult, KeyRecord, Operation } from '../../src/kv/types.ts'
+import type { ApplyResult, CommandResult, KeyRecord, Operation, StateMachine } from '../../src/kv/types.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../src/wire/range.ts'
 import { stepResultsOf, type StepResult } from '../../src/wire/transaction.ts'
 import type { Comparison, Condition, Step, Transaction } from '../../src/wire/types.ts'
@@ -189,6 +189,19 @@ function plain(value: unknown): unknown {
   return Object.fromEntries(fields.map(([name, field]) => [name, plain(field)]))
 }
 
+/** Everything that a stale read can see, also while an entry is partly applied. */
+function readAll(machine: StateMachine): unknown {
+  const range = machine.readRange(
+    { ...WHOLE_RANGE, from: bytes(''), to: undefined, total: true },
+    0,
+    RESPONSE_BYTES,
+  )
+  const found = range.advance(Infinity)!
+  assert.ok('rest' in found)
+  const keys = machine.readAt(KEYS.map(bytes), machine.revision, RESPONSE_BYTES).advance(Infinity)
+  return plain([found.rest, [...found.entries], keys])
+}
+
 function isDone(result: ApplyResult): result is CommandResult {
   return result !== undefined && 'succeeded' in result
 }
@@ -198,7 +211,7 @@ describe('transactions against a plain model', () => {
     const met = { refused: 0, succeeded: 0, not: 0, nothing: 0, parts: 0 }
     await fc.assert(
       fc.asyncProperty(fc.constantFrom(...RULES), actions, async (rules, actions) => {
-        const tuning = { rowChanges: 3, cacheBytes: 500, maxTombstones: 1, deletionsPerTurn: 1 }
+        const tuning = { rowChanges: 3, cacheBytes: 500, maxTombstones: 1, workPerTurn: 1 }
         const replica = await Replica.create({}, tuning)
         const { log, store } = replica
         if (rules !== 'old') replica.raise()
@@ -228,10 +241,12 @@ describe('transactions against a plain model', () => {
             }
             const entry = log.command(operation)
             const hash = machine.stateHash()
+            const seen = readAll(machine)
             let result = machine.applyPart(entry)
             while (result === undefined) {
               met.parts++
               assert.deepEqual([machine.isBusy, machine.revision, machine.stateHash()], [true, before, hash])
+              if (met.parts % 3 === 0) assert.deepEqual(readAll(machine), seen)
               machine.tidy()
               checkpoint()
               result = machine.applyPart(entry)

@@ -243,6 +243,7 @@ const [disk, cache] = [
 const status: cluster.StatusResponse = {
   rivals: [],
   conditions: [],
+  memoryUse: [],
   buildCommit: '',
   ...{ id: 'n1', clusterId, clusterName: 'balsa', clientAddress: 'n1:7001', peerAddress: 'n1:8001' },
   clusterIdentity: Buffer.alloc(0),

@@ -13,7 +13,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 import { DriverFixture, RecordedRead, RecordedWrite } from './support/driven.ts'
 import { Scheduler } from '../../src/scheduler.ts'
 
-/** Each turn deletes 1000 keys. */
+/** Each turn deletes about 1000 keys. */
 const KEYS = 5000
 
 function putMany(prefix: string, count = KEYS): Operation {
@@ -35,14 +35,14 @@ function write(operation: Operation): RecordedWrite {
 }
 
 describe('a deletion of many keys', () => {
-  it('yields to other work, but blocks reads and writes until it completes', async () => {
+  it('yields to other work, and blocks writes but not stale reads until it completes', async () => {
     const driven = await DriverFixture.leading()
     const { clock, driver, machine } = driven
     driver.write(write(putMany('k')))
     await clock.settle()
     const { revision } = machine
     const [deleting, later] = [write(deletion('k')), new RecordedWrite('later')]
-    const stale = new RecordedRead(`k${KEYS - 1}`)
+    const stale = new RecordedRead('k0')
     let turns = 0
     const look = (): void => {
       if (machine.isBusy) {
@@ -50,7 +50,7 @@ describe('a deletion of many keys', () => {
           driver.readApplied(stale)
           driver.write(later)
         }
-        assert.deepEqual([machine.revision, stale.responses, later.responses], [revision, [], []])
+        assert.deepEqual([machine.revision, stale.responses, later.responses], [revision, ['v'], []])
       }
       if (!deleting.succeeded) clock.soon(look)
     }
@@ -58,8 +58,66 @@ describe('a deletion of many keys', () => {
     look()
     await clock.settle()
     assert.ok(turns > 1, `${turns} turns`)
-    assert.deepEqual([stale.responses, later.succeeded], [[undefined], true])
+    assert.deepEqual([stale.responses, later.succeeded], [['v'], true])
     assert.deepEqual([machine.revision, driven.failures], [revision + 2, []])
+  })
+
+  it('lets a small write overtake other deletions, which keep their order', async () => {
+    const { clock, driver, machine } = await DriverFixture.leading()
+    for (const prefix of 'abcd') {
+      driver.write(write(putMany(prefix)))
+      await clock.settle()
+    }
+    const order: string[] = []
+    const send = (name: string, operation: Operation, session: number): void => {
+      const request = { succeed: () => void order.push(name), fail: assert.fail.bind(undefined, name) }
+      driver.write({ ...write(operation), operation, request, session })
+    }
+    for (const prefix of 'abcd') send(prefix, deletion(prefix), 1)
+    send('own', putMany('x', 1), 1)
+    send('other', putMany('y', 1), 2)
+    await clock.settle()
+    assert.deepEqual(order, ['a', 'other', 'b', 'c', 'd', 'own'])
+    assert.equal(machine.keysFrom(bytes(''), 10).length, 2)
+  })
+
+  it('delays only the renewals whose result may depend on the entries in the log', async () => {
+    const { clock, driver, machine } = await DriverFixture.leading()
+    driver.write(write(putMany('k')))
+    for (const lease of [1n, 2n]) driver.write(write({ type: 'grantLease', lease, ttlMs: 5000 }))
+    driver.write(write({ type: 'put', key: bytes('k~own'), value: bytes('v'), ttlMs: 5000 }))
+    await clock.settle()
+    const own = machine.get(bytes('k~own'))!.lease
+    const later: Operation[] = [
+      { type: 'revokeLease', lease: 2n },
+      { type: 'delete', key: bytes('k~own') },
+    ]
+    for (const operation of [deletion('k'), ...later]) {
+      const pending = write(operation)
+      driver.write(Object.assign(pending, operation.type !== 'transaction' && { operation }))
+    }
+    const responses: [ttlMs: number | undefined, isBusy: boolean][] = []
+    const renewOnceBusy = (): void => {
+      if (!machine.isBusy) return clock.soon(renewOnceBusy)
+      for (const lease of [2n, own, 1n]) {
+        driver.read({
+          body: {
+            ...new RecordedRead('').body,
+            keys: [],
+            leases: { leases: [lease], renew: true, keys: false },
+          },
+          succeed: ({ rest }) => void responses.push([rest?.leases?.[0]?.ttlMs, machine.isBusy]),
+          fail: ({ message }) => assert.fail(message),
+        })
+      }
+    }
+    renewOnceBusy()
+    await clock.settle()
+    assert.deepEqual(responses, [
+      [5000, true],
+      [0, false],
+      [0, false],
+    ])
   })
 
   it('does no more work per turn as it goes on, however often timers fire', async (t) => {

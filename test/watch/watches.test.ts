@@ -314,7 +314,7 @@ describe('watches', () => {
     assert.deepEqual(other.client.take(), ['4 x=1', '@4'])
   })
 
-  it('end if a compaction overtakes a large deletion that live ones are being sent', async () => {
+  it('receive all of a large deletion although a compaction overtakes it, and hold back its cleanup', async () => {
     const setting = await Fixture.create()
     const puts = Array.from({ length: 9000 }, (_, i) => ({ key: bytes(`k${10_000 + i}`), value: bytes('x') }))
     setting.replica.run({ type: 'putMany', puts })
@@ -330,11 +330,12 @@ describe('watches', () => {
     setting.replica.run({ type: 'compact', revision: 3 })
     setting.watches.applied()
     setting.replica.checkpoint()
-    // Some nodes would still have the previous values, and others would not.
-    setting.replica.cleanUp()
+    assert.ok(setting.watches.needsCompactedChanges)
     await setting.clock.settle()
-    assert.equal(client.received.at(-1), 'COMPACTED')
-    assert.ok(client.isEnded)
+    assert.equal(setting.watches.needsCompactedChanges, false)
+    setting.replica.cleanUp()
+    assert.deepEqual([client.received.at(-1), client.isEnded], ['@3', false])
+    assert.equal(client.received.filter((each) => !each.startsWith('@')).length, puts.length)
   })
 
   it('receive previous values from before a compaction immediately, or later if their event format includes them', async () => {

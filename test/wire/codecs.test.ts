@@ -341,6 +341,7 @@ describe('operator requests', () => {
       clusterIdentity: bytes,
       rivals: fc.array(fc.record({ id: text, peerAddress: text }), { maxLength: 2 }),
       conditions: fc.array(fc.record({ kind: text, message: text }), { maxLength: 2 }),
+      memoryUse: fc.array(fc.record({ name: text, bytes: uint }), { maxLength: 2 }),
       memoryLimit: fc.record({ bytes: uint, source: text }),
       clusterName: text,
       clientAddress: text,

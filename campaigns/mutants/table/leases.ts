@@ -18,6 +18,31 @@ export const LEASES: readonly Mutant[] = [
     caughtBy: leaseSimulation(),
   },
   {
+    name: 'renewal-overtakes-revocation',
+    mistake: 'A lease is renewed during a long entry, although its revocation is committed',
+    edits: [
+      {
+        file: 'src/replica/leases/lease-keeper.ts',
+        find: `?.isOwn === false && !revoked.has(id)`,
+        replace: `?.isOwn === false && revoked.size >= 0`,
+      },
+    ],
+    caughtBy: leaseSimulation(),
+  },
+  {
+    name: 'renewal-waits-for-long-entry',
+    mistake:
+      'Renewals wait for the entry that is being applied, so one large delete costs everybody their leases',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `if (isEarly) this.#early.add(id)`,
+        replace: `if (isEarly) this.#early.delete(id)`,
+      },
+    ],
+    caughtBy: tests('campaigns/sim/leases.slow'),
+  },
+  {
     name: 'long-lease-restarts-with-each-leader',
     mistake: 'A new leader resets a long lease to its full TTL, so it never expires if leaders change often',
     edits: [

@@ -21,8 +21,8 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
-        find: `if (this.#cells.cached(cell) === this.#address(at + HEADER_BYTES)) {`,
-        replace: `if (this.#cells.cached(cell) !== 0) {`,
+        find: `if (address === 0) return\n    this.#slabs`,
+        replace: `if (address >= 0) return\n    this.#slabs`,
       },
     ],
     caughtBy: tests('kv/index/value-cache'),

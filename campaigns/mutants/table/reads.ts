@@ -59,9 +59,9 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/reads.ts',
-        find: `  add(id: number): void {\n    this.#waiting.push(id)\n`,
+        find: `  add(id: number, isEarly = false): void {\n    this.#waiting.push(id)\n`,
         replace:
-          `  add(id: number): void {\n` +
+          `  add(id: number, isEarly = false): void {\n` +
           `    if (this.#current === undefined) this.#waiting.push(id)\n` +
           `    else this.#current = { ...this.#current, ids: [...this.#current.ids, id] }\n`,
       },

@@ -35,8 +35,8 @@ export const TRANSACTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/transactions.ts',
-        find: `if (isExistenceCheck(condition)) return true`,
-        replace: `if (!isEmpty || isExistenceCheck(condition)) return true`,
+        find: `return holds && !isExistenceCheck(condition)`,
+        replace: `return holds && isExistenceCheck(condition)`,
       },
     ],
     caughtBy: MODEL,

@@ -8,6 +8,8 @@ import { type Event, type Events, TIME_UNIT_MS } from './events.ts'
 export class Process {
   readonly name: string
   readonly clock: SimulatedClock
+  /** The time that each turn of its event loop takes, in milliseconds. */
+  turnMs = 0
   readonly #events: Events
   #alive = true
   #paused = false
@@ -98,7 +100,7 @@ class SimulatedClock implements Clock {
 
   soon(run: () => void): void {
     if (!this.#process.alive) return
-    this.#events.after(0, () => this.#process.deliver(run))
+    this.#events.after(this.#process.turnMs, () => this.#process.deliver(run))
   }
 
   /** Sets how many milliseconds the clock advances per millisecond of virtual time. */

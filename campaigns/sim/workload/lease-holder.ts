@@ -1,4 +1,4 @@
-import type { BalsaClient } from '../../../src/client/client.ts'
+import { type BalsaClient, depsOf } from '../../../src/client/client.ts'
 import type { Lease } from '../../../src/client/leases.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
@@ -14,7 +14,7 @@ export const MAX_TTL_MS = 4000
 
 /**
  * Repeatedly acquires a lease, attaches a key, and then revokes or abandons the lease. It also puts keys with a TTL.
- * No key may be deleted while its holder can still rely on it.
+ * No key may be deleted while its holder can still rely on it, and no lease may be renewed once its key is gone.
  */
 export class LeaseHolder {
   readonly name: string
@@ -24,6 +24,8 @@ export class LeaseHolder {
   readonly #rng: Rng
   /** For each key that was put, whether it may have expired by now. */
   readonly #mayExpire = new Map<string, () => boolean>()
+  /** The lease of each key that has one. */
+  readonly #leases = new Map<string, bigint>()
   #stopped = false
 
   constructor(world: World, name: string) {
@@ -52,6 +54,16 @@ export class LeaseHolder {
   changed({ key, now }: LedgerChange): void {
     const mayExpire = now.value === undefined ? this.#mayExpire.get(key) : undefined
     if (mayExpire !== undefined && !mayExpire()) this.#world.broken('leases', `${key} expired too early`)
+    const lease = now.value === undefined ? this.#leases.get(key) : undefined
+    if (lease !== undefined && !this.#stopped) this.#process.clock.soon(() => this.#expectNoRenewal(lease))
+  }
+
+  #expectNoRenewal(lease: bigint): void {
+    const renewed = ([status]: readonly { readonly ttlMs: number }[]): void => {
+      if (status!.ttlMs > 0) this.#world.broken('leases', `lease ${lease} was renewed after it had ended`)
+    }
+    const query = { leases: [lease], renew: true, keys: false }
+    if (!this.#stopped) depsOf(this.#client).requests.queryLeases(query, MAX_TTL_MS, renewed, () => {})
   }
 
   async #hold(): Promise<void> {
@@ -61,15 +73,25 @@ export class LeaseHolder {
         const lease = await this.#client.lease({ ttlMs })
         const key = `${UNTRACKED_PREFIX}${this.name}-${number}`
         this.#mayExpire.set(key, () => lease.signal.aborted)
+        this.#leases.set(key, BigInt(lease.id))
         await this.#client.put(key, key, { leaseId: lease.id })
+        // A grant that waits behind a long entry may arrive too late to be of use.
+        const wasHeld = !lease.signal.aborted
         await this.#sleep(this.#rng.exponential(2 * MAX_TTL_MS))
-        await this.#release(lease)
+        await this.#release(lease, wasHeld)
       })
     }
   }
 
-  async #release(lease: Lease): Promise<void> {
-    if (this.#rng.chance(0.5)) await lease.revoke()
+  async #release(lease: Lease, wasHeld: boolean): Promise<void> {
+    const { isInjectingFaults, leaderNode, plan } = this.#world
+    const slowMs = isInjectingFaults && this.#rng.chance(0.3) ? this.#rng.between(0, 1.2 * lease.ttlMs) : 0
+    if (slowMs > 0) leaderNode?.applySlowly(slowMs)
+    if (this.#rng.chance(0.5)) return await lease.revoke()
+    if (plan.limits.longLeaseMs <= MAX_TTL_MS || plan.swarm !== undefined) return
+    await this.#sleep(slowMs)
+    if (wasHeld && lease.signal.aborted && !this.#stopped)
+      this.#world.broken('leases', `lease ${lease.id} was lost without a fault`)
   }
 
   async #putExpiringKeys(): Promise<void> {

@@ -38,6 +38,7 @@ export interface NodeDescription {
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
   readonly conditions: () => readonly NodeCondition[]
+  readonly memoryUse: () => StatusResponse['memoryUse']
   readonly certificates: () => readonly CertificateStatus[]
 }
 
@@ -155,6 +156,7 @@ function statusOf(
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
     conditions,
+    memoryUse: description.memoryUse(),
     ...(config.memorySource && { memoryLimit: { bytes: config.memory, source: config.memorySource } }),
     ...(config.selfRepair &&
       config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),

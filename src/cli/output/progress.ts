@@ -100,5 +100,5 @@ class ProgressLines implements Progress {
 
 function formatProgress(bytes: number, keys: number | undefined): string {
   const mb = `${Math.floor(bytes / MB).toLocaleString('en')} MB`
-  return keys === undefined ? mb : `${keys.toLocaleString('en')} keys, ${mb}`
+  return keys === undefined ? mb : `${keys.toLocaleString('en')} keys${bytes === 0 ? '' : `, ${mb}`}`
 }

@@ -10,7 +10,8 @@ const STEP_BYTES = 8 * 1024
 const ROW_BYTES = 16 * 1024
 
 /** Determines which revisions can be read. */
-export type StoreRevisions = Pick<StateMachine, 'revision' | 'compactedRevision' | 'lineage'>
+export type StoreRevisions = Pick<StateMachine, 'revision' | 'compactedRevision' | 'lineage'> &
+  Partial<Pick<StateMachine, 'isBusy'>>
 
 /** Reads keys as of a revision. The past cannot change, so the read may span several event loop turns. */
 export class PastReader implements PastRead {

@@ -5,7 +5,7 @@ import { type KeyRange, type RangeQuery, keyAfter, prefixEnd } from '../../wire/
 import type { HistorySearch } from '../index/undo-log.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
-import type { RangeReadResult, RangeRead } from '../types.ts'
+import type { RangeReadResult, RangeRead, KeyEntry } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
 
 /**
@@ -20,6 +20,9 @@ const NO_VALUE = Buffer.alloc(0)
 /** Stands in for the location of a key's newest change, if that change was made at or before the revision. */
 const NEWEST = -1
 
+/** Large changes without their values, by `KeySpace.changeId`. A change's revisions can only be read with its value. */
+export type KnownChanges = Map<number, KeyEntry>
+
 /**
  * Reads a range of keys as of one revision. The read may span several event loop turns, because later writes cannot
  * change the state at that revision.
@@ -30,6 +33,7 @@ export class RangeReader implements RangeRead {
   readonly #query: RangeQuery
   readonly #revision: number
   readonly #entries: EncodedEntries
+  readonly #known: KnownChanges | undefined
   #more = false
   #count = 0
   /**
@@ -45,8 +49,17 @@ export class RangeReader implements RangeRead {
   /**
    * @param revision the revision to read at
    * @param maxBytes the maximum response size, in bytes
+   * @param known shared by readers that may visit the same changes
    */
-  constructor(store: StoreRevisions, space: KeySpace, query: RangeQuery, revision: number, maxBytes: number) {
+  constructor(
+    store: StoreRevisions,
+    space: KeySpace,
+    query: RangeQuery,
+    revision: number,
+    maxBytes: number,
+    known?: KnownChanges,
+  ) {
+    this.#known = known
     this.#store = store
     this.#space = space
     this.#query = query
@@ -124,8 +137,17 @@ export class RangeReader implements RangeRead {
       if (!keysOnly) this.#budget -= this.#space.size(cell) + (this.#space.isCached(cell) ? 0 : ROW_BYTES)
       return this.#space.encode(cell, keysOnly, this.#entries)
     }
-    const entry = entryOf(this.#space.changeAt(location))
+    const known = this.#known?.get(this.#space.changeId(location))
+    const isEnough =
+      known !== undefined && (keysOnly || !this.#matches(known.createRevision, known.modRevision))
+    const entry = isEnough ? known : entryOf(this.#space.changeAt(location))
     this.#budget -= ROW_BYTES + entry.value.length
+    if (entry.value.length > ROW_BYTES)
+      this.#known?.set(this.#space.changeId(location), {
+        ...entry,
+        key: Buffer.from(entry.key),
+        value: NO_VALUE,
+      })
     if (!this.#matches(entry.createRevision, entry.modRevision)) return true
     return !this.#isFull && this.#entries.addEntry(entry, keysOnly)
   }
@@ -180,9 +202,9 @@ export class RangeReader implements RangeRead {
     }
   }
 
-  /** True if the revision is still the store's latest, so no history has to be searched. */
+  /** True if the revision is still the store's latest, and no entry has begun to change it, so no history has to be searched. */
   get #isLatest(): boolean {
-    return this.#revision === this.#store.revision
+    return this.#revision === this.#store.revision && this.#store.isBusy !== true
   }
 
   /**

@@ -2,6 +2,7 @@ import type { KeyRange } from '../../wire/range.ts'
 import { BitSet } from './bit-set.ts'
 import type { KeyCells } from './key-cells.ts'
 import { CELLS_PER_TURN, inSlices, sortByKey } from './key-sort.ts'
+import { Cost, type WorkMeter } from '../long-work.ts'
 
 /** The maximum number of cells in a block. */
 const BLOCK_SIZE = 512
@@ -31,11 +32,13 @@ export type PartialCount = readonly [known: number, candidates: Uint32Array]
 /** All keys in byte order: a list of blocks, each a sorted list of cells. */
 export class KeyOrder {
   readonly #cells: KeyCells
+  readonly #work: WorkMeter
   #blocks: Block[] = []
   /** The sum over all blocks, which the memory budget needs many times per second. */
   #liveKeys = 0
 
-  constructor(cells: KeyCells) {
+  constructor(cells: KeyCells, work: WorkMeter) {
+    this.#work = work
     this.#cells = cells
   }
 
@@ -130,10 +133,12 @@ export class KeyOrder {
     for (let visited = 0; visited <= last - first; visited++) {
       const number = reverse ? last - visited : first + visited
       const block = this.#blocks[number]!
+      this.#work.total += Cost.block
       if (!includeDeleted && block.liveKeys === 0) continue
       const start = number === first ? this.#positionIn(block, from) : 0
       const end = number === last && to !== undefined ? this.#positionIn(block, to) : block.length
       let cells = block.cells.subarray(start, Math.max(start, end))
+      this.#work.total += cells.length * Cost.cell
       if (!includeDeleted && block.liveKeys < block.length)
         cells = cells.filter((cell) => !this.#cells.isDeleted(cell))
       yield reverse ? cells.toReversed() : cells
@@ -147,6 +152,7 @@ export class KeyOrder {
     const last = to === undefined ? this.#blocks.length : this.#blockOf(to)
     let count = to === undefined ? 0 : this.#countLiveBefore(this.#blocks[last]!, to)
     const first = this.#blockOf(from)
+    this.#work.total += (last - first) * Cost.block
     for (let number = first; number < last; number++) count += this.#blocks[number]!.liveKeys
     return count - this.#countLiveBefore(this.#blocks[first]!, from)
   }
@@ -162,12 +168,14 @@ export class KeyOrder {
     const last = to === undefined ? this.#blocks.length - 1 : this.#blockOf(to)
     for (let number = first, known = 0; number <= last; number++) {
       const block = this.#blocks[number]!
+      this.#work.total += Cost.block
       if (number !== first && number !== last && block.stableSince <= revision) {
         known += block.liveKeys
         continue
       }
       const start = number === first ? this.#positionIn(block, from) : 0
       const end = number === last && to !== undefined ? this.#positionIn(block, to) : block.length
+      this.#work.total += (end - start) * Cost.cell
       yield [known, block.cells.subarray(start, end)]
       known = 0
     }
@@ -179,6 +187,7 @@ export class KeyOrder {
 
   #countLive(list: Uint32Array): number {
     let count = 0
+    this.#work.total += list.length * Cost.cell
     for (const cell of list) if (!this.#cells.isDeleted(cell)) count++
     return count
   }
@@ -191,6 +200,7 @@ export class KeyOrder {
 
   /** The block that a key belongs in: the last one that starts at or before it. */
   #blockOf(key: Uint8Array): number {
+    this.#work.total += Cost.search + key.length * Cost.byte
     // Both searches are inline, because every new key takes them.
     let low = 1
     let high = this.#blocks.length

@@ -88,6 +88,13 @@ export class ValueCache {
     this.#cells.setCached(cell, this.#address(start))
   }
 
+  /** Call before a key's value is replaced or deleted. Its cell may be freed afterward, and must not be read then. */
+  forget(cell: number): void {
+    const address = this.#cells.cached(cell)
+    if (address === 0) return
+    this.#slabs[address >>> SLAB_BITS]!.words[((address & (2 ** SLAB_BITS - 1)) * UNIT) / 4 - 2] = 0
+  }
+
   #address(start: number): number {
     return this.#current * 2 ** SLAB_BITS + start / UNIT
   }
@@ -117,8 +124,7 @@ export class ValueCache {
       const cell = words[at / 4]!
       const lengthAndFlag = words[at / 4 + 1]!
       const size = HEADER_BYTES + Math.ceil((lengthAndFlag & ~USED) / UNIT) * UNIT
-      // The key may have a different value by now, or the cell may belong to a different key.
-      if (this.#cells.cached(cell) === this.#address(at + HEADER_BYTES)) {
+      if (cell !== 0) {
         if (lengthAndFlag >= USED && slab.end + size <= maxKeptBytes) {
           bytes.copyWithin(slab.end, at, at + size)
           words[slab.end / 4 + 1]! &= ~USED

@@ -5,12 +5,14 @@ import type { StateReader } from '../types.ts'
 import { RowReader } from './change.ts'
 import type { NewRows } from './new-rows.ts'
 import type { RowDirectory } from './row-directory.ts'
+import { Cost, type WorkMeter } from '../long-work.ts'
 
 /** Reads changes by location, from new rows in memory and from rows in the store. */
 export class Rows {
   readonly #reader: StateReader
   readonly #directory: RowDirectory
   readonly #newRows: NewRows
+  readonly #work: WorkMeter
   /**
    * The stored row from which a value was last read. Keys that were written in sequence are often read in sequence
    * too.
@@ -19,7 +21,8 @@ export class Rows {
   /** Unverified rows, by number. A stored row never changes, and its number is never reused. */
   #prefetched = new Map<number, Uint8Array | undefined>()
 
-  constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows) {
+  constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows, work: WorkMeter) {
+    this.#work = work
     this.#reader = reader
     this.#directory = directory
     this.#newRows = newRows
@@ -41,6 +44,7 @@ export class Rows {
     const storeKey = numberedKey(Prefix.Row, number)
     const stored = prefetched ?? this.#reader.get(storeKey)
     if (stored === undefined) return undefined
+    this.#work.total += Cost.row + stored.length * Cost.byte
     checkSeal(storeKey, stored)
     return new RowReader(stored)
   }
@@ -83,6 +87,7 @@ export class Rows {
   #stored(storeKey: Uint8Array): Uint8Array {
     const stored = this.#reader.get(storeKey)
     if (stored === undefined) throw damaged(storeKey, 'it is missing')
+    this.#work.total += Cost.row + stored.length * Cost.byte
     return stored
   }
 

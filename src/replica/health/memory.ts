@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
-import type { Operation, StateMachine } from '../../kv/types.ts'
+import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Step } from '../../wire/types.ts'
@@ -16,7 +16,11 @@ const RESUME_RATIO = 0.95
 
 export interface MemoryGaugeDeps {
   readonly id: NodeId
-  readonly state: { readonly machine: Pick<StateMachine, 'indexUsage' | 'keysFrom'> }
+  readonly state: {
+    readonly machine: Pick<StateMachine, 'keysFrom'> & {
+      readonly indexUsage: Pick<IndexUsage, 'liveBytes' | 'totalBytes'>
+    }
+  }
   /** The other members, with their memory limits in bytes (0 or undefined if unknown). */
   readonly peers: () => readonly {
     readonly id: NodeId

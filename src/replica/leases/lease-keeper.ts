@@ -119,7 +119,7 @@ export class LeaseKeeper {
     const elapsedMs = Math.max(0, time - this.#checkedAt)
     this.#checkedAt = time
     if (state.machine.isBusy) {
-      // Renewals are blocked in the meantime, so this time does not count.
+      // Some renewals are blocked in the meantime, so this time does not count.
       this.#pausedMs += elapsedMs
       return []
     }
@@ -180,6 +180,22 @@ export class LeaseKeeper {
     const response = { revision: machine.revision, entries: [], rest }
     if (longLeases.length > 0) this.#renew({ read, response, leases: longLeases })
     else read.succeed(response)
+  }
+
+  /**
+   * Returns a test for whether a renewal may be served before these writes are applied, which is the case if none of
+   * them can change its result. A lease that belongs to one key ends with that key, which any write may replace.
+   */
+  earlyRenewals(unapplied: readonly PendingWrite[]): (query: LeaseQuery) => boolean {
+    const { leases } = this.#deps.state.machine
+    const revoked = new Set<bigint>()
+    let isPossible = this.#isReadyLeader()
+    for (const { changesPermissions, kind, operation } of unapplied) {
+      if (operation?.type === 'revokeLease') revoked.add(operation.lease)
+      if (changesPermissions === true || kind === EntryKind.Mirroring) isPossible = false
+    }
+    return (query) =>
+      isPossible && query.leases.every((id) => leases.find(id)?.isOwn === false && !revoked.has(id))
   }
 
   #page({ limit, after = 0n }: LeaseQuery): { found: HeldLease[]; more: boolean } {

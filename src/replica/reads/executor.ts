@@ -1,10 +1,10 @@
 import { permissionsForRead } from '../../kv/access/permissions.ts'
 import { invalid } from '../../wire/error-detail.ts'
 import { responseTooLarge, ResponseSize } from '../../wire/reads.ts'
-import type { PendingRead } from '../pending.ts'
+import type { PendingRead, LocalRead } from '../pending.ts'
 import type { LeaseKeeper } from '../leases/lease-keeper.ts'
 import type { LongReads } from './long-reads.ts'
-import { tooBusy } from '../refusals.ts'
+import { stateReplaced, tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import type { KeyEntry, StateMachine } from '../../kv/types.ts'
 import { copyRefusal } from '../../kv/standby.ts'
@@ -18,14 +18,25 @@ export interface ReadExecutorDeps {
   readonly maxResponseBytes: number
 }
 
+/** True for a read that only renews leases. */
+export function isRenewal({ leases, scan }: LocalRead): boolean {
+  return leases?.renew === true && !leases.keys && scan === undefined
+}
+
 /** Authorizes a read and serves it from the current state. State machine errors propagate, and leave it without a response. */
-export function executeRead(request: PendingRead, deps: ReadExecutorDeps, longReads: LongReads): void {
+export function executeRead(
+  request: PendingRead,
+  deps: ReadExecutorDeps,
+  longReads: LongReads,
+  isBusy: boolean,
+): void {
   const { body, user } = request
   const { keys, range, leases, revision } = body
   const { state, maxResponseBytes } = deps
   const { machine } = state
   const { accessControl } = machine
   if (request.congested) return request.fail(tooBusy())
+  if (isBusy && machine.isUnloaded) return request.fail(stateReplaced())
   const denied = accessControl.enabled ? accessControl.refusalOf(user, permissionsForRead(body)) : undefined
   if (denied !== undefined) return request.fail(denied)
   if (body.rights) {
@@ -40,7 +51,10 @@ export function executeRead(request: PendingRead, deps: ReadExecutorDeps, longRe
     const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)
     return longReads.submit(machine.readRange(range, revision, pageBytes), request)
   }
-  if (revision !== 0) return longReads.submit(machine.readAt(keys, revision, maxResponseBytes), request)
+  if (revision !== 0 || isBusy) {
+    const at = revision || machine.revision
+    return longReads.submit(machine.readAt(keys, at, maxResponseBytes), request, at)
+  }
   const entries = currentEntries(machine, keys, maxResponseBytes)
   if (entries === undefined) request.fail(invalid(responseTooLarge(maxResponseBytes)))
   else request.succeed({ revision: machine.revision, entries })

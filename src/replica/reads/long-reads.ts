@@ -2,7 +2,7 @@ import { Priority, type Scheduler } from '../../scheduler.ts'
 import { FairQueue } from '../../fair-queue.ts'
 import type { PastRead, RangeRead } from '../../kv/types.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { PendingRead } from '../pending.ts'
+import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
 
@@ -27,6 +27,8 @@ const MAX_RUNNING = 8
 interface ActiveRead {
   readonly read: PastRead | RangeRead
   readonly request: PendingRead
+  /** The revision of a read of keys. */
+  readonly revision: number
 }
 
 export interface LongReadsDeps {
@@ -49,6 +51,8 @@ export class LongReads {
   readonly #queued = new FairQueue<ActiveRead>()
   /** The number of reads in both queues, per connection. */
   readonly #counts = new Map<unknown, number>()
+  /** Running reads that wait for the entry in progress. */
+  readonly #held: ActiveRead[] = []
   #scheduled = false
   #stopError: ErrorDetail | undefined
 
@@ -60,8 +64,8 @@ export class LongReads {
    * Serves the read, immediately if it is cheap. State machine errors propagate, and leave the request without a
    * response.
    */
-  submit(read: PastRead | RangeRead, request: PendingRead): void {
-    const active = { read, request }
+  submit(read: PastRead | RangeRead, request: PendingRead, revision = request.body.revision): void {
+    const active = { read, request, revision }
     if (this.#stopError !== undefined) request.fail(this.#stopError)
     else if (this.#respond(active, read.advance(request.body.range === undefined ? 0 : FIRST_SLICE_BYTES)))
       return
@@ -70,6 +74,8 @@ export class LongReads {
 
   /** Resumes reads that were waiting for an entry to finish applying. */
   resume(): void {
+    if (this.#held.length > 0)
+      for (const each of this.#held.splice(0)) this.#running.push(each.request.connection, each)
     this.#schedule()
   }
 
@@ -82,7 +88,8 @@ export class LongReads {
   /** Fails all current reads, because the state they were reading has been replaced. */
   interrupt(refusal: ErrorDetail): void {
     this.#counts.clear()
-    for (const each of [...this.#running.clear(), ...this.#queued.clear()]) each.request.fail(refusal)
+    for (const each of [...this.#running.clear(), ...this.#queued.clear(), ...this.#held.splice(0)])
+      each.request.fail(refusal)
   }
 
   #add(active: ActiveRead): void {
@@ -118,13 +125,17 @@ export class LongReads {
 
   readonly #runTurn = (): void => {
     this.#scheduled = false
-    if (this.#deps.state.machine.isBusy) return
+    const { isBusy } = this.#deps.state.machine
     const running = this.#running
     const { scheduler } = this.#deps
     for (let slice = 0; slice < SLICES_PER_TURN && running.size > 0; slice++) {
       const startedAt = scheduler.clock.now()
       const next = running.shift()!
       const { read, request } = next
+      if (isBusy && !ignoresPartialEntry(request.body)) {
+        this.#held.push(next)
+        continue
+      }
       let result: ReturnType<typeof read.advance>
       try {
         // Read nothing for a client that has disconnected or could not receive the response.
@@ -150,14 +161,17 @@ export class LongReads {
   }
 
   /** Responds if the read has finished, and returns whether it has. */
-  #respond({ request }: ActiveRead, result: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
+  #respond(
+    { request, revision }: ActiveRead,
+    result: ReturnType<(PastRead | RangeRead)['advance']>,
+  ): boolean {
     if (result === undefined) return false
     if ('code' in result) request.fail(result)
     else if (request.congested) request.fail(tooBusy())
     else if ('rest' in result) {
       if (result.rest.more) this.#deps.scanned(result.revision)
       request.succeed(result)
-    } else request.succeed({ revision: request.body.revision, entries: result })
+    } else request.succeed({ revision, entries: result })
     return true
   }
 }

@@ -1,6 +1,6 @@
 import { FairQueue } from '../../fair-queue.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { PendingRead } from '../pending.ts'
+import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { LongReads, type LongReadsDeps } from './long-reads.ts'
 import { stateReplaced } from '../refusals.ts'
 import { Priority } from '../../scheduler.ts'
@@ -16,7 +16,10 @@ export interface ReadQueueDeps extends ReadExecutorDeps, LongReadsDeps {
 
 /**
  * Reads that may be served from this node's state. They are served in order. If that takes more than one turn, the
- * later turns are shared between connections by cost. While an entry is being applied over several turns, all wait.
+ * later turns are shared between connections by cost.
+ *
+ * While an entry is being applied over several turns, they see the state before it. That is linearizable too: a read
+ * that must see the entry is not confirmed until it is applied.
  */
 export class ReadQueue {
   readonly #deps: ReadQueueDeps
@@ -24,6 +27,8 @@ export class ReadQueue {
   /** The reads to serve next, and those left over from an earlier turn. */
   readonly #ready: PendingRead[] = []
   readonly #backlog = new FairQueue<PendingRead>()
+  /** The reads that wait for the entry in progress. */
+  readonly #held: PendingRead[] = []
   #isServing = false
   #isScheduled = false
 
@@ -33,7 +38,7 @@ export class ReadQueue {
   }
 
   get size(): number {
-    return this.#ready.length + this.#backlog.size
+    return this.#ready.length + this.#backlog.size + this.#held.length
   }
 
   /** True if a read may slightly exceed the limit on waiting reads: it is a renewal, or its client did not cause the backlog. */
@@ -71,8 +76,10 @@ export class ReadQueue {
   /** Serves reads while the turn has time. State machine errors propagate, after all unserved reads have been failed. */
   serve(): void {
     const { scheduler, state } = this.#deps
-    if (this.#isServing || state.machine.isBusy) return
+    if (this.#isServing) return
     const [ready, backlog] = [this.#ready, this.#backlog]
+    const { isBusy } = state.machine
+    if (!isBusy && this.#held.length > 0) for (const held of this.#held.splice(0)) ready.push(held)
     let hasTime = scheduler.hasTime(Priority.Response)
     let last = scheduler.clock.now()
     let request: PendingRead | undefined
@@ -90,8 +97,12 @@ export class ReadQueue {
           }
         } else if (hasTime && backlog.size > 0) request = backlog.shift()!
         else break
+        if (isBusy && !ignoresPartialEntry(request.body)) {
+          this.#held.push(request)
+          continue
+        }
         const isQueued = request !== ready[next - 1]
-        executeRead(request, this.#deps, this.#longReads)
+        executeRead(request, this.#deps, this.#longReads, isBusy)
         const now = scheduler.clock.now()
         if (isQueued) backlog.charge(now - last)
         const { account, body } = request
@@ -130,6 +141,6 @@ export class ReadQueue {
   }
 
   #takeAll(): PendingRead[] {
-    return [...this.#backlog.clear(), ...this.#ready.splice(0)]
+    return [...this.#backlog.clear(), ...this.#ready.splice(0), ...this.#held.splice(0)]
   }
 }

@@ -2,12 +2,21 @@ import { ChurnMap } from '../../churn-map.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
-import type { PendingRead } from '../pending.ts'
+import type { PendingRead, PendingWrite } from '../pending.ts'
 import { ReadQueue, type ReadQueueDeps } from './read-queue.ts'
+import type { LeaseKeeper } from '../leases/lease-keeper.ts'
+import { isRenewal } from './executor.ts'
 
 export interface WaitingReadsDeps extends ReadQueueDeps {
   /** Returns the last entry that must be applied before this read is served, or 0 if it need not wait. */
   entryBefore(body: ReadRequest): LogIndex
+  readonly leases: Pick<LeaseKeeper, 'earlyRenewals' | 'serveQuery'>
+}
+
+export interface LeaderLog {
+  readonly commitIndex: LogIndex
+  /** The leader's writes that are in the log, but not applied. */
+  readonly unapplied: readonly PendingWrite[]
 }
 
 /**
@@ -15,6 +24,9 @@ export interface WaitingReadsDeps extends ReadQueueDeps {
  * (§6.4). All reads that arrive in the same event loop turn share a round. Lease reads form separate rounds, which
  * the core confirms immediately while the leader's lease is valid. Once confirmed, a read may be served from
  * any later state, even if this node is no longer the leader.
+ *
+ * Renewals form rounds of their own too, which the core releases without waiting for the state machine. Otherwise one
+ * long entry could cost every client its leases.
  */
 export class WaitingReads {
   /** Confirmed reads, and those that need no confirmation. */
@@ -22,10 +34,11 @@ export class WaitingReads {
   readonly #deps: WaitingReadsDeps
   #queued: PendingRead[] = []
   #queuedUnderLease: PendingRead[] = []
+  #queuedRenewals: PendingRead[] = []
   /** The reads in each round, keyed by the id of its `readIndex` input. */
   readonly #rounds = new ChurnMap<number, readonly PendingRead[]>()
   #unconfirmed = 0
-  /** Confirmed reads of keys with fast writes that are acknowledged but not yet applied. */
+  /** Confirmed reads that wait for an entry: a fast write to their keys, or one that may end their lease. */
   #delayed: { readonly request: PendingRead; readonly upTo: LogIndex }[] = []
   #lastId = 0
 
@@ -41,13 +54,14 @@ export class WaitingReads {
 
   /** True if linearizable reads have arrived since the last round started. */
   get due(): boolean {
-    return this.#queued.length + this.#queuedUnderLease.length > 0
+    return this.#queued.length + this.#queuedUnderLease.length + this.#queuedRenewals.length > 0
   }
 
   /** Queues a read that needs confirmation. */
   add(request: PendingRead): void {
     this.#unconfirmed++
-    if (request.body.consistency === 'lease' && request.body.leases === undefined)
+    if (request.body.leases !== undefined && isRenewal(request.body)) this.#queuedRenewals.push(request)
+    else if (request.body.consistency === 'lease' && request.body.leases === undefined)
       this.#queuedUnderLease.push(request)
     else this.#queued.push(request)
   }
@@ -56,30 +70,44 @@ export class WaitingReads {
    * Starts rounds for the reads that arrived since the last call. Returns their ids, with undefined for an empty
    * round.
    */
-  startRounds(): [confirmed: number | undefined, underLease: number | undefined] {
-    const [requests, underLease] = [this.#queued, this.#queuedUnderLease]
+  startRounds(): [
+    confirmed: number | undefined,
+    underLease: number | undefined,
+    renewals: number | undefined,
+  ] {
+    const [requests, underLease, renewals] = [this.#queued, this.#queuedUnderLease, this.#queuedRenewals]
+    if (renewals.length > 0) this.#queuedRenewals = []
     if (requests.length > 0) this.#queued = []
     if (underLease.length > 0) this.#queuedUnderLease = []
-    return [this.#startRound(requests), this.#startRound(underLease)]
+    return [
+      requests.length > 0 ? this.#startRound(requests) : undefined,
+      underLease.length > 0 ? this.#startRound(underLease) : undefined,
+      renewals.length > 0 ? this.#startRound(renewals) : undefined,
+    ]
   }
 
   refuseQueued(refusal: ErrorDetail): void {
     for (const id of this.startRounds()) if (id !== undefined) this.refuse(id, refusal)
   }
 
-  #startRound(requests: readonly PendingRead[]): number | undefined {
-    if (requests.length === 0) return undefined
+  #startRound(requests: readonly PendingRead[]): number {
     const id = ++this.#lastId
     this.#rounds.set(id, requests)
     return id
   }
 
   /** Serves a confirmed round. State machine errors propagate, after all unserved reads have been failed. */
-  confirmed(id: number): void {
-    const now = this.#deps.scheduler.clock.now()
+  confirmed(id: number, log: LeaderLog): void {
+    const { leases, scheduler, state } = this.#deps
+    const now = scheduler.clock.now()
+    let mayRenew: ReturnType<typeof leases.earlyRenewals> | undefined
     for (const request of this.#takeRound(id)) {
       request.confirmedAt = now
-      const upTo = this.#deps.entryBefore(request.body)
+      const { body } = request
+      const isEarly =
+        body.leases !== undefined && isRenewal(body) && log.commitIndex > state.machine.applied.index
+      const mustWait = isEarly && !(mayRenew ??= leases.earlyRenewals(log.unapplied))(body.leases)
+      const upTo = mustWait ? log.commitIndex : this.#deps.entryBefore(body)
       if (upTo === 0) this.ready.push(request)
       else this.#delayed.push({ request, upTo })
     }
@@ -118,9 +146,10 @@ export class WaitingReads {
   stop(refusal: ErrorDetail): void {
     this.ready.stop(refusal)
     this.refuseDelayed(refusal)
-    const all = [this.#queued, this.#queuedUnderLease, ...this.#rounds.values()]
+    const all = [this.#queued, this.#queuedUnderLease, this.#queuedRenewals, ...this.#rounds.values()]
     this.#queued = []
     this.#queuedUnderLease = []
+    this.#queuedRenewals = []
     this.#rounds.clear()
     this.#unconfirmed = 0
     for (const requests of all) for (const request of requests) request.fail(refusal)

@@ -12,6 +12,7 @@ export class Applier {
   #entries: readonly LogEntry[] = []
   /** The number of `#entries` that have been applied. */
   #applied = 0
+  #isPartial = false
 
   /** @param apply applies all or part of an entry, and returns true if the entry is now fully applied */
   constructor(scheduler: Scheduler, apply: (entry: LogEntry) => boolean) {
@@ -32,7 +33,8 @@ export class Applier {
   }
 
   /**
-   * Applies entries while the turn has time, but at least one. A partially applied entry ends the turn.
+   * Applies entries while the turn has time, but at least one. A partially applied entry ends the turn, and
+   * so does its last part, because some reads can only be served between entries.
    * Returns the last fully applied entry, or undefined if there was none.
    */
   runTurn(): LogEntry | undefined {
@@ -40,10 +42,12 @@ export class Applier {
     let last: LogEntry | undefined
     while (this.waiting) {
       const entry = this.#entries[this.#applied]!
-      if (!this.#apply(entry)) break
+      const wasPartial = this.#isPartial
+      this.#isPartial = !this.#apply(entry)
+      if (this.#isPartial) break
       this.#applied++
       last = entry
-      if (!this.#scheduler.spend(Priority.Apply, startedAt)) break
+      if (!this.#scheduler.spend(Priority.Apply, startedAt) || wasPartial) break
     }
     if (!this.waiting) this.drop()
     return last
@@ -53,5 +57,6 @@ export class Applier {
   drop(): void {
     this.#entries = []
     this.#applied = 0
+    this.#isPartial = false
   }
 }

@@ -31,6 +31,8 @@ export interface CheckpointSettings {
   readonly headStart?: number
   /** True if the disk is nearly full, in which case all reclaimable space is freed. Default: never. */
   readonly isLow?: () => boolean
+  /** Cleanup waits while this returns true. */
+  readonly needsCompactedChanges?: () => boolean
   /** See `ReplicaEvents.checkpointed`. */
   readonly written?: ReplicaEvents['checkpointed']
 }
@@ -128,7 +130,7 @@ export class Checkpointer {
 
   /** Does a few milliseconds of cleanup. Returns whether more can be done now. Throws DamagedDataError. */
   cleanUp(): boolean {
-    if (this.#writing !== undefined || this.#paused) return false
+    if (this.#writing !== undefined || this.#paused || this.#settings.needsCompactedChanges?.()) return false
     const startedAt = this.#clock.now()
     for (let step = 0; step < CLEANUP_STEPS && this.needsCleanup; step++) {
       this.#prefetching ??= this.#state.machine.prefetchCleanup()?.then(() => {

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import { indexBudgetsFor } from '../../config/memory.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import type { StateMachine } from '../../kv/types.ts'
 import type { LogReset } from '../../raft/boundary.ts'
@@ -8,7 +9,7 @@ import type { Checkpointer } from './checkpointer.ts'
 
 /**
  * Replaces the current state with a snapshot's. The on-disk log already starts after it. Calls `replaced` as soon as
- * the new state takes effect, and resolves once the old one has been removed.
+ * the old state can no longer be read and again when the new one takes effect, and resolves once the old one has been removed.
  */
 export type InstallState = (reset: LogReset, replaced: () => void) => Promise<void>
 
@@ -19,7 +20,12 @@ export interface StateInstallerDeps {
   readonly restore: (store: StateStore) => Promise<StateMachine>
   readonly checkpointer: Checkpointer
   readonly logger: Logger
+  /** This node's memory limit in bytes, or Infinity if unknown. */
+  readonly memoryBytes: number
 }
+
+/** An index that takes more than this share of its budget is unloaded first, because there may be no room for two. */
+const MAX_KEPT_SHARE = 1 / 16
 
 /** Returns the function that a node uses to install snapshots (§5). */
 export function stateInstaller({
@@ -28,10 +34,15 @@ export function stateInstaller({
   restore,
   checkpointer,
   logger,
+  memoryBytes,
 }: StateInstallerDeps): InstallState {
   return async ({ directory: name, boundary }, replaced) => {
     await checkpointer.pause()
     await directory.replaceState(name, async (store) => {
+      if (state.machine.indexUsage.totalBytes > MAX_KEPT_SHARE * indexBudgetsFor(memoryBytes).totalBytes) {
+        state.machine.unload()
+        replaced()
+      }
       const restored = await restore(store)
       const { index, term, checksum } = restored.applied
       if (index !== boundary.index || term !== boundary.term || checksum !== boundary.checksum) {

@@ -15,11 +15,13 @@ import type { InstallState } from '../state/snapshot-installer.ts'
 import type { SnapshotSender } from '../state/snapshot-sender.ts'
 import { startUpkeep } from '../state/upkeep.ts'
 import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
+import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
 
 /** Everything that a driver and its subscribers are built from. */
 export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots'> &
   HeartbeatNotesDeps &
-  RequestGuardDeps & {
+  Omit<RequestGuardDeps, 'responses'> &
+  KeptResponsesDeps & {
     readonly checkpointer: Checkpointer
     readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed'>
     readonly digests: Pick<StateDigests, 'add'>
@@ -46,11 +48,12 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   const failed = (error: unknown): void => driver.fail(error)
   const notes = new HeartbeatNotes(parts)
   const trimmer = new LogTrimmer({ ...parts, snapshots: snapshotSender }, config.logKeepBytes)
+  const responses = new KeptResponses(parts)
   const reads = new WaitingReads({
     state,
     scheduler,
     failed,
-    leases: wireLeaderEntries(parts, config, () => driver),
+    leases: wireLeaderEntries(parts, config, responses, () => driver),
     maxResponseBytes: config.maxRequestBytes,
     entryBefore: (body) => fastWrites.entryBefore(body),
     scanned: (revision) => notes.scanned(revision),
@@ -65,7 +68,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
       return position
     },
   }
-  const guard = new RequestGuard(parts, config.tlsCa !== undefined)
+  const guard = new RequestGuard({ ...parts, responses }, config.tlsCa !== undefined)
   const driver: Driver = new Driver({ ...parts, guard, notes, reads, snapshots }, config)
   const watches = new Watches({
     state,
@@ -85,11 +88,23 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   return { driver, watches }
 }
 
-/** Makes a leader propose its timestamps, compactions and lease expiries. */
-function wireLeaderEntries(parts: DriverParts, config: DriverConfig, driver: () => Driver): LeaseKeeper {
+/** Makes a leader propose its timestamps, compactions, and the end of leases and of idle sessions. */
+function wireLeaderEntries(
+  parts: DriverParts,
+  config: DriverConfig,
+  responses: KeptResponses,
+  driver: () => Driver,
+): LeaseKeeper {
   const { clock, events, state } = parts
   const clusterClock = new ClusterClock()
-  const dueEntries = ownEntries(clock, parts.compaction, parts.levels, parts.randomBytes, clusterClock)
+  const dueEntries = ownEntries(
+    clock,
+    parts.compaction,
+    parts.levels,
+    parts.randomBytes,
+    clusterClock,
+    () => responses.isOverBudget,
+  )
   const proposeOwnEntries = (): void => {
     for (const entry of dueEntries(driver().status, state.machine)) driver().propose(entry)
   }
@@ -110,6 +125,7 @@ function wireLeaderEntries(parts: DriverParts, config: DriverConfig, driver: () 
   )
   const proposeDue = (): void => {
     proposeOwnEntries()
+    for (const entry of responses.due()) driver().propose(entry)
     for (const entry of leases.due()) driver().propose(entry)
   }
   let unsubscribe: (() => void) | undefined

@@ -167,6 +167,7 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
     ...config,
     headStart: members.ids.filter((other) => other < config.id).length / members.ids.length,
     isLow: () => parts.spaceGuard.lowSpaceBytes !== undefined,
+    needsCompactedChanges: (): boolean => watches.needsCompactedChanges,
     written: events.checkpointed,
   })
   const snapshotSender = new SnapshotSender({
@@ -185,7 +186,14 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
       log: directory.logStore,
       lifecycle: parts.notes,
       leaderLookup: parts.clientAddressOf,
-      installState: stateInstaller({ state, directory, restore, checkpointer, logger }),
+      installState: stateInstaller({
+        state,
+        directory,
+        restore,
+        checkpointer,
+        logger,
+        memoryBytes: config.memory,
+      }),
     },
     { ...config, tickMs: tickMsOf(config) },
   )

@@ -24,6 +24,9 @@ const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
 const SHARED_BATCHES = 200
 const SHARED_BATCH_WRITES = 48
 
+/** Heavy writes are appended while the weight of those ahead of them is below this many slices of work. */
+export const MAX_WEIGHT = 2
+
 /**
  * When a limit on waiting requests is reached, clients that did not cause it are still admitted up to this multiple
  * of the limit.
@@ -63,6 +66,18 @@ export class Proposals {
   #headIndex: LogIndex = 0
   #queuedBytes = 0
   #bytesInLog = 0
+  /** The total weight of the writes that are queued or in the log, and the number that have any. */
+  #weight = 0
+  #weighted = 0
+  /**
+   * Writes that wait for room in that total, and the later writes of their sessions. Log order is fixed, so a read or
+   * a small write would otherwise wait for all of them. Their sessions map to their number.
+   */
+  readonly #deferred: PendingWrite[] = []
+  readonly #deferredSessions = new Map<number, number>()
+  #deferredBytes = 0
+  /** True while `admitDeferred` must be called after entries are applied. */
+  hasDeferred = false
   /** The number of upcoming batches to keep small. */
   #sharedBatches = 0
   /** The sources of the writes that did not fit in the last batch. */
@@ -114,12 +129,21 @@ export class Proposals {
   }
 
   get waiting(): number {
-    return this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
+    return this.#deferred.length + this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
+  }
+
+  /** The size of those writes, in bytes. */
+  get bytes(): number {
+    return this.#deferredBytes + this.#queuedBytes + this.#bytesInLog
+  }
+
+  get unapplied(): readonly PendingWrite[] {
+    return this.#inLog.slice(this.#head)
   }
 
   /** The changes of users, roles and limits that are waiting. */
   accessChanges(): RightsChange[] {
-    return [...this.#inLog, ...this.#batch, ...this.#queued].flatMap(({ operation }) =>
+    return [...this.#inLog, ...this.#batch, ...this.#queued, ...this.#deferred].flatMap(({ operation }) =>
       operation?.type === 'rights' ? [operation] : [],
     )
   }
@@ -129,7 +153,7 @@ export class Proposals {
     const { maxWaitingProposals, maxWaitingBytes } = this.#limits
     const used = Math.max(
       this.waiting / maxWaitingProposals,
-      (this.#queuedBytes + this.#bytesInLog) / maxWaitingBytes,
+      (this.#deferredBytes + this.#queuedBytes + this.#bytesInLog) / maxWaitingBytes,
     )
     if (used < 1) return true
     const source = sourceOf(write)
@@ -142,8 +166,48 @@ export class Proposals {
   }
 
   add(write: PendingWrite): void {
+    const { session, weight } = write
+    const isBehind =
+      this.#deferred.length > 0 && (weight !== undefined || this.#deferredSessions.has(session!))
+    if (!isBehind && (weight === undefined || this.#weight < MAX_WEIGHT)) return this.#enqueue(write)
+    this.#deferred.push(write)
+    this.#countDeferred(write, 1)
+  }
+
+  /** Queues the deferred writes for which there is room by now. `refusalOf` is consulted again for each. */
+  admitDeferred(refusalOf: (write: PendingWrite) => ErrorDetail | undefined): void {
+    while (
+      this.#deferred.length > 0 &&
+      (this.#weight < MAX_WEIGHT || this.#deferred[0]!.weight === undefined)
+    ) {
+      const write = this.#deferred.shift()!
+      this.#countDeferred(write, -1)
+      const refusal = refusalOf(write)
+      if (refusal === undefined) this.#enqueue(write)
+      else write.request?.fail(refusal)
+    }
+  }
+
+  #enqueue(write: PendingWrite): void {
     this.#queued.push(write)
     this.#queuedBytes += write.data.length
+    if (write.weight === undefined) return
+    this.#weight += write.weight
+    this.#weighted++
+  }
+
+  #countDeferred({ data, session }: PendingWrite, change: 1 | -1): void {
+    this.#deferredBytes += change * data.length
+    this.hasDeferred = this.#deferred.length > 0
+    if (session === undefined) return
+    const count = (this.#deferredSessions.get(session) ?? 0) + change
+    if (count === 0) this.#deferredSessions.delete(session)
+    else this.#deferredSessions.set(session, count)
+  }
+
+  #removeWeight({ weight }: PendingWrite): void {
+    // Rounding errors must not add up.
+    if (weight !== undefined) this.#weight = --this.#weighted === 0 ? 0 : this.#weight - weight
   }
 
   /**
@@ -183,6 +247,7 @@ export class Proposals {
     this.#inLog[this.#head++] = PLACEHOLDER
     this.#headIndex++
     this.#bytesInLog -= write.data.length
+    if (write.weight !== undefined) this.#removeWeight(write)
     // An error only means that this entry did nothing. An earlier entry for the same write may have been executed.
     if ('code' in result) write.request?.fail(result)
     else write.request?.succeed(result)
@@ -206,7 +271,12 @@ export class Proposals {
     this.#inLog = []
     this.#head = 0
     this.#bytesInLog = 0
+    for (const write of inLog) this.#removeWeight(write)
     for (const { request } of inLog) request?.fail(outcomeUnknown)
+    for (const write of this.#deferred.splice(0)) {
+      this.#countDeferred(write, -1)
+      this.#enqueue(write)
+    }
     const own = this.#queued.filter(({ session }) => session === OWN_SESSION)
     this.#queued = this.#queued.filter(({ session }) => session !== OWN_SESSION)
     for (const { data, request } of own) {
@@ -218,6 +288,11 @@ export class Proposals {
   /** Fails the queued writes, which were not executed. */
   failQueued(notExecuted: ErrorDetail): void {
     const queued = [...this.#batch, ...this.#queued]
+    for (const write of queued) this.#removeWeight(write)
+    for (const write of this.#deferred.splice(0)) {
+      this.#countDeferred(write, -1)
+      queued.push(write)
+    }
     this.#batch = []
     this.#queued = []
     this.#queuedBytes = 0

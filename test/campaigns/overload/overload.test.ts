@@ -5,7 +5,7 @@ import { type Observations, problemsOf, type Result } from '../../../campaigns/o
 
 test('each criterion can fail an overload scenario on its own', () => {
   const fast = new Array<number>(100).fill(5)
-  const latencies = { put: fast, get: fast, watch: fast }
+  const latencies = { put: fast, get: fast, stale: fast, watch: fast }
   const problems = (result: Partial<Result>, client: Partial<Observations> = {}): string[] => {
     const clients = [{ api: 'etcd', latencies, errors: [], isLeaseLost: false, ...client } as const]
     return problemsOf({ clients, deaths: [], hasLeaderChanged: false, peakMiB: 512, ...result }, 512)

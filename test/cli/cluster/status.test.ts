@@ -107,6 +107,16 @@ describe('balsa status', () => {
     ])
   })
 
+  it('shows the parts of the memory with --memory', async () => {
+    const memory = {
+      memoryLimit: { bytes: 2 ** 28, source: '--memory' },
+      memoryUse: [{ name: 'keys', bytes: 2 ** 20 }],
+    }
+    const world = fakeWorld(withStatus({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, ...memory }) }))
+    assert.equal(await world.run('status', '--memory'), 0)
+    assert.match(world.stdout.text, /limit │ +keys .*n1 +│ +256 MiB │ 1\.00 MiB │.*n2 +│ +- +│ +- +│/s)
+  })
+
   it('fits 80 columns, and lists problems and fixes below the table', async () => {
     const cure = '`balsa recover --data DIR --rebuild --yes`'
     const large = {

@@ -20,6 +20,30 @@ describe('ranges on the command line', () => {
     assert.deepEqual(waits, [120_000, 1000])
   })
 
+  it('are deleted in batches, which leave their neighbors alone', async () => {
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 1, 'batches')
+    const { client } = cluster
+    const to = ['--endpoints', cluster.addresses.join()]
+    const put = (prefix: string) => client.putMany(Array.from({ length: 25 }, (_, i) => [prefix + i, '']))
+    for (const prefix of ['a/', 'b/', 'b0', 'c/']) await put(prefix)
+
+    const progress: number[] = []
+    const onProgress = ({ deleted }: { deleted: number }): void => void progress.push(deleted)
+    const { revision } = await client.deleteInBatches({ prefix: 'b/' }, { batchSize: 10, onProgress })
+    assert.deepEqual(progress, [10, 20, 25])
+    assert.equal(
+      (await client.namespace('c/').deleteInBatches({ prefix: '' }, { batchSize: 25 })).deleted,
+      25,
+    )
+    await assert.rejects(client.deleteInBatches({ prefix: '' }, { batchSize: 0 }), /batchSize must be/)
+
+    const deleted = await balsa('delete', '--prefix', 'a/', '--batches', ...to)
+    assert.equal(deleted.text, `deleted 25 (revision ${revision + 2})\n`)
+    assert.equal((await balsa('delete', '--prefix', 'a/', '--batches', ...to)).exitCode, 1)
+    assert.equal((await balsa('delete', 'b01', '--batches', ...to)).exitCode, 2)
+    assert.equal(await client.count({ prefix: '' }), 25)
+  })
+
   it('are listed, counted, printed, exported and imported', async () => {
     const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(dir, 1, 'ranges')

@@ -5,6 +5,7 @@ import { KeyCells } from '../../../src/kv/index/key-cells.ts'
 import { KeyIndex } from '../../../src/kv/index/key-index.ts'
 import { KeyTable } from '../../../src/kv/index/key-table.ts'
 import { sortByKey } from '../../../src/kv/index/key-sort.ts'
+import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 
 const MIB = 1024 * 1024
 
@@ -131,6 +132,28 @@ describe('key cells', () => {
     const cells = new KeyCells()
     for (let i = 0; i < 100_000; i++) cells.allocate(Buffer.alloc(35, i))
     assert.ok(cells.bytes < 100_000 * 100, `${cells.bytes} bytes`)
+  })
+
+  it('reuse freed memory for keys of any length, keep the others intact, and give it all back', () => {
+    const cells = new KeyCells()
+    const rng = new Rng(7)
+    const live: [cell: number, key: Buffer][] = []
+    let peakUsedBytes = 0
+    for (let round = 1; round <= 30; round++) {
+      for (let i = 0; i < 3000; i++) {
+        const key = Buffer.alloc(1 + rng.below(i % 10 === 0 ? 20 : 100 * round), rng.below(256))
+        live.push([cells.allocate(key), key])
+      }
+      peakUsedBytes = Math.max(peakUsedBytes, cells.usedBytes)
+      assert.ok(cells.bytes <= 1.2 * peakUsedBytes + 2 * MIB, `round ${round}: ${cells.bytes} bytes`)
+      // A few keys survive in every slab.
+      for (const [cell, key] of rng.shuffled(live.splice(0))) {
+        assert.ok(cells.key(cell).equals(key))
+        if (round < 30 && rng.chance(0.02)) live.push([cell, key])
+        else cells.free(cell)
+      }
+    }
+    assert.ok(cells.usedBytes === 0 && cells.bytes <= MIB, `${cells.bytes} bytes`)
   })
 })
 

@@ -24,6 +24,7 @@ class Fixture {
 
   put(name: string, length: number, fill: number): void {
     const cell = this.cell(name)
+    this.cache.forget(cell)
     this.cells.put(cell, 1, { revision: 2, createRevision: 2, version: 1 }, length, 0)
     this.cache.put(cell, Buffer.alloc(length, fill))
   }
@@ -46,6 +47,7 @@ class Fixture {
   /** Removes the key and frees its cell for reuse. */
   remove(name: string): void {
     const cell = this.cell(name)
+    this.cache.forget(cell)
     this.cells.delete(cell, 1, 3)
     this.cells.free(cell)
     this.#names.delete(name)

@@ -17,6 +17,8 @@ class Machine {
   readonly accessControl = AccessControl.NONE
   readonly revision = 7
 
+  readonly applied = { index: 0 }
+
   get(): undefined {}
 
   readAt(): PastRead {
@@ -33,7 +35,7 @@ class Fixture {
     state: { machine: new Machine() as unknown as StateMachine },
     scheduler: new Scheduler(this.clock),
     maxResponseBytes: 1000,
-    leases: { serveQuery: () => void this.log.push('renewal') },
+    leases: { earlyRenewals: () => () => true, serveQuery: () => void this.log.push('renewal') },
     entryBefore: () => 0,
     scanned() {},
     unreadable: () => ({ ...STOPPING, message: 'unreadable' }),
@@ -64,7 +66,8 @@ class Fixture {
   /** A round that a majority has confirmed. */
   confirmed(...calls: PendingRead[]): void {
     for (const call of calls) this.reads.add(call)
-    this.reads.confirmed(this.reads.startRounds()[0]!)
+    const log = { commitIndex: 0, unapplied: [] }
+    for (const id of this.reads.startRounds()) if (id !== undefined) this.reads.confirmed(id, log)
   }
 
   /** Returns the events since the last call. */

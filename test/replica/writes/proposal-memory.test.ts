@@ -1,14 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { setImmediate } from 'node:timers/promises'
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import type { ApplyResult } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
 import { Proposals } from '../../../src/replica/writes/proposals.ts'
-
-setFlagsFromString('--expose-gc')
-const collectGarbage = runInNewContext('gc') as () => void
+import { countSurvivors } from '../../support/garbage.ts'
 
 it('a leader releases applied writes although later ones are always pending', async () => {
   const proposals = new Proposals({ maxWaitingProposals: 10, maxWaitingBytes: 1e6 })
@@ -20,9 +15,6 @@ it('a leader releases applied writes although later ones are always pending', as
     if (i > 0) proposals.applied({ index: i } as LogEntry, {} as ApplyResult)
     return new WeakRef(data)
   })
-  // A weak reference holds its target until the end of the turn.
-  await setImmediate()
-  collectGarbage()
-  assert.equal(written.filter((data) => data.deref() !== undefined).length, 1)
+  assert.equal(await countSurvivors(written), 1)
   assert.equal(proposals.waiting, 1)
 })

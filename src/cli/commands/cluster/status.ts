@@ -31,14 +31,19 @@ export function addStatus(program: Command, invocation: Invocation): void {
     .command('status')
     .description('show the status of all nodes; exits with 3 if there is no leader, or a second cluster')
     .option('--disk', 'show disk usage and free space for each node')
+    .option('--memory', 'show what each node uses its memory for')
     .option('--wide', 'show all columns in one table, without wrapping lines')
-  command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
+  command.action(async ({ disk, memory, wide }: { disk?: true; memory?: true; wide?: true }) => {
     await withClient(command, invocation, async (call) => {
       const timeoutMs = Math.min(call.options.timeoutMs, MAX_WAIT_MS)
       const status = await call.client.status({ timeoutMs })
       const paint = createColors(invocation.context)
       const width = wide ? Infinity : invocation.context.stdout.columns || DEFAULT_WIDTH
-      const tables = disk ? splitColumns(diskColumns(status), width) : [statusColumns(status, width)]
+      const details = [...(disk ? [diskColumns(status)] : []), ...(memory ? [memoryColumns(status)] : [])]
+      const tables =
+        details.length > 0
+          ? details.flatMap((columns) => splitColumns(columns, width))
+          : [statusColumns(status, width)]
       const lines = (notes: readonly string[], color: keyof Colors) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
       const problems = problemLines(status)
@@ -116,6 +121,19 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
       if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', color: 'bad' }
       return disk.lowOnSpace ? { text: 'low: no writes', color: 'bad' } : { text: 'ok', color: 'good' }
     },
+  })
+}
+
+function memoryColumns({ nodes }: ClusterStatus): Column[] {
+  const names = new Set(nodes.flatMap(({ memoryUse = [] }) => memoryUse.map(({ name }) => name)))
+  const sizeOf = (name: string) => (node: NodeStatus) => {
+    const part = node.memoryUse?.find((each) => each.name === name)
+    return part === undefined ? null : formatBytes(part.bytes)
+  }
+  return columnsOf(nodes, {
+    node: ({ id }) => id || '?',
+    limit: ({ memoryLimit }) => (memoryLimit ? formatBytes(memoryLimit.bytes) : null),
+    ...Object.fromEntries([...names].map((name) => [name, sizeOf(name)])),
   })
 }
 

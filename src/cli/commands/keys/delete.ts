@@ -1,10 +1,13 @@
 import type { Command } from 'commander'
 import type { Invocation } from '../../context.ts'
 import { PrefixOption, TextArgument } from '../../command-line.ts'
-import { ExitCode, UsageError } from '../../failure.ts'
+import { ExitCode, UsageError, UnfinishedError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../../input/values.ts'
-import { printExitReason, printResult, suggestPrefix, withClient } from '../../with-client.ts'
+import { printExitReason, printResult, suggestPrefix, withClient, type Call } from '../../with-client.ts'
+import { showProgress } from '../../output/progress.ts'
+import type { BatchProgress } from '../../../client/batches.ts'
+import { formatCount } from '../../../overview.ts'
 
 /**
  * Deleting a range of millions of keys takes longer than other calls. The command still fails early if a majority is
@@ -15,6 +18,7 @@ const RANGE_TIMEOUT_MS = 120_000
 interface DeleteOptions extends NotationFlags {
   readonly prefix?: string
   readonly all?: boolean
+  readonly batches?: boolean
 }
 
 /** `balsa delete K` and `balsa delete --prefix P`: exits with 1 if there is no such key. */
@@ -25,9 +29,13 @@ export function addDelete(program: Command, invocation: Invocation): void {
     .addArgument(new TextArgument('[key]'))
     .addOption(new PrefixOption('--prefix <prefix>', 'atomically delete all keys with this prefix'))
     .option('--all', 'atomically delete all keys in the store')
+    .option(
+      '--batches',
+      'with --prefix or --all: delete 1,000 keys at a time, so that other clients do not wait',
+    )
     .addHelpText(
       'after',
-      '\nWith --prefix or --all, --timeout defaults to 2m, because deleting many keys takes a while.',
+      '\nWith --prefix or --all, --timeout defaults to 2m, because deleting many keys takes a while.\nAll other writes wait meanwhile, so use --batches unless the delete must be atomic.',
     )
   addNotationOptions(command).action(async (keyArg: string | undefined, flags: DeleteOptions) => {
     const notation = notationOf(flags)
@@ -36,6 +44,7 @@ export function addDelete(program: Command, invocation: Invocation): void {
     // For example, `--prefix "$P"` in a script where P is unset.
     if (flags.prefix === '')
       throw new UsageError('an empty prefix matches every key: use --all to delete them all')
+    if (flags.batches && keyArg !== undefined) throw new UsageError('--batches requires --prefix or --all')
     if (keyArg === undefined) {
       const prefix = decode(flags.prefix ?? '', notation)
       return await withClient(command, invocation, async (call) => {
@@ -44,7 +53,9 @@ export function addDelete(program: Command, invocation: Invocation): void {
           ...callOptions(call.options),
           timeoutMs: isTimeoutGiven ? timeoutMs : RANGE_TIMEOUT_MS,
         }
-        const { deleted, revision } = await call.client.deleteRange({ prefix }, options)
+        const { deleted, revision } = await (flags.batches
+          ? deleteInBatches(call, prefix)
+          : call.client.deleteRange({ prefix }, options))
         await printResult(call, { deleted, revision }, `deleted ${deleted} (revision ${revision})`)
         return deleted > 0 ? ExitCode.Ok : ExitCode.NotFound
       })
@@ -61,4 +72,20 @@ export function addDelete(program: Command, invocation: Invocation): void {
       return deleted ? ExitCode.Ok : ExitCode.NotFound
     })
   })
+}
+
+async function deleteInBatches(
+  { client, invocation, options }: Call,
+  prefix: Uint8Array,
+): Promise<BatchProgress> {
+  const { signal, timeoutMs } = callOptions(options)
+  const total = await client.count({ prefix }, { signal, timeoutMs })
+  using progress = showProgress(invocation.context.stderr, 'deleting', total, 'keys')
+  let done = 0
+  const onProgress = ({ deleted }: BatchProgress): void => progress.update(0, (done = deleted))
+  try {
+    return await client.deleteInBatches({ prefix }, { signal, timeoutMs, onProgress })
+  } catch (error) {
+    throw done === 0 ? error : new UnfinishedError(`${formatCount(done)} keys were deleted`, error)
+  }
 }

@@ -1,0 +1,71 @@
+import type { Clock } from '../../clock.ts'
+import { sizesFor } from '../../config/memory.ts'
+import { ROOT } from '../../kv/access/access-control.ts'
+import { EntryKind } from '../../raft/types.ts'
+import { encodeSessionChange } from '../../wire/command.ts'
+import type { PendingWrite } from '../pending.ts'
+import type { CurrentState } from '../state/current-state.ts'
+import type { MemoryGauge } from './memory.ts'
+
+/** The minimum interval between two searches for idle sessions, in milliseconds. */
+const SEARCH_MS = 250
+
+/** The maximum number of sessions closed per search. */
+const MAX_CLOSED = 1000
+
+export interface KeptResponsesDeps {
+  readonly state: CurrentState
+  readonly clock: Clock
+  /** Undefined if the memory limit is unknown. */
+  readonly memory?: Pick<MemoryGauge, 'status'> | undefined
+}
+
+/**
+ * Keeps the responses that sessions hold for retries within the memory of the smallest voter. The state machine's own
+ * limit is the same on every node, and so cannot depend on memory. The leader therefore closes idle sessions through
+ * the log, as their expiry would. A late retry in such a session learns that its outcome is unknown, and is never
+ * applied twice.
+ */
+export class KeptResponses {
+  readonly #deps: KeptResponsesDeps
+  #searchedAt = -Infinity
+  #budget = { limitBytes: 0, bytes: 0 }
+
+  constructor(deps: KeptResponsesDeps) {
+    this.#deps = deps
+  }
+
+  /** True if active sessions hold so much that writes with large responses must wait. */
+  get isFull(): boolean {
+    return this.#deps.state.machine.responseBytes > 2 * this.#budgetBytes
+  }
+
+  /** True while sessions must be closed, which takes timestamps to tell the idle ones. */
+  get isOverBudget(): boolean {
+    return this.#deps.state.machine.responseBytes > this.#budgetBytes
+  }
+
+  /** Returns the entries that the leader should propose now. Call it regularly. */
+  due(): PendingWrite[] {
+    const { clock, state } = this.#deps
+    const { accessControl, responseBytes } = state.machine
+    if (!this.isOverBudget || clock.now() - this.#searchedAt < SEARCH_MS) return []
+    this.#searchedAt = clock.now()
+    const sessions = state.machine.idleSessions(responseBytes - this.#budgetBytes / 2).slice(0, MAX_CLOSED)
+    return sessions.map(({ id, user }) => {
+      const change = {
+        type: 'close',
+        session: id,
+        user: accessControl.enabled ? user || ROOT : undefined,
+      } as const
+      return { kind: EntryKind.Session, data: encodeSessionChange(change), session: id }
+    })
+  }
+
+  get #budgetBytes(): number {
+    const limitBytes = this.#deps.memory?.status.limitBytes ?? Infinity
+    if (limitBytes !== this.#budget.limitBytes)
+      this.#budget = { limitBytes, bytes: sizesFor(limitBytes).responseBytes / 2 }
+    return this.#budget.bytes
+  }
+}
