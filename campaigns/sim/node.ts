@@ -389,7 +389,12 @@ export class SimulatedNode {
     await node.start(peerAddress(this.id))
     const addresses = { clientAddress: clientAddress(this.id), peerAddress: peerAddress(this.id) }
     void joiner
-      ?.join({ ...addresses, featureLevel: this.#supportedLevel, standing: () => replica.standing() })
+      ?.join({
+        ...addresses,
+        featureLevel: this.#supportedLevel,
+        standing: () => replica.standing(),
+        learnMembers: (members) => replica.learnMembers(members),
+      })
       .then((outcome) => (outcome === 'restart' ? replica.stop() : undefined))
       .catch((error: unknown) => this.#exited(process, error))
     this.#exited(process, await node.stopped)

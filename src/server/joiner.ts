@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import type { KnownMembers } from '../wire/hello.ts'
 import { type Member, requestMembers } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
 import { type Clock, sleep } from '../clock.ts'
@@ -46,6 +47,8 @@ export interface JoiningNode {
   readonly peerAddress: string
   readonly featureLevel: number
   standing(): Standing
+  /** Lets these members connect, if they are newer than those in its log. */
+  learnMembers(members: KnownMembers): void
 }
 
 /** What one attempt to join passes on to the next. */
@@ -215,6 +218,9 @@ export class Joiner {
       )
     }
     if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {
+      // It must reach the leader, which may have joined after this directory was last used.
+      const addresses = cluster.members.filter(({ peerAddress }) => peerAddress !== '')
+      node.learnMembers({ index: cluster.configurationIndex ?? 0, addresses })
       const change = memberChange(selfRepair ? 'join' : 'learner', id, {
         incarnation: identity.incarnation,
         featureLevel: node.featureLevel,

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { resolveConfig } from '../../src/config/config.ts'
 import { InvalidArgumentError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
-import { Joiner, type JoinerDeps } from '../../src/server/joiner.ts'
+import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
 import type { MembersResponse } from '../../src/wire/members.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
@@ -15,6 +15,8 @@ const FOUNDER = newIdentity(EXPECTED, 1)
 /** The joiner of n1, in a cluster that n2 leads. */
 class Fixture {
   readonly clock = new ManualClock()
+  /** The members that the node was last told about. */
+  learned: string[] = []
   readonly logged: string[] = []
   readonly joiner: Joiner
   voters = IDS
@@ -45,7 +47,9 @@ class Fixture {
   join(identity = newIdentity(EXPECTED, 2, clusterToJoin(this.#members()))): Outcome<'restart' | undefined> {
     const standing = () => ({ identity, ...this.own, isStopping: false, hasLeader: false, role: undefined })
     const node = { clientAddress: 'n1:7001', peerAddress: 'n1:8001', featureLevel: 1, standing }
-    return new Outcome(this.joiner.join(node))
+    const learnMembers: JoiningNode['learnMembers'] = ({ addresses }) =>
+      (this.learned = addresses.map(({ id }) => id))
+    return new Outcome(this.joiner.join({ ...node, learnMembers }))
   }
 
   #members(): MembersResponse {
@@ -63,6 +67,13 @@ class Fixture {
 }
 
 describe('Joiner', () => {
+  it('tells a node about all members before it asks to join, because it must reach the leader', async () => {
+    const fixture = new Fixture()
+    fixture.join()
+    await fixture.clock.settle()
+    assert.deepEqual(fixture.learned, IDS)
+  })
+
   it('keeps damaged data in place while the leader has no majority without this node', async () => {
     const fixture = new Fixture()
     fixture.connected = ['n1', 'n2']
@@ -152,7 +163,7 @@ describe('Joiner', () => {
     const joiner = new Joiner(config, { connector: { askMembers: fail, status: fail }, clock, logger })
     const own = { identity: FOUNDER, lineage: Lineage.NONE, configurationIndex: 0, isEmpty: false }
     const state = { ...own, isStopping: false, hasLeader: false, role: undefined }
-    const node = { clientAddress: '[::]:7004', peerAddress: '[::]:8004', featureLevel: 1 }
+    const node = { clientAddress: '[::]:7004', peerAddress: '[::]:8004', featureLevel: 1, learnMembers() {} }
     void joiner.join({ ...node, standing: () => state })
     await clock.settle()
     assert.equal(endpoints[0], '127.0.0.1:7004')

@@ -24,6 +24,7 @@ function fakeNode() {
     incarnation: 1,
     isNew: true,
     standing: () => assert.fail('only a node with --join is asked'),
+    learnMembers: () => assert.fail('only a node with --join is told'),
     kill: () => assert.fail('serve never kills its node'),
     featureLevel: 1,
     stopped,
