@@ -64,9 +64,9 @@ export class HistoryLimit {
     return this.#deps.isLow()
   }
 
-  /** True while a disk or the memory is so full that writes may be refused. */
+  /** True while writes may be refused for lack of space. Another node may be low on memory a little before this one. */
   get isPressed(): boolean {
-    return this.isLow || this.#deps.memory?.status.isLow === true
+    return this.isLow || (this.#deps.memory?.status.usedRatio ?? 0) >= WARNING_RATIO
   }
 
   /** True if history is discarded only for lack of space. */
