@@ -7,7 +7,7 @@ import type { Step } from '../../wire/types.ts'
 import { lowMemory, tooSmall } from '../refusals.ts'
 
 /** The fraction of the budget at which the node warns. */
-export const WARNING_RATIO = 0.8
+const WARNING_RATIO = 0.8
 
 /**
  * A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap.

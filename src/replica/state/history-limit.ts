@@ -13,13 +13,16 @@ const LOW_SPACE_RETENTION = { historyRevisions: 10_000, historyMs: 5 * 60_000 }
 /** Warn when history reaches this fraction of its limit. */
 const WARNING_RATIO = 0.9
 
+/** The nodes' indexes differ a little, so another may be low on memory once this one uses this share of its budget. */
+const PRESSED_RATIO = 0.9
+
 export interface HistoryLimitDeps {
   /** The known disk sizes of all nodes, in bytes. */
   readonly disks: () => readonly number[]
   /** True while any of those disks is nearly full. */
   readonly isLow: () => boolean
   /** Undefined if the memory limit is unknown. */
-  readonly memory?: { readonly status: Pick<MemoryStatus, 'isLow' | 'limitBytes'> } | undefined
+  readonly memory?: { readonly status: Pick<MemoryStatus, 'limitBytes' | 'usedRatio'> } | undefined
   readonly logger: Pick<Logger, 'warn'>
 }
 
@@ -64,9 +67,9 @@ export class HistoryLimit {
     return this.#deps.isLow()
   }
 
-  /** True while writes may be refused for lack of space. Another node may be low on memory a little before this one. */
+  /** True while writes may be refused for lack of space. */
   get isPressed(): boolean {
-    return this.isLow || (this.#deps.memory?.status.usedRatio ?? 0) >= WARNING_RATIO
+    return this.isLow || (this.#deps.memory?.status.usedRatio ?? 0) >= PRESSED_RATIO
   }
 
   /** True if history is discarded only for lack of space. */

@@ -77,7 +77,7 @@ describe('balsa quota', () => {
     assert.match(await site.run('quota ls'), /team\/ . 10 B of 1(\.00)? KiB . 1 of 1 . 100% . enforce/)
     assert.doesNotMatch(await site.run('status'), /quota/)
     await assert.rejects(site.client.put('team/2', 'x'), OVER_QUOTA)
-    assert.match(await site.run('status'), /^0 .*A quota has rejected writes/)
+    assert.match(await site.run('status'), /^0 .*A quota is rejecting writes/)
     assert.match(await site.run('put team/2 x'), /^3 .*"team\/" is limited to 1 key.*balsa quota ls/)
     const body = JSON.stringify({ key: btoa('team/2'), value: '' })
     const etcd = await fetch(`http://${site.address}/v3/kv/put`, { method: 'POST', body })
