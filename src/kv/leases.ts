@@ -43,6 +43,7 @@ export class Leases {
   /** See `leaseSalt`. */
   salt: bigint | undefined
   listener: LeaseListener | undefined
+  longCount = 0
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
@@ -218,6 +219,7 @@ export class Leases {
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
     this.#ids.add(lease.id)
+    if (this.isLong(lease)) this.longCount++
     if (!lease.isOwn) this.#keyless.add(lease)
     this.listener?.granted(lease)
     if (!lease.isOwn) this.touched?.add(lease.id)
@@ -240,6 +242,7 @@ export class Leases {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
     this.#ids.delete(lease.id)
+    if (this.isLong(lease)) this.longCount--
     this.#keyless.delete(lease)
     this.listener?.removed(lease)
     lease.subtractFrom(this.#hash)

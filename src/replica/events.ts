@@ -42,6 +42,8 @@ export class ReplicaEvents {
   readonly status = new Topic<(status: RoleStatus) => void>()
   /** The cluster's ids or a peer's client address changed. */
   readonly cluster = new Topic<() => void>()
+  /** A peer has connected, possibly after a restart. */
+  readonly peerConnected = new Topic<() => void>()
   /** The node has begun to stop. */
   readonly stopping = new Topic<() => void>()
   /** Fires once if the node fails. It then no longer participates, and its process must exit. */

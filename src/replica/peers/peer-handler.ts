@@ -13,6 +13,7 @@ import type { Verdict } from '../../wire/hello.ts'
 import type { Driver } from '../driver.ts'
 import type { PeerAddresses } from './addresses.ts'
 import type { Peers } from './peers.ts'
+import type { ReplicaEvents } from '../events.ts'
 
 /**
  * The maximum amount by which a peer's term may exceed this node's. Every new term requires an election, and at one
@@ -28,6 +29,7 @@ export interface PeerHandlerDeps {
   readonly addresses: PeerAddresses
   readonly log: Pick<LogStore, 'batchNumber'>
   readonly snapshots: SnapshotReceiver
+  readonly events: Pick<ReplicaEvents, 'peerConnected'>
   /** Called when the connection to a peer is lost. */
   lost(id: NodeId): void
   /** Called when a peer's client address changes. */
@@ -95,10 +97,11 @@ export class PeerHandler implements TransportHandler {
   }
 
   connected(peer: Peer): void {
-    const { addresses, clientAddressChanged, peers } = this.#deps
+    const { addresses, clientAddressChanged, events, peers } = this.#deps
     const before = peers.clientAddressOf(peer.id)
     addresses.connected(peer)
     peers.connected(peer)
+    for (const listener of events.peerConnected.listeners) listener()
     if (before !== '' && before !== peer.clientAddress) clientAddressChanged()
   }
 

@@ -117,6 +117,13 @@ export class CompactionSchedule {
     return target
   }
 
+  /** True if some history will be compacted without any further write, once it is old enough or no longer held. */
+  get isWaiting(): boolean {
+    const { policy } = this.#limit
+    const later = policy.historyMs === Infinity ? policy : { ...policy, historyMs: 0 }
+    return this.#settings.autoCompaction && this.#state.machine.compactionTarget(later) !== undefined
+  }
+
   /** True while writes may be refused for lack of space. */
   get isPressed(): boolean {
     return this.#limit.isPressed

@@ -23,7 +23,7 @@ export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapsh
   Omit<RequestGuardDeps, 'responses'> &
   KeptResponsesDeps & {
     readonly checkpointer: Checkpointer
-    readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed'>
+    readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed' | 'isWaiting'>
     readonly digests: Pick<StateDigests, 'add'>
     readonly installState: InstallState
     readonly levels: Pick<FeatureLevels, 'common'>
@@ -49,11 +49,12 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   const notes = new HeartbeatNotes(parts)
   const trimmer = new LogTrimmer({ ...parts, snapshots: snapshotSender }, config.logKeepBytes)
   const responses = new KeptResponses(parts)
+  const clusterClock = new ClusterClock()
   const reads = new WaitingReads({
     state,
     scheduler,
     failed,
-    leases: wireLeaderEntries(parts, config, responses, () => driver),
+    leases: wireLeaderEntries(parts, config, { responses, clusterClock }, () => driver),
     maxResponseBytes: config.maxRequestBytes,
     entryBefore: (body) => fastWrites.entryBefore(body),
     scanned: (revision) => notes.scanned(revision),
@@ -64,7 +65,9 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     cancel: () => snapshotSender.cancel(),
     async send(request) {
       const position = await snapshotSender.send(request)
-      if (position !== undefined) trimmer.snapshotSent(request.to)
+      if (position === undefined) return undefined
+      trimmer.snapshotSent(request.to)
+      clusterClock.isStampWanted = true
       return position
     },
   }
@@ -81,6 +84,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   })
   events.advanced.subscribe(watches.applied.bind(watches))
   events.replaced.subscribe(() => watches.stateReplaced())
+  events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
   events.applied.subscribe(({ index, kind }) => {
     if (kind === EntryKind.Time) parts.digests.add(index, state.machine.stateHash())
   })
@@ -92,11 +96,10 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
 function wireLeaderEntries(
   parts: DriverParts,
   config: DriverConfig,
-  responses: KeptResponses,
+  { responses, clusterClock }: { responses: KeptResponses; clusterClock: ClusterClock },
   driver: () => Driver,
 ): LeaseKeeper {
   const { clock, events, state } = parts
-  const clusterClock = new ClusterClock()
   const dueEntries = ownEntries(
     clock,
     parts.compaction,

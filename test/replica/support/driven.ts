@@ -263,6 +263,7 @@ export class DriverFixture {
         installState: async () => {},
         compaction: {
           isPressed: false,
+          isWaiting: false,
           due: () => this.compactTo,
           hold: (revision) => void this.heldRevisions.push(revision),
         },

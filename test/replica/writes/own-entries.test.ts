@@ -5,6 +5,7 @@ import type { StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type Role } from '../../../src/raft/types.ts'
 import {
   BUSY_STAMP_MS,
+  DORMANT_STAMP_MS,
   IDLE_STAMP_MS,
   MAX_STAMP_STEP_MS,
   ownEntries,
@@ -16,13 +17,15 @@ import { ManualClock } from '../../support/manual-clock.ts'
 /** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
 function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const clock = new ManualClock()
-  const compactions = { due: () => revision, isPressed: false }
+  const compactions = { due: () => revision, isPressed: false, isWaiting: false }
   const own = ownEntries(clock, compactions, levels, (count) => new Uint8Array(count))
   const applied = { index: 9, term: 3, checksum: 0 }
   const state = {
     applied,
     clusterTimeMs: stampMs,
     featureLevel: 0,
+    sessionCount: 1,
+    leases: { longCount: 0 },
     archiveAndStandby: {},
     lineage: {},
     accessControl: { enabled: false },
@@ -44,7 +47,7 @@ describe('the cluster identity', () => {
     const levels = { common: Level.EtcdRules as number }
     const own = ownEntries(
       new ManualClock(),
-      { due: () => undefined, isPressed: false },
+      { due: () => undefined, isPressed: false, isWaiting: false },
       levels,
       (count) => new Uint8Array(count),
     )
@@ -73,6 +76,30 @@ describe("a leader's timestamps", () => {
     pass(IDLE_STAMP_MS)
     assert.equal(stamp(false), 100 + 2 * BUSY_STAMP_MS + IDLE_STAMP_MS)
     assert.equal(stamp(false), undefined)
+  })
+
+  it('come every ten minutes while nothing waits on time', () => {
+    const { stamp, pass, state, compactions } = leader(0)
+    pass(BUSY_STAMP_MS)
+    stamp(false)
+    state.sessionCount = 0
+    pass(DORMANT_STAMP_MS - 1)
+    assert.equal(stamp(false), undefined)
+    pass(1)
+    assert.equal(stamp(false), BUSY_STAMP_MS + MAX_STAMP_STEP_MS)
+    for (const [name, owner, waiting] of [
+      ['sessionCount', state, 1],
+      ['longCount', state.leases, 1],
+      ['archive', state.archiveAndStandby, {}],
+      ['isWaiting', compactions, true],
+    ] as const) {
+      const before: unknown = Reflect.get(owner, name)
+      pass(IDLE_STAMP_MS)
+      assert.equal(stamp(false), undefined)
+      Reflect.set(owner, name, waiting)
+      assert.notEqual(stamp(false), undefined, name)
+      Reflect.set(owner, name, before)
+    }
   })
 
   it('take one bounded step after a long sleep: sessions must not all expire at once', () => {

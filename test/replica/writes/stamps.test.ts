@@ -4,16 +4,20 @@ import { BUSY_STAMP_MS, IDLE_STAMP_MS } from '../../../src/replica/writes/own-en
 import { DriverFixture, RecordedWrite } from '../support/driven.ts'
 
 describe("the leader's timestamps", () => {
-  it('go through the log, frequently when busy and rarely when idle', async () => {
+  it('go through the log, when busy, and for a peer that needs a digest to compare', async () => {
     const driven = await DriverFixture.leading()
     driven.driver.write(new RecordedWrite('k'))
     await driven.clock.advance(BUSY_STAMP_MS + 100)
     const first = driven.machine.clusterTimeMs
     assert.ok(first >= BUSY_STAMP_MS, `${first}`)
-    await driven.clock.advance(IDLE_STAMP_MS / 2)
+    await driven.clock.advance(2 * IDLE_STAMP_MS)
     assert.equal(driven.machine.clusterTimeMs, first)
-    await driven.clock.advance(IDLE_STAMP_MS / 2 + 100)
-    assert.ok(driven.machine.clusterTimeMs >= first + IDLE_STAMP_MS)
+    for (const listener of driven.events.peerConnected.listeners) listener()
+    await driven.clock.advance(BUSY_STAMP_MS)
+    const second = driven.machine.clusterTimeMs
+    assert.ok(second > first)
+    await driven.clock.advance(2 * IDLE_STAMP_MS)
+    assert.equal(driven.machine.clusterTimeMs, second)
   })
 
   it('are not written by a former leader', async () => {
