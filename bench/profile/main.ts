@@ -59,7 +59,7 @@ async function profile(options: Options): Promise<void> {
   }
   const dir = await mkdtemp(join(tmpdir(), 'balsa-profile-'))
   try {
-    const nodeFlags = ['--import', new URL('preload.mjs', import.meta.url).href]
+    const nodeFlags = ['--enable-source-maps', '--import', new URL('preload.mjs', import.meta.url).href]
     await using cluster = await startBalsa({
       basePort: options.basePort,
       nodeFlags,

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, join, posix } from 'node:path'
 
 /**
  * The modules that import devDependencies, of which they use a small fraction. That fraction is inlined. Other modules
@@ -58,6 +58,7 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
 export async function bundleProgram(dist) {
   for (const file of INLINED) if (existsSync(join(dist, file))) await inlinePackages(dist, file)
   await bundleStoreCommands(dist)
+  await bundleServe(dist)
   await bundleConsole(dist)
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
 }
@@ -161,12 +162,12 @@ async function bundle(dist, options) {
   const result = await esbuild.build({
     // Keeps source paths in comments relative, so that builds are reproducible.
     absWorkingDir: dist,
+    // Preserves the names of error classes.
+    keepNames: true,
     ...options,
     bundle: true,
     platform: 'node',
     target: 'node20',
-    // Preserves the names of error classes.
-    keepNames: true,
     logLevel: 'error',
   })
   // Otherwise the esbuild process would stay alive as long as any cluster that this process starts.
@@ -182,14 +183,6 @@ async function bundle(dist, options) {
  */
 async function bundleStoreCommands(dist) {
   const esbuild = await import('esbuild')
-  /** @type {import('esbuild').Plugin} */
-  const withoutOtherCommands = {
-    name: 'without-other-commands',
-    setup: (build) =>
-      build.onResolve({ filter: /commands/ }, ({ kind, importer }) =>
-        kind === 'dynamic-import' && basename(importer) === 'program.js' ? { external: true } : undefined,
-      ),
-  }
   await esbuild.build({
     absWorkingDir: dist,
     entryPoints: ['cli/process.js'],
@@ -197,7 +190,7 @@ async function bundleStoreCommands(dist) {
     bundle: true,
     packages: 'external',
     external: ['./server/node.js', './client/backup.js', ...INLINED],
-    plugins: [withoutOtherCommands],
+    plugins: [withoutCommands()],
     // A script that is loaded from bytecode cannot use `import()`.
     supported: { 'dynamic-import': false },
     platform: 'node',
@@ -208,6 +201,40 @@ async function bundleStoreCommands(dist) {
   })
   await esbuild.stop()
   saveBytecode(join(dist, 'cli', 'store-commands.cjs'))
+}
+
+/**
+ * Bundles `balsa serve`. What a node loads on first use stays in separate files.
+ *
+ * @param {string} dist the build directory
+ */
+async function bundleServe(dist) {
+  await bundle(dist, {
+    entryPoints: ['cli/process.js'],
+    outdir: 'serve',
+    format: 'esm',
+    splitting: true,
+    // It would add a call to the creation of every closure.
+    keepNames: false,
+    packages: 'external',
+    plugins: [withoutCommands('serve')],
+  })
+}
+
+/**
+ * Leaves the lazily loaded commands out of a bundle.
+ *
+ * @param {string} [except]
+ * @returns {import('esbuild').Plugin}
+ */
+function withoutCommands(except) {
+  return {
+    name: 'without-commands',
+    setup: (build) =>
+      build.onResolve({ filter: /commands/ }, ({ kind, importer, path }) =>
+        kind === 'dynamic-import' && basename(importer) === 'program.js' && basename(path, '.js') !== except ? { path: posix.join('../cli', path), external: true } : undefined,
+      ),
+  }
 }
 
 /**

@@ -1,4 +1,3 @@
-import type { Metadata } from '@grpc/grpc-js'
 import type { Backlog } from './backlog.ts'
 import type { ClientAccount } from './client-accounts.ts'
 import { Decompressor } from './decompression.ts'
@@ -21,7 +20,7 @@ import {
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
-import { RESPONSE_HEADERS, responseHeaders, trailersOnly, trailers, type CallStatus } from './trailers.ts'
+import { RESPONSE_HEADERS, responseHeaders, trailersOnly, trailers, type CallStatus, type Metadata } from './trailers.ts'
 import { CountedCall } from './counted-call.ts'
 
 const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })

@@ -1,15 +1,11 @@
-import {
-  Metadata,
-  type MethodDefinition,
-  type ServiceDefinition,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js'
+import type * as grpc from '@grpc/grpc-js'
+import { createRequire } from 'node:module'
 import { Duplex } from 'node:stream'
 import type { AcceptedStream } from './accepted-stream.ts'
 import { status } from './status.ts'
-import type { CallStatus } from './trailers.ts'
+import type { CallStatus, Metadata } from './trailers.ts'
 
-type Method = MethodDefinition<unknown, unknown>
+type Method = grpc.MethodDefinition<unknown, unknown>
 type Done = (error: unknown, response?: unknown, trailer?: Metadata) => void
 /** A grpc-js method implementation, of any of gRPC's four method types. */
 type Implementation = (call: ServiceCall, done?: Done) => void
@@ -22,8 +18,8 @@ const HIGH_WATER_BYTES = 256 * 1024
  * if a method has no implementation.
  */
 export function handlersOf(
-  definition: ServiceDefinition,
-  implementation: UntypedServiceImplementation,
+  definition: grpc.ServiceDefinition,
+  implementation: grpc.UntypedServiceImplementation,
 ): ReadonlyMap<string, (stream: AcceptedStream) => void> {
   return new Map(
     Object.entries(definition).map(([name, method]) => {
@@ -55,7 +51,6 @@ function dispatch(call: ServiceCall, method: Method, run: Implementation): void 
 
 /** A call with the interface that grpc-js passes to handlers. */
 class ServiceCall extends Duplex {
-  readonly metadata: Metadata
   request: unknown = undefined
   cancelled = false
   readonly #stream: AcceptedStream
@@ -70,7 +65,6 @@ class ServiceCall extends Duplex {
     super({ objectMode: true, allowHalfOpen: true, autoDestroy: false })
     this.#stream = stream
     this.#method = method
-    this.metadata = metadataOf(stream)
     // A handler may end the call by emitting an error.
     this.on('error', (error) => stream.finish(statusOf(error)))
     stream.listen({
@@ -79,6 +73,10 @@ class ServiceCall extends Duplex {
       ended: () => this.#ended(),
       closed: (failure) => this.#closed(failure !== undefined),
     })
+  }
+
+  get metadata(): grpc.Metadata {
+    return metadataOf(this.#stream)
   }
 
   /** The method's path. */
@@ -143,7 +141,7 @@ class ServiceCall extends Duplex {
   /** Ends the response stream, optionally with trailing metadata. */
   override end(...args: unknown[]): this {
     const [first] = args
-    if (first instanceof Metadata) {
+    if (isMetadata(first)) {
       this.#trailer = first
       return super.end()
     }
@@ -234,7 +232,9 @@ class ServiceCall extends Duplex {
 const METADATA_NAME = /^[0-9a-z_.-]+$/
 const METADATA_VALUE = /^[ -~]*$/
 
-function metadataOf({ context }: AcceptedStream): Metadata {
+/** Loads grpc-js on first use, because a node's own handlers never ask. */
+function metadataOf({ context }: AcceptedStream): grpc.Metadata {
+  const { Metadata } = createRequire(import.meta.url)('@grpc/grpc-js') as typeof grpc
   const fields: Record<string, string> = {}
   for (const [name] of context.headers.fields) {
     const value = context.headers.get(name)!
@@ -243,12 +243,16 @@ function metadataOf({ context }: AcceptedStream): Metadata {
   return Metadata.fromHttp2Headers(fields)
 }
 
+function isMetadata(value: unknown): value is Metadata {
+  return typeof value === 'object' && value !== null && 'toHttp2Headers' in value
+}
+
 /** Converts a handler's error to a status. */
 function statusOf(error: unknown): CallStatus {
   const { code, details, message, metadata } = error as Partial<Record<string, unknown>>
   return {
     code: typeof code === 'number' ? code : status.UNKNOWN,
     details: typeof details === 'string' ? details : typeof message === 'string' ? message : 'Unknown Error',
-    ...(metadata instanceof Metadata && { metadata }),
+    ...(isMetadata(metadata) && { metadata }),
   }
 }

@@ -1,8 +1,13 @@
-import type { Metadata } from '@grpc/grpc-js'
+import type { OutgoingHttpHeaders } from 'node:http'
 import { ACCEPTED_ENCODINGS } from './decompression.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
+
+/** The part of grpc-js's `Metadata` that a response needs. Loading that package would cost every node about 3 MB. */
+export interface Metadata {
+  toHttp2Headers(): OutgoingHttpHeaders
+}
 
 /** The status of a call, with its trailing metadata. */
 export interface CallStatus extends StreamStatus {

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
-import { Registry, type Metric } from 'prom-client'
+import type { Metric, Registry } from 'prom-client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
@@ -34,22 +34,25 @@ type Labels = Readonly<Record<string, string>>
 /** One node's metrics in the Prometheus text format. Nothing is global, because a process may run several nodes. */
 export class NodeMetrics {
   readonly #read: ReadNode
-  readonly #registry = new Registry()
+  readonly #metrics: readonly (NumberMetric | HistogramMetric)[]
+  /** Loaded at the first scrape. */
+  #registry: Promise<Registry> | undefined
   readonly #eventLoop = monitorEventLoopDelay({ resolution: SAMPLE_INTERVAL_MS })
   #reading: Reading | undefined
 
   /** @param optional metrics that a setting has enabled */
   constructor(read: ReadNode, optional: readonly (NumberMetric | HistogramMetric)[] = []) {
     this.#read = read
-    for (const metric of [...METRICS, ...optional]) this.#register(metric)
+    this.#metrics = [...METRICS, ...optional]
     this.#eventLoop.enable()
   }
 
   /** Reads the node, and returns all metrics. */
   async text(): Promise<string> {
+    const registry = await (this.#registry ??= this.#newRegistry())
     const reading = await this.#read()
     this.#reading = { ...reading, eventLoopDelay: this.#eventLoopDelay() }
-    return this.#registry.metrics()
+    return registry.metrics()
   }
 
   /** Stops measuring. */
@@ -61,10 +64,14 @@ export class NodeMetrics {
    * The metric classes of prom-client are unsuitable: a gauge without a value reports 0, and a histogram cannot be
    * given bucket counts. The registry only calls `get`.
    */
-  #register(metric: NumberMetric | HistogramMetric): void {
-    const { name, help, type } = metric
-    const get = () => Promise.resolve({ name, help, type, values: valuesOf(metric, this.#reading!) })
-    this.#registry.registerMetric({ name, help, type, get } as unknown as Metric)
+  async #newRegistry(): Promise<Registry> {
+    const registry = new (await import('prom-client')).Registry()
+    for (const metric of this.#metrics) {
+      const { name, help, type } = metric
+      const get = () => Promise.resolve({ name, help, type, values: valuesOf(metric, this.#reading!) })
+      registry.registerMetric({ name, help, type, get } as unknown as Metric)
+    }
+    return registry
   }
 
   #eventLoopDelay(): EventLoopDelay | undefined {

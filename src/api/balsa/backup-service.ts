@@ -1,4 +1,4 @@
-import { Metadata, status, type ServerWritableStream, type ServiceError } from '@grpc/grpc-js'
+import type { Metadata, ServerWritableStream } from '@grpc/grpc-js'
 import type { Clock } from '../../clock.ts'
 import { BalsaError, DamagedDataError, UnavailableError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -16,6 +16,8 @@ import { ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Admission } from '../../requests/admission.ts'
+import { status } from '../../rpc/status.ts'
+import type { CallStatus } from '../../rpc/trailers.ts'
 
 type Call = ServerWritableStream<object, BackupResponse> & Caller
 
@@ -82,7 +84,7 @@ async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
   }
   // Confirm immediately that this node is handling the backup, so that the client does not try another one in the
   // meantime.
-  call.sendMetadata(new Metadata())
+  call.sendMetadata({ toHttp2Headers: () => ({}) } as Metadata)
   const snapshot = await replica.snapshot(await currentRevision(deps))
   try {
     const { stateBytes: estimatedBytes = 0 } = (await replica.diskStatus()) ?? {}
@@ -149,7 +151,7 @@ function send(call: Call, message: BackupResponse, clock: Clock): Promise<void> 
   })
 }
 
-function failureOf(error: unknown): Partial<ServiceError> {
+function failureOf(error: unknown): CallStatus {
   if (error instanceof DamagedDataError) return grpcError(refusal('DAMAGED', error.message))
   if (error instanceof BalsaError) return grpcError(detailFrom(error))
   if (isServiceError(error)) return error
@@ -158,8 +160,8 @@ function failureOf(error: unknown): Partial<ServiceError> {
 }
 
 /** True for a gRPC error, either from a read that this node refused or from the leader. */
-function isServiceError(error: unknown): error is Partial<ServiceError> {
+function isServiceError(error: unknown): error is CallStatus {
   const code: unknown =
     typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined
-  return typeof code === 'number' && code in status
+  return typeof code === 'number' && Object.values<number>(status).includes(code)
 }

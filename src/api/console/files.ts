@@ -3,9 +3,11 @@ import { readFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
 import type { PlainRequest, PlainResponse } from '../../rpc/plain-request.ts'
+import { join } from 'node:path'
+import { PROTOS } from '../../wire/proto.ts'
 
 /** The bundled browser code. The path is the same from `src` and from `dist`. */
-const UI_DIR = new URL('../../../dist/console/ui/', import.meta.url)
+const UI_DIR = join(PROTOS, '../dist/console/ui')
 
 const FILES = new Map([
   ['/console', { name: 'index.html', type: 'text/html; charset=utf-8' }],
@@ -73,7 +75,7 @@ export function fileHandler(): (
 }
 
 async function load(name: string): Promise<Content> {
-  const plain = await readFile(new URL(name, UI_DIR))
+  const plain = await readFile(join(UI_DIR, name))
   const etag = `W/"${createHash('sha256').update(plain).digest('base64url')}"`
   return { plain, gzipped: await promisify(gzip)(plain), etag }
 }
