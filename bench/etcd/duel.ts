@@ -11,9 +11,13 @@ import { settle, unaryRun, type Op } from './pairs.ts'
 import type { Scoreboard } from './scoreboard.ts'
 import { fill, type Cluster } from '../clusters/cluster.ts'
 import { Target, type Role } from './target.ts'
+import { FOOTPRINT_PARTS, type FootprintContext } from './footprint.ts'
+import { ETCD_FLAGS } from '../large/data.ts'
+import { TIMEOUT_MS } from '../large/steps.ts'
 
 /** The parts of the duel, in the order in which they run. */
-export const DUEL_PARTS = Object.freeze(['cold', 'warm', 'serial', 'load', 'list'] as const)
+export const CALL_PARTS = Object.freeze(['cold', 'warm', 'serial', 'load', 'list'] as const)
+export const DUEL_PARTS = Object.freeze([...CALL_PARTS, 'idle', 'memory', 'rebuild', 'restart'] as const)
 
 /** One of {@link DUEL_PARTS}. */
 export type DuelPart = (typeof DUEL_PARTS)[number]
@@ -35,6 +39,8 @@ export interface DuelOptions {
   readonly seconds: number
   readonly warmUp: number
   readonly valueBytes: number
+  /** See `FootprintContext`. */
+  readonly scale: number
   readonly basePort: number
   readonly etcdBasePort: number
   readonly dir: string
@@ -69,15 +75,23 @@ export async function duel(
   log: (text: string) => void,
 ): Promise<void> {
   const dir = await mkdtemp(join(options.dir, 'balsa-duel-'))
-  const start = performance.now()
+  const startedAt = performance.now()
   const progress = (text: string): void =>
-    log(`[${Math.round((performance.now() - start) / 1000)} s] ${text}`)
+    log(`[${Math.round((performance.now() - startedAt) / 1000)} s] ${text}`)
   const context: Context = { ...options, dir, scores, signal, log: progress }
   const systems: Cluster[] = []
   try {
-    await measure(context, await startAll(context, systems))
+    try {
+      if (CALL_PARTS.some((part) => options.parts.includes(part)))
+        await measure(context, await startAll(context, systems))
+    } finally {
+      await Promise.allSettled(systems.map(async (system) => system[Symbol.asyncDispose]()))
+    }
+    const labels = [BASELINE, ...options.contestants.map(({ label }) => label)]
+    const start = (label: string, nodes: number) => startOwn(context, label, nodes)
+    for (const [name, part] of Object.entries(FOOTPRINT_PARTS))
+      if (options.parts.includes(name as DuelPart)) await part({ ...context, labels, start })
   } finally {
-    await Promise.allSettled(systems.map(async (system) => system[Symbol.asyncDispose]()))
     await rm(dir, { recursive: true, force: true })
   }
 }
@@ -88,7 +102,27 @@ export function rotated<T>(items: readonly T[], round: number): T[] {
   return [...items.slice(first), ...items.slice(0, first)]
 }
 
-/** Starts one cluster at a time, because a node's warm-up is time-limited and gets less done on a busy machine. */
+async function startOwn(
+  context: Context,
+  label: string,
+  nodes: number,
+): ReturnType<FootprintContext['start']> {
+  context.signal.throwIfAborted()
+  const contestant = context.contestants.find((each) => each.label === label)
+  const place = { nodes, dir: await mkdtemp(join(context.dir, 'own-')), timeoutMs: TIMEOUT_MS }
+  const system = contestant
+    ? await startBalsa({ ...contestant, ...place, basePort: context.basePort })
+    : await startEtcd({ ...place, basePort: context.etcdBasePort, flags: ETCD_FLAGS })
+  return {
+    system,
+    async [Symbol.asyncDispose]() {
+      await system[Symbol.asyncDispose]()
+      await rm(place.dir, { recursive: true, force: true })
+    },
+  }
+}
+
+/** Starts one cluster at a time, so that the starts can be timed. */
 async function startAll(context: Context, systems: Cluster[]): Promise<Target[]> {
   const targets: Target[] = []
   for (const [round, role] of context.roles.entries()) {

@@ -6,7 +6,7 @@ import { RANGE_KEYS } from '../workload.ts'
 import { listOf, oneOf, wholeNumber } from '../option-parsers.ts'
 import { startBalsa, type BalsaCluster } from '../clusters/balsa.ts'
 import { addContestant, BASELINE, THIS_CHECKOUT, type Contestant } from './contestants.ts'
-import { duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
+import { CALL_PARTS, duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
 import { startEtcd } from '../clusters/etcd.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
 import { measureWatchOf, type WatchBenchResult, type WatchLoad } from '../watch-load.ts'
@@ -23,10 +23,11 @@ type Part = (typeof PARTS)[number]
 
 interface Options {
   readonly parts: readonly Part[]
-  readonly duel?: true | readonly DuelPart[]
+  readonly duel?: true | readonly (DuelPart | 'all')[]
   readonly contestant?: readonly Contestant[]
   readonly roles: readonly Role[]
   readonly wait: number
+  readonly percent: number
   readonly rounds: number
   readonly warmCalls: number
   readonly ops: readonly Op[]
@@ -94,8 +95,9 @@ const program = new Command('npm run bench -- etcd')
   .option(
     '--duel [list]',
     'run the duel, or some of its parts: cold and warm (quiet puts and gets), serial (one put at a time), load ' +
-      "(64 in flight), list (the leader's CPU time). Its defaults are --pairs 3 --seconds 2 --warm-up 1",
-    listOf(oneOf<DuelPart>(DUEL_PARTS)),
+      "(64 in flight), list (the leader's CPU time). These run only if listed, or with `all`: idle (disk writes), memory " +
+      '(after 100,000 keys), rebuild (1 GB), restart (4 million keys). Its defaults are --pairs 3 --seconds 2 --warm-up 1',
+    listOf(oneOf<DuelPart | 'all'>([...DUEL_PARTS, 'all'])),
   )
   .option(
     '--contestant <build>',
@@ -104,6 +106,12 @@ const program = new Command('npm run bench -- etcd')
   )
   .option('--roles <list>', 'roles of the nodes that the duel calls', listOf(oneOf<Role>(ROLES)), [...ROLES])
   .option('--wait <s>', "seconds to wait between startup and the duel's cold calls", wholeNumber, 60)
+  .option(
+    '--percent <n>',
+    "shrink the duel's idle, memory, rebuild and restart parts to this size",
+    wholeNumber,
+    100,
+  )
   .option('--rounds <n>', "timed calls per cell of the duel's quiet rows", wholeNumber, 60)
   .option('--warm-calls <n>', "number of puts, and of gets, before the duel's warm calls", wholeNumber, 2000)
   .action((options: Options) => main(options, duelOf(options)))
@@ -124,9 +132,15 @@ function duelOf(options: Options): DuelOptions | undefined {
   }
   return {
     ...options,
-    parts: parts === true ? DUEL_PARTS : parts,
+    parts:
+      parts === true
+        ? CALL_PARTS
+        : parts.includes('all')
+          ? DUEL_PARTS
+          : parts.filter((part) => part !== 'all'),
     roles: ROLES.filter((role) => roles.includes(role)),
     contestants: [THIS_CHECKOUT, ...contestant],
+    scale: options.percent / 100,
     runs: isFlagSet('pairs') ? options.pairs : 3,
     seconds: isFlagSet('seconds') ? options.seconds : 2,
     warmUp: isFlagSet('warmUp') ? options.warmUp : 1,

@@ -16,6 +16,9 @@ const MAX_BATCH_BYTES = 1_000_000
 /** etcd keeps thousands of log entries in memory. With its maximum of 128 keys each, a node needs gigabytes. */
 const MAX_BATCH_KEYS = { balsa: 2000, etcd: 48 }
 
+/** etcd's default of 2 GiB would end the fill early. */
+export const ETCD_FLAGS: readonly string[] = ['--quota-backend-bytes', `${2 ** 40}`]
+
 const IN_FLIGHT = 8
 const PROGRESS_INTERVAL_MS = 10_000
 

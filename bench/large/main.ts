@@ -12,7 +12,7 @@ import { BalsaCluster } from '../clusters/balsa.ts'
 import { startEtcd } from '../clusters/etcd.ts'
 import { PEER_PORT_OFFSET } from '../clusters/node.ts'
 import { freeBasePort } from '../clusters/ports.ts'
-import { directoryBytes, fill, KEY_BYTES } from './data.ts'
+import { directoryBytes, fill, KEY_BYTES, ETCD_FLAGS } from './data.ts'
 import {
   BALSA_STEPS,
   COMMON_STEPS,
@@ -38,9 +38,6 @@ const SCRATCH_FACTORS: Readonly<Record<string, number>> = {
   delete: 0.5,
 }
 
-/** etcd's default of 2 GiB would end the fill early. */
-const ETCD_FLAGS = ['--quota-backend-bytes', `${2 ** 40}`]
-
 const STEP_NAMES = ['fill', ...Object.keys(COMMON_STEPS), ...Object.keys(BALSA_STEPS)]
 
 interface Options {
@@ -51,7 +48,6 @@ interface Options {
   readonly dir?: string
   readonly only: readonly string[]
   readonly seconds: number
-  readonly idleSeconds: number
   readonly settleSeconds: number
   readonly basePort: number
   readonly etcd?: boolean
@@ -79,7 +75,6 @@ const program = new Command('npm run bench -- large')
     listOf(oneOf(STEP_NAMES)),
   )
   .option('--seconds <s>', 'duration of each rate measurement', wholeNumber, 10)
-  .option('--idle-seconds <s>', 'how long to watch the idle cluster', wholeNumber, 60)
   .option('--settle-seconds <s>', 'maximum wait for background work before a step', wholeNumber, 30)
   .option('--base-port <port>', 'first port to try for a new store', wholeNumber, 24_001)
   .option('--etcd', `measure etcd ($ETCD) instead: fill, ${Object.keys(COMMON_STEPS).join(', ')}`)
@@ -102,7 +97,7 @@ await program.parseAsync()
 
 async function main(options: Options): Promise<void> {
   if (options.keys < 10) program.error('a store needs at least 10 keys')
-  if (options.seconds === 0 || options.idleSeconds === 0) program.error('durations must be at least 1 second')
+  if (options.seconds === 0) program.error('the duration must be at least 1 second')
   const root = resolve(options.dir ?? (await mkdtemp(join(tmpdir(), 'balsa-large-'))))
   await mkdir(root, { recursive: true })
   let problem: string | undefined

@@ -27,9 +27,6 @@ const ROUND_MS = 1000
 /** Cleanup is over if the nodes write next to nothing for this long. It pauses between checkpoints. */
 const QUIET_SECONDS = 30
 
-/** A node warms up once, after twelve quiet seconds. */
-const WARM_UP_SECONDS = 20
-
 /** Results by name. A name ends with its unit. */
 export type Figures = Readonly<Record<string, number | undefined>>
 
@@ -39,7 +36,6 @@ export interface Run<C extends Cluster = Cluster> extends DataSet {
   readonly memoryMib: number
   /** The duration of a rate measurement. */
   readonly seconds: number
-  readonly idleSeconds: number
   readonly settleSeconds: number
   readonly basePort: number
   /** An empty directory for the step's files. */
@@ -48,7 +44,7 @@ export interface Run<C extends Cluster = Cluster> extends DataSet {
 }
 
 /** The steps that also apply to etcd. */
-export const COMMON_STEPS = { size, idle, restart, replace }
+export const COMMON_STEPS = { size, restart, replace }
 
 export const BALSA_STEPS = {
   rates,
@@ -102,15 +98,6 @@ export function settle({ cluster, settleSeconds }: Run): Promise<void> {
 
 function size(run: Run): Promise<void> {
   return observe(run, 'size', async () => ({ seconds: undefined, diskMb: await diskMb(run.cluster) }))
-}
-
-async function idle(run: Run): Promise<void> {
-  await sleep(Math.min(run.idleSeconds, WARM_UP_SECONDS) * 1000)
-  await settle(run)
-  await observe(run, 'idle', async () => {
-    const bytes = await bytesWrittenDuring(run.cluster, run.idleSeconds)
-    return { clusterWritesMbPerDay: (bytes / 1e6 / run.idleSeconds) * 86_400 }
-  })
 }
 
 /** Restarts a follower, or the only node. The time runs from its start until it serves a linearizable read. */
@@ -297,8 +284,8 @@ async function restore(run: Run<BalsaCluster>, name: string, source: string): Pr
 }
 
 /** Runs an operation while a batch of hot keys is overwritten every 10 ms. */
-async function underLoad(
-  run: Run,
+export async function underLoad(
+  run: Pick<Run, 'cluster' | 'keys' | 'valueBytes'>,
   operation: () => Promise<Figures | void>,
   batchKeys = 1,
 ): Promise<Figures> {
@@ -328,7 +315,7 @@ function hotKeysOf({ keys }: DataSet): Buffer[] {
 }
 
 /** Returns a follower, or the only node. */
-async function followerOf(cluster: Cluster): Promise<NodeProcess> {
+export async function followerOf(cluster: Cluster): Promise<NodeProcess> {
   const leader = await cluster.leader()
   return cluster.nodes.find((node) => node !== leader) ?? leader
 }
@@ -353,10 +340,14 @@ async function diskMb({ nodes }: Cluster): Promise<number> {
   return Math.max(...(await Promise.all(nodes.map(({ dataDir }) => directoryBytes(dataDir))))) / 1e6
 }
 
-async function bytesWrittenDuring(cluster: Cluster, seconds: number): Promise<number> {
+export async function bytesWrittenDuring(
+  cluster: Cluster,
+  seconds: number,
+  signal?: AbortSignal,
+): Promise<number> {
   const written = (): number => pidsOf(cluster).reduce((sum, pid) => sum + writtenBytes(pid), 0)
   const before = written()
-  await sleep(seconds * 1000)
+  await sleep(seconds * 1000, undefined, { signal })
   return written() - before
 }
 

@@ -31,6 +31,7 @@ import { STATE_PREFIX } from '../storage/state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
 import { type LaterChanges, replayChanges } from './replay.ts'
+import { SUMMARY_SETTINGS } from '../storage/state/row-summaries.ts'
 
 /** The backup's summary, and the revision at which the new cluster starts. */
 export interface RestoreResult extends BackupSummary {
@@ -94,9 +95,12 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     )
   const disks = await prepareNodes(options)
   const [first] = disks
-  const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
-  await store.open()
-  const destination = { store, sync: async () => {}, remove: () => first.removeDatabase(FIRST_STATE) }
+  const store = await openState(first, clock, true)
+  const destination = {
+    store,
+    sync: () => first.syncDatabase(FIRST_STATE),
+    remove: () => first.removeDatabase(FIRST_STATE),
+  }
   let clusterName = ''
   let isLegacy = false
   const onHead = (head: BackupFileHead, format: number, meta: SnapshotMeta): void => {
@@ -111,15 +115,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), clock)
   let { archiveAndStandby } = summary.meta
   if (changes !== undefined) {
-    // The replay verifies every row as it loads them.
-    const state = new LevelStateStore({
-      disk: first,
-      name: FIRST_STATE,
-      clock,
-      createIfMissing: false,
-      verifiesRows: false,
-    })
-    await state.open()
+    const state = await openState(first, clock, false)
     const replayed = await runAndClose(state, () => replayChanges(state, changes))
     // The changes may include a promotion.
     archiveAndStandby = { ...archiveAndStandby, following: replayed.archiveAndStandby.following }
@@ -148,8 +144,7 @@ export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<
   if (firstRevision !== undefined) assertValidFirstRevision(firstRevision, snapshot.revision)
   const disks = await prepareNodes(options)
   const [first] = disks
-  const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
-  await store.open()
+  const store = await openState(first, clock, true)
   const applied = await runAndClose(store, () => importSnapshot(snapshot, accessControl, store, report))
   await first.syncDatabase(FIRST_STATE)
   // A snapshot does not identify its cluster, so its hash is used as the id.
@@ -158,6 +153,15 @@ export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<
     : await inherit(options, first, { clusterId: snapshot.sha256.subarray(0, 16) })
   await finishNodes(options, disks, options.nameOf('etcd'), boundary)
   return revision
+}
+
+/** Summaries are written along with the rows, so that a node's first start need not read every value. */
+async function openState(disk: Disk, clock: Clock, createIfMissing: boolean): Promise<LevelStateStore> {
+  const options = { disk, name: FIRST_STATE, clock, createIfMissing, summaries: SUMMARY_SETTINGS }
+  // Any rows have just been verified and written.
+  const store = new LevelStateStore({ ...options, verifiesRows: false })
+  await store.open()
+  return store
 }
 
 /** The directories of `NewCluster.nodes`. The state is built in the first one. */

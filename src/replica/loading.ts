@@ -113,7 +113,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
       directory,
       machine,
       loadedFrom,
-      restore,
+      restore: (store) => restore(store, store.summarizedRows?.()),
       progress,
       recovered: { ...recovered, configurations },
     }

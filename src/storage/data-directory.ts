@@ -182,7 +182,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       newStateName: () => states.newName(),
       replaceState: (name, adopt) => states.replace(name, adopt),
       removeState: (name) => disk.removeDatabase(name),
-      buildState: (name, meta) => createSnapshotBuilder({ disk, name, clock, meta }),
+      buildState: (name, meta) => createSnapshotBuilder({ disk, name, clock, meta, summaries }),
       peerIncarnations: () => peers.incarnations(),
       rememberPeer: (id, incarnation) => peers.remember(id, incarnation),
       starts,

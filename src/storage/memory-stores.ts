@@ -197,6 +197,11 @@ export class MemoryStateStore implements StateStore {
     }
   }
 
+  /** See `LevelStateStore.fill`. */
+  fill(changes: readonly StateChange[]): Promise<void> {
+    return this.write(changes)
+  }
+
   async writeCheckpoint({ early, final }: CheckpointChanges): Promise<void> {
     await this.write([...early, ...final])
   }

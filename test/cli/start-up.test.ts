@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { cpSync, readFileSync } from 'node:fs'
+import { cpSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
@@ -12,6 +12,28 @@ import { fakeWorld } from './support/fake-context.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const BUNDLE = 'dist/cli/store-commands.cjs'
+
+describe('the bundle of `serve`', () => {
+  const directory = join(ROOT, 'dist/serve')
+  const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
+
+  it('keeps the names of error classes, which the bundler changes if they collide', () => {
+    const code = readdirSync(directory)
+      .filter((name) => !/^(aws-sdk|age|open-telemetry)-/.test(name))
+      .map(read)
+    assert.deepEqual(code.join('').match(/\w+Error\d+ = class|= class _\w+Error\b/g), null)
+  })
+
+  it('starts a node without the packages that only some nodes need', () => {
+    const node = readdirSync(directory).filter((name) => /^(node|serve|process)\b/.test(name))
+    const loaded = new Set(node)
+    for (const name of loaded)
+      for (const [, path] of read(name).matchAll(/^(?:import|\}) (?:.*from )?"(.*)";$/gm))
+        if (path!.startsWith('./')) loaded.add(path!.slice(2))
+        else assert.doesNotMatch(path!, /grpc-js|prom-client|protobufjs/, name)
+    assert.ok(node.length === 3 && loaded.size > 10)
+  })
+})
 
 describe('startup of put and get', () => {
   it('needs three build files and one package', async () => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
+import { describe, it, mock } from 'node:test'
 import { pino } from 'pino'
 import { configFor } from '../../campaigns/damage/content.ts'
 import { append, checkpoint, KEYS, keyOf } from '../../campaigns/damage/images.ts'
@@ -174,6 +174,31 @@ describe('starting a large store', () => {
     for await (const { bytes } of snapshot.chunks())
       for (const { key } of decodeChunk(bytes).fragments) if (key) prefixes.add(key[0])
     assert.deepEqual(prefixes, new Set([Prefix.Session, Prefix.Row]))
+  })
+
+  it('summarizes a snapshot as it arrives, and installs it without reading the values back', async () => {
+    const { loaded } = await filled()
+    for (const [settings, isSummarized] of [
+      [LARGE, true],
+      [{ ...LARGE, recentBytes: 2 ** 20 }, false],
+    ] as const) {
+      const { directory, restore } = await load(new MemoryDisk(), settings)
+      const snapshot = (await loaded.directory.stateStore.snapshot(loaded.machine.liveRows()))!
+      const builder = await directory.buildState('state-2', snapshot.meta.encoded)
+      for await (const { bytes } of snapshot.chunks()) await builder.add(bytes)
+      await builder.finish()
+      await directory.replaceState('state-2', async (store) => {
+        const scan = mock.method(store, 'scan')
+        const machine = await restore(store)
+        const readsRows = scan.mock.calls.some(({ arguments: [prefix] }) => prefix[0] === Prefix.Row)
+        assert.deepEqual([store.hasSummaries, readsRows], [isSummarized, !isSummarized])
+        assert.deepEqual(contentOf({ ...loaded, machine }), contentOf(loaded))
+      })
+      // Later rows will share the last bucket.
+      const summaries = await recordsOf({ ...loaded, directory }, Prefix.Summary)
+      const nextRow = keyNumber((await recordsOf(loaded, Prefix.Row)).at(-1)![0]) + 1
+      assert.ok(summaries.every(([key]) => keyNumber(key) < nextRow >> 5))
+    }
   })
 
   it('writes no summaries for a small store, or for small values', async () => {

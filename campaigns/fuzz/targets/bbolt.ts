@@ -61,7 +61,7 @@ export const BBOLT: Target = {
     const snapshot = await readEtcdSnapshot(file, 'snapshot', () => {})
     // With access control on, root would need a password, and hashing one is slow by design.
     const accessControl = await importAccessControl({ ...snapshot, authEnabled: false }, undefined)
-    await importSnapshot(snapshot, accessControl, { write: async () => {} }, () => {})
+    await importSnapshot(snapshot, accessControl, { fill: async () => {} }, () => {})
   },
   throws: [DamagedDataError, ConfigurationError],
 }

@@ -14,7 +14,7 @@ import { NO_BYTES } from '../../wire/protobuf.ts'
 import { keyAfter } from '../../wire/range.ts'
 import { hashPassword, type Permission } from '../../wire/access-control.ts'
 import type { SnapshotRow } from '../../storage/snapshot/chunk.ts'
-import type { StateStore } from '../../storage/state/state-store.ts'
+import type { LevelStateStore } from '../../storage/state/level-state-store.ts'
 import { Access, type StoredPermission } from './format.ts'
 import type { EtcdChange, EtcdSnapshot, ProgressCallback } from './reader.ts'
 
@@ -30,7 +30,7 @@ const IMPORT_POSITION = Object.freeze({ index: 1, term: 1 })
 export async function importSnapshot(
   snapshot: EtcdSnapshot,
   accessControl: AccessControl,
-  store: Pick<StateStore, 'write'>,
+  store: Pick<LevelStateStore, 'fill'>,
   report: ProgressCallback,
 ): Promise<LogPosition> {
   const hasher = new StateHasher()
@@ -49,7 +49,7 @@ export async function importSnapshot(
     rows++
     bytes += value.length
     if (bytes - written < BATCH_BYTES) continue
-    await store.write(batch)
+    await store.fill(batch)
     batch = []
     report((written = bytes))
   }
@@ -69,7 +69,7 @@ export async function importSnapshot(
     accessControl,
     archiveAndStandby: { ...EMPTY_META.archiveAndStandby, sparseUpTo: snapshot.sparseUpTo },
   })
-  await store.write([...batch, [META_KEY, meta]])
+  await store.fill([...batch, [META_KEY, meta]])
   return applied
 }
 

@@ -60,7 +60,7 @@ export interface EtcdSnapshotOptions extends ScratchOptions {
 export class EtcdSnapshotWriter implements AsyncDisposable {
   readonly destination: Destination = {
     ...nullDestination(),
-    store: { write: (records) => this.#addRecords(records), close: async () => {} },
+    store: { fill: (records) => this.#addRecords(records), close: async () => {} },
   }
   readonly #disableAuth: boolean
   readonly #scratch: Scratch

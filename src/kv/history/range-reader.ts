@@ -7,6 +7,7 @@ import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
 import type { RangeReadResult, RangeRead, KeyEntry } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
+import type { FetchedRows } from '../rows/rows.ts'
 
 /**
  * The cost of visiting a key, of searching for an older change of it, and of reading a row, in bytes of the read
@@ -15,6 +16,10 @@ import { pastRefusal, type StoreRevisions } from './past.ts'
 const KEY_BYTES = 64
 const STEP_BYTES = 1024
 const ROW_BYTES = 8 * 1024
+
+/** Reading ahead stops at this many bytes of rows, or after visiting this many keys. */
+const AHEAD_BYTES = 1024 * 1024
+const AHEAD_KEYS = 2000
 
 const NO_VALUE = Buffer.alloc(0)
 /** Stands in for the location of a key's newest change, if that change was made at or before the revision. */
@@ -28,6 +33,7 @@ export type KnownChanges = Map<number, KeyEntry>
  * change the state at that revision.
  */
 export class RangeReader implements RangeRead {
+  needsDisk = false
   readonly #store: StoreRevisions
   readonly #space: KeySpace
   readonly #query: RangeQuery
@@ -45,6 +51,10 @@ export class RangeReader implements RangeRead {
   #budget = 0
   /** The search for the next key's past state, if it spans several turns. */
   #search: HistorySearch | undefined
+  #mayWait = false
+  #fetched: FetchedRows | undefined
+  /** The row that the read last waited for. If reading it failed, it is read again directly, which reports the error. */
+  #awaitedRow = 0
 
   /**
    * @param revision the revision to read at
@@ -70,12 +80,14 @@ export class RangeReader implements RangeRead {
     if (countOnly || total) this.#toCount = from
   }
 
-  advance(maxBytes: number): RangeReadResult | ErrorDetail | undefined {
+  advance(maxBytes: number, mayWait = false): RangeReadResult | ErrorDetail | undefined {
     const refusal = pastRefusal(this.#store, this.#revision)
     if (refusal !== undefined) return refusal
     this.#budget = maxBytes
+    this.#mayWait = mayWait && !this.#query.keysOnly
+    this.needsDisk = false
     while (this.#remaining !== undefined) {
-      if (this.#budget < 0) return undefined
+      if (this.#budget < 0 || this.needsDisk) return undefined
       this.#collect(this.#remaining)
     }
     while (this.#toCount !== undefined) {
@@ -86,6 +98,53 @@ export class RangeReader implements RangeRead {
     return { revision: this.#revision, entries: this.#entries, rest }
   }
 
+  async readAhead(): Promise<void> {
+    this.needsDisk = false
+    const numbers = [...this.#nextRows()].sort((a, b) => a - b)
+    // Two reads overlap their waits for the disk, and leave the other two threads to the log and the checkpoints.
+    const half = Math.ceil(numbers.length / 2)
+    const [first, second] = await Promise.all(
+      [numbers.slice(0, half), numbers.slice(half)].map(async (part) => this.#space.readRows(part)),
+    )
+    this.#fetched = new Map([...(first ?? []), ...(second ?? [])])
+    // Without a store that can read ahead, every row is read directly.
+    if (first === undefined) this.#awaitedRow = Infinity
+  }
+
+  #waitsFor(cell: number): boolean {
+    if (!this.#mayWait || this.#space.isCached(cell) || !this.#wantsValue(cell) || this.#isFull) return false
+    const row = this.#space.rowToRead(cell)
+    if (row === 0 || this.#fetched?.has(row) || [row, Infinity].includes(this.#awaitedRow)) return false
+    this.#awaitedRow = row
+    return (this.needsDisk = true)
+  }
+
+  /** The stored rows of the next values. */
+  #nextRows(): Set<number> {
+    const rows = new Set<number>()
+    const { limit } = this.#query
+    let [wanted, keys, bytes] = [limit > 0 ? limit - this.#entries.length : Infinity, 0, 0]
+    for (const cells of this.#candidates(this.#remaining!)) {
+      for (const cell of cells) {
+        if (wanted === 0 || ++keys > AHEAD_KEYS || bytes >= AHEAD_BYTES) return rows
+        if (!this.#wantsValue(cell)) continue
+        wanted--
+        const row = this.#space.rowToRead(cell)
+        if (row === 0 || rows.has(row)) continue
+        rows.add(row)
+        bytes += Math.max(ROW_BYTES, this.#space.size(cell))
+      }
+    }
+    return rows
+  }
+
+  /** True if the response includes the key's newest value. */
+  #wantsValue(cell: number): boolean {
+    if (this.#space.revision(cell) > this.#revision || this.#space.isDeleted(cell)) return false
+    const { createRevision, modRevision } = this.#space.metadata(cell)
+    return this.#matches(createRevision, modRevision) && this.#commonPrefixOf(cell) === undefined
+  }
+
   /** Collects entries until the budget is spent, or until the next keys are folded into a common prefix. */
   #collect(range: KeyRange): void {
     const { reverse } = this.#query
@@ -93,7 +152,7 @@ export class RangeReader implements RangeRead {
     for (const cells of this.#candidates(range)) {
       for (const cell of cells) {
         const location = this.#locationOf(cell)
-        if (location === undefined || (!isFirst && this.#budget < 0)) {
+        if (location === undefined || (!isFirst && this.#budget < 0) || this.#waitsFor(cell)) {
           // Resume at this key.
           const key = this.#space.key(cell)
           this.#remaining = reverse ? { ...range, to: keyAfter(key) } : { ...range, from: key }
@@ -135,7 +194,7 @@ export class RangeReader implements RangeRead {
       if (!this.#matches(createRevision, modRevision)) return true
       if (this.#isFull) return false
       if (!keysOnly) this.#budget -= this.#space.size(cell) + (this.#space.isCached(cell) ? 0 : ROW_BYTES)
-      return this.#space.encode(cell, keysOnly, this.#entries)
+      return this.#space.encode(cell, keysOnly, this.#entries, this.#fetched)
     }
     const known = this.#known?.get(this.#space.changeId(location))
     const isEnough =

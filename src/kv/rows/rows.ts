@@ -7,6 +7,9 @@ import type { NewRows } from './new-rows.ts'
 import type { RowDirectory } from './row-directory.ts'
 import { Cost, type WorkMeter } from '../long-work.ts'
 
+/** Unverified rows, by number. A stored row never changes, and its number is never reused. */
+export type FetchedRows = Map<number, Uint8Array | undefined>
+
 /** Reads changes by location, from new rows in memory and from rows in the store. */
 export class Rows {
   readonly #reader: StateReader
@@ -18,8 +21,7 @@ export class Rows {
    * too.
    */
   #last: { readonly number: number; readonly row: Uint8Array; reader: RowReader } | undefined
-  /** Unverified rows, by number. A stored row never changes, and its number is never reused. */
-  #prefetched = new Map<number, Uint8Array | undefined>()
+  #prefetched: FetchedRows = new Map()
 
   constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows, work: WorkMeter) {
     this.#work = work
@@ -51,28 +53,38 @@ export class Rows {
 
   /** Reads stored rows in the background, and keeps each until it is used or until the next call completes. */
   prefetch(slots: readonly number[]): Promise<void> | undefined {
-    const numbers = slots.map((slot) => this.#directory.number(slot))
+    return this.read(slots.map((slot) => this.#directory.number(slot)))?.then((rows) => {
+      this.#prefetched = rows
+    })
+  }
+
+  /** Reads stored rows off the main thread. Returns undefined if the store is in memory. */
+  read(numbers: readonly number[]): Promise<FetchedRows> | undefined {
     return this.#reader.getMany?.(numbers.map((number) => numberedKey(Prefix.Row, number))).then(
-      (rows) => {
-        this.#prefetched = new Map(numbers.map((number, i) => [number, rows[i]]))
-      },
+      (rows) => new Map(numbers.map((number, i) => [number, rows[i]])),
       // The rows are read again when they are needed, and that reports the error.
-      () => {},
+      () => new Map(),
     )
+  }
+
+  /** The number of the row that holds a change, or 0 if that row is in memory. */
+  storedNumber(location: number): number {
+    const number = this.#directory.number(location >>> 4)
+    return this.#newRows.find(number) === undefined ? number : 0
   }
 
   /**
    * Reads the value that a change set, as a view. Verifies only the key and value, which is much cheaper than
    * verifying the whole row. Throws DamagedDataError if they do not match `checksum`.
    */
-  value(location: number, checksum: number): Buffer {
+  value(location: number, checksum: number, fetched?: FetchedRows): Buffer {
     const number = this.#directory.number(location >>> 4)
     const row = this.#newRows.find(number)
     if (row !== undefined) return find(new RowReader(row), location).value!
     const storeKey = numberedKey(Prefix.Row, number)
     try {
       if (this.#last?.number !== number) {
-        const row = this.#stored(storeKey)
+        const row = fetched?.get(number) ?? this.#stored(storeKey)
         this.#last = { number, row, reader: new RowReader(row) }
       } else if (this.#last.reader.position > (location & 15))
         this.#last.reader = new RowReader(this.#last.row)

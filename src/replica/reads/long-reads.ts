@@ -53,6 +53,8 @@ export class LongReads {
   readonly #counts = new Map<unknown, number>()
   /** Running reads that wait for the entry in progress. */
   readonly #held: ActiveRead[] = []
+  /** Running reads that wait for the disk. Only the first one reads, so that the log always finds a free thread. */
+  readonly #cold: ActiveRead[] = []
   #scheduled = false
   #stopError: ErrorDetail | undefined
 
@@ -88,8 +90,23 @@ export class LongReads {
   /** Fails all current reads, because the state they were reading has been replaced. */
   interrupt(refusal: ErrorDetail): void {
     this.#counts.clear()
-    for (const each of [...this.#running.clear(), ...this.#queued.clear(), ...this.#held.splice(0)])
+    const waiting = [...this.#held.splice(0), ...this.#cold.splice(0)]
+    for (const each of [...this.#running.clear(), ...this.#queued.clear(), ...waiting])
       each.request.fail(refusal)
+  }
+
+  get #runningCount(): number {
+    return this.#running.size + this.#cold.length
+  }
+
+  #readAhead(): void {
+    const next = this.#cold[0]
+    void (next?.read as RangeRead | undefined)?.readAhead!().then(() => {
+      if (this.#cold[0] !== next) return
+      this.#running.push(next!.request.connection, this.#cold.shift()!)
+      this.#schedule()
+      this.#readAhead()
+    })
   }
 
   #add(active: ActiveRead): void {
@@ -98,7 +115,7 @@ export class LongReads {
     if (this.#running.size + this.#queued.size >= (count < LIGHT_USE_READS ? 2 : 1) * MAX_WAITING)
       return active.request.fail(tooBusy())
     this.#counts.set(connection, count + 1)
-    const queue = this.#running.size < (count === 0 ? 2 : 1) * MAX_RUNNING ? this.#running : this.#queued
+    const queue = this.#runningCount < (count === 0 ? 2 : 1) * MAX_RUNNING ? this.#running : this.#queued
     queue.push(connection, active)
     this.#schedule()
   }
@@ -108,7 +125,7 @@ export class LongReads {
     const count = this.#counts.get(connection) ?? 0
     if (count > 1) this.#counts.set(connection, count - 1)
     else this.#counts.delete(connection)
-    if (this.#running.size < MAX_RUNNING && this.#queued.size > 0) {
+    if (this.#runningCount < MAX_RUNNING && this.#queued.size > 0) {
       const next = this.#queued.shift()!
       this.#queued.charge(1)
       this.#running.push(next.request.connection, next)
@@ -139,7 +156,7 @@ export class LongReads {
       let result: ReturnType<typeof read.advance>
       try {
         // Read nothing for a client that has disconnected or could not receive the response.
-        result = request.congested ? tooBusy() : read.advance(SLICE_BYTES)
+        result = request.congested ? tooBusy() : read.advance(SLICE_BYTES, true)
       } catch (error) {
         // Put it back: stopping the node fails all queued reads.
         running.push(request.connection, next)
@@ -148,8 +165,9 @@ export class LongReads {
       const now = scheduler.clock.now()
       running.charge(Math.max(now - startedAt, 1 / SLICES_PER_TURN))
       if (request.account !== undefined) request.account.costMs += now - startedAt
-      if (result === undefined) running.push(request.connection, next)
-      else this.#remove(next)
+      if (result !== undefined) this.#remove(next)
+      else if (!('needsDisk' in read && read.needsDisk)) running.push(request.connection, next)
+      else if (this.#cold.push(next) === 1) this.#readAhead()
       try {
         this.#respond(next, result)
       } catch (error) {

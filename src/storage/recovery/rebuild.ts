@@ -12,6 +12,7 @@ import { StartsFile } from '../starts-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import { examine } from './examination.ts'
+import { SUMMARY_SETTINGS } from '../state/row-summaries.ts'
 
 /** An open, intact log and its contents. */
 export interface IntactLog {
@@ -61,7 +62,13 @@ export async function rebuildFromPeer(
   state: PeerState,
 ): Promise<string | undefined> {
   const name = await unusedStateName(disk)
-  const builder = await createSnapshotBuilder({ disk, name, clock, meta: state.meta })
+  const builder = await createSnapshotBuilder({
+    disk,
+    name,
+    clock,
+    meta: state.meta,
+    summaries: SUMMARY_SETTINGS,
+  })
   try {
     for await (const chunk of state.chunks) await builder.add(chunk)
     assertNotBehind(builder.meta.position, recovered, disk.path)

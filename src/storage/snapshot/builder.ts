@@ -4,7 +4,7 @@ import type { StateChange } from '../../kv/types.ts'
 import { WireError } from '../../wire/protobuf.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
-import type { StateStore } from '../state/state-store.ts'
+import type { SummarySettings } from '../state/row-summaries.ts'
 import {
   chunkChecksum,
   decodeChunk,
@@ -26,7 +26,7 @@ import { StateHasher } from '../../kv/state-hash.ts'
 import { damaged } from '../disk-failure.ts'
 
 /**
- * The approximate size of a synced batch of rows. The next batch is collected while the previous one is being
+ * The approximate size of a batch of rows. The next batch is collected while the previous one is being
  * written.
  */
 const BATCH_BYTES = 4 * 1024 * 1024
@@ -34,7 +34,7 @@ const BATCH_BYTES = 4 * 1024 * 1024
 /** Where a state is built. */
 export interface Destination {
   /** Must be open and empty. */
-  readonly store: Pick<StateStore, 'write' | 'close'>
+  readonly store: Pick<LevelStateStore, 'fill' | 'close'>
   /** Makes all writes durable. Called after the store is closed. */
   sync(): Promise<void>
   /** Removes the closed store. */
@@ -44,7 +44,7 @@ export interface Destination {
 /** A destination that discards everything, for verification only. */
 export function nullDestination(): Destination {
   return {
-    store: { write: async () => {}, close: async () => {} },
+    store: { fill: async () => {}, close: async () => {} },
     sync: async () => {},
     remove: async () => {},
   }
@@ -57,6 +57,8 @@ export interface SnapshotBuilderOptions {
   readonly clock: Clock
   /** `SnapshotMeta.encoded`. */
   readonly meta: Uint8Array
+  /** Default: no summaries. */
+  readonly summaries?: SummarySettings | undefined
 }
 
 /**
@@ -64,10 +66,10 @@ export interface SnapshotBuilderOptions {
  * invalid. Also throws DiskError and DiskFullError.
  */
 export async function createSnapshotBuilder(options: SnapshotBuilderOptions): Promise<SnapshotBuilder> {
-  const { disk, name, clock } = options
+  const { disk, name, clock, summaries } = options
   const meta = metaOf(options.meta)
   await disk.removeDatabase(name)
-  const store = new LevelStateStore({ disk, name, clock, createIfMissing: true })
+  const store = new LevelStateStore({ disk, name, clock, summaries, createIfMissing: true })
   await store.open()
   return new StateBuilder(meta, {
     store,
@@ -164,7 +166,7 @@ export class StateBuilder implements SnapshotBuilder {
     }
     await this.#flushing
     // The meta record is written last, because the database is not a valid state without it.
-    await this.#destination.store.write(last)
+    await this.#destination.store.fill(last)
     await this.#destination.store.close()
     await this.#destination.sync()
   }
@@ -225,7 +227,7 @@ export class StateBuilder implements SnapshotBuilder {
     const batch = this.#batch
     this.#batch = []
     this.#batchBytes = 0
-    this.#flushing = this.#destination.store.write(batch)
+    this.#flushing = this.#destination.store.fill(batch)
     // A failure is reported by the next `#flush` or `finish`.
     this.#flushing.catch(() => {})
   }

@@ -61,7 +61,7 @@ export async function inheritState(
   clock: Clock,
   from: InheritOptions,
 ): Promise<InheritedState> {
-  // The rows have just been verified and written, and a node verifies them again at its first start.
+  // The rows have just been verified and written.
   const store = new LevelStateStore({ disk, name, clock, createIfMissing: false, verifiesRows: false })
   await store.open()
   let inherited: InheritedState

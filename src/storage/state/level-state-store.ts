@@ -1,17 +1,18 @@
 import { prefixEnd } from '../../wire/range.ts'
 import { type Clock, nextTurn } from '../../clock.ts'
 import type { StoredRows } from '../../kv/rows/loader.ts'
-import type { LiveRows, RowRanges } from '../../kv/rows/row-directory.ts'
+import { BUCKET_ROWS, type LiveRows, type RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import { assert } from '../../raft/assert.ts'
 import type { Database, DatabaseBatch, DatabaseOptions, DatabaseRange, Disk } from '../disk.ts'
 import { openSnapshot, OpenSnapshots } from '../snapshot/reader.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
-import { NewSummaries, RowSummaries, type SummarySettings } from './row-summaries.ts'
+import { NewSummaries, RowSummaries, type SummarySettings, type NewSummary } from './row-summaries.ts'
 import type { StateStore } from './state-store.ts'
-import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
+import { numberedKey, Prefix, decodeMeta, META_KEY, keyNumber } from '../../kv/layout.ts'
 import { MIB } from '../../units.ts'
+import { RowReader } from '../../kv/rows/change.ts'
 
 /**
  * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. The block cache is not used for
@@ -52,6 +53,8 @@ export class LevelStateStore implements StateStore {
   #summaries: RowSummaries | undefined
   /** The latest write of summaries. A checkpoint must not overtake it. */
   #summariesWritten: Promise<void> | undefined
+  /** The summaries of the rows that `fill` has written. */
+  #filled: NewSummaries | undefined
   readonly #snapshots = new OpenSnapshots()
 
   constructor(options: LevelStateStoreOptions) {
@@ -102,6 +105,29 @@ export class LevelStateStore implements StateStore {
     await batch.write()
   }
 
+  /**
+   * Writes the next records of a new state, in key order except that the meta record comes last. Nothing is durable until
+   * the closed database is synced. Without a sync per batch, the write-ahead files are deleted before they reach the disk.
+   */
+  async fill(changes: readonly StateChange[]): Promise<void> {
+    const settings = this.#options.summaries
+    const summaries = settings && (this.#filled ??= new NewSummaries(settings))
+    const batch = new SlicedBatch(this.#requireDatabase().batch())
+    for (const change of changes) {
+      if (change[0][0] === Prefix.Row) summaries?.add(keyNumber(change[0]), new RowReader(change[1]!))
+      if (batch.add(change)) await this.pause()
+    }
+    await batch.write(false)
+    if (summaries === undefined || summaries.bytes === 0) return
+    const isLast = changes.at(-1)?.[0][0] === Prefix.Meta
+    const isWanted = isLast && (this.hasSummaries || summaries.rowBytes > settings!.recentBytes)
+    if (!isWanted && summaries.bytes < OPTIONS.writeBufferSize) return
+    // A table with both summaries and rows would overlap all the others.
+    await this.#flushMemtable()
+    await this.write(this.#summaries!.adopt(summaries))
+    await this.#flushMemtable()
+  }
+
   async writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number): Promise<void> {
     // After a failure, the rejected promise is kept so that nothing reads the partial checkpoint.
     this.#checkpoint = this.#writeBatches(checkpoint, batchBytes)
@@ -114,8 +140,14 @@ export class LevelStateStore implements StateStore {
     let bytes = 0
     const settings = this.hasSummaries ? this.#options.summaries : undefined
     const summaries = settings && new NewSummaries(settings)
+    let isWhole = false
     for (const change of early) {
-      summaries?.add(change)
+      if (summaries !== undefined) {
+        const number = keyNumber(change[0])
+        // An earlier checkpoint wrote the beginning of the first bucket.
+        isWhole ||= number % BUCKET_ROWS === 0
+        if (isWhole) summaries.add(number, new RowReader(change[1]!))
+      }
       if (batch.add(change)) await this.pause()
       if (batch.bytes < batchBytes) continue
       bytes += batch.bytes
@@ -160,7 +192,7 @@ export class LevelStateStore implements StateStore {
     return true
   }
 
-  async #writeSummaries(built: ReadonlyMap<number, Buffer>): Promise<void> {
+  async #writeSummaries(built: ReadonlyMap<number, NewSummary>): Promise<void> {
     while (this.#checkpoint !== undefined) await this.#checkpoint
     const changes = this.#summaries!.finish(built)
     if (changes.length === 0) return
@@ -250,8 +282,8 @@ class SlicedBatch {
     return true
   }
 
-  write(): Promise<void> {
-    return this.#batch.write({ sync: true })
+  write(sync = true): Promise<void> {
+    return this.#batch.write({ sync })
   }
 }
 

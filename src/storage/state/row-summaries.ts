@@ -35,8 +35,8 @@ interface Masks {
  * Rows never change, so a summary stays true, except that rows get deleted. The checkpoint that deletes a row records
  * that in the same batch. Summaries are local to a node, and optional: rows without one are read directly.
  *
- * A checkpoint summarizes the buckets that it writes whole, so that summaries keep up with any rate of writes. The
- * other buckets are read back in the background.
+ * A checkpoint or snapshot summarizes the buckets that it writes whole, so that summaries keep up with any rate of
+ * writes. The other buckets are read back in the background.
  *
  * A bucket of 32 consecutive row numbers has two records, or none:
  *
@@ -115,9 +115,7 @@ export class RowSummaries {
     for (const change of changes) {
       yield change
       // Without this record, the checkpoint is only a part of the next one, and a crash would remove its rows.
-      if (change[0][0] === Prefix.Meta)
-        for (const [bucket, summary] of added?.byBucket ?? [])
-          yield* this.#add(bucket, summary, { rows: ~0, deleted: 0 })
+      if (change[0][0] === Prefix.Meta && added !== undefined) yield* this.adopt(added)
       if (change[0][0] !== Prefix.Row || change[1] !== undefined) continue
       const number = keyNumber(change[0])
       const bucket = Math.floor(number / BUCKET_ROWS)
@@ -135,6 +133,12 @@ export class RowSummaries {
         if (masks.deleted !== masks.rows) this.#dropped.add(bucket)
       }
     }
+  }
+
+  /** Returns the changes that store the finished summaries of rows that are being written. */
+  *adopt(added: NewSummaries): Generator<StateChange> {
+    for (const [bucket, { record, rows }] of added.take())
+      yield* this.#add(bucket, record, { rows, deleted: 0 })
   }
 
   /**
@@ -169,21 +173,11 @@ export class RowSummaries {
   }
 
   /** Reads the rows of the chosen buckets, and returns the summaries that are worthwhile. Throws DamagedDataError. */
-  async build({ maxFraction }: SummarySettings): Promise<Map<number, Buffer>> {
-    const drafts = new Map<number, { readonly writer: Writer; rowBytes: number }>()
-    for await (const page of this.#chosenRows()) {
-      for (const [number, row] of page) {
-        const bucket = Math.floor(number / BUCKET_ROWS)
-        const draft = drafts.get(bucket) ?? { writer: new Writer(), rowBytes: 0 }
-        drafts.set(bucket, draft)
-        draft.rowBytes += summarizeRow(row, draft.writer)
-        this.#building.get(bucket)!.rows |= 1 << (number % BUCKET_ROWS)
-      }
-    }
-    const built = new Map<number, Buffer>()
-    for (const [bucket, { writer, rowBytes }] of drafts)
-      if (writer.length <= maxFraction * rowBytes) built.set(bucket, summaryRecord(bucket, writer))
-    return built
+  async build(settings: SummarySettings): Promise<ReadonlyMap<number, NewSummary>> {
+    const built = new NewSummaries(settings, false)
+    for await (const page of this.#chosenRows()) for (const [number, row] of page) built.add(number, row)
+    built.endBucket()
+    return built.take()
   }
 
   /**
@@ -200,13 +194,14 @@ export class RowSummaries {
   }
 
   /** Ends a step. Call it between checkpoints, and write the result atomically before the next one. */
-  finish(built: ReadonlyMap<number, Buffer>): StateChange[] {
+  finish(built: ReadonlyMap<number, NewSummary>): StateChange[] {
     const changes: StateChange[] = []
     for (const [bucket, masks] of this.#building) {
       const summary = built.get(bucket)
+      if (summary === undefined) continue
+      masks.rows = summary.rows
       masks.deleted &= masks.rows
-      if (summary === undefined || masks.deleted === masks.rows) continue
-      changes.push(...this.#add(bucket, summary, masks))
+      if (masks.deleted !== masks.rows) changes.push(...this.#add(bucket, summary.record, masks))
     }
     this.#building.clear()
     return changes
@@ -225,28 +220,57 @@ export class RowSummaries {
   }
 }
 
-/** The summaries of the buckets that one checkpoint writes whole. */
-export class NewSummaries {
-  readonly byBucket: Map<number, Buffer> = new Map()
-  readonly #maxFraction: number
-  #current: { readonly writer: Writer; nextRow: number; rowBytes: number } | undefined
+/** A summary that is not stored yet. */
+export interface NewSummary {
+  readonly record: Buffer
+  /** See `Masks`. */
+  readonly rows: number
+}
 
-  constructor({ maxFraction }: SummarySettings) {
+/** Summarizes rows as they pass by in order. The first row must be the first one that its bucket has. */
+export class NewSummaries {
+  /** The size of the rows so far, and of the summaries that have not been taken. */
+  rowBytes = 0
+  bytes = 0
+  readonly #maxFraction: number
+  readonly #isQuick: boolean
+  #finished = new Map<number, NewSummary>()
+  #draft: { readonly bucket: number; readonly writer: Writer; rows: number; rowBytes: number } | undefined
+
+  /** @param isQuick gives up on a bucket that begins with small values, and leaves it to the background */
+  constructor({ maxFraction }: SummarySettings, isQuick = true) {
+    this.#isQuick = isQuick
     this.#maxFraction = maxFraction
   }
 
-  /** Call this with each of the checkpoint's rows, in order. */
-  add([key, row]: StateChange): void {
-    const number = keyNumber(key)
-    if (number % BUCKET_ROWS === 0) this.#current = { writer: new Writer(), nextRow: number, rowBytes: 0 }
-    const current = this.#current
-    if (current?.nextRow !== number) return
-    current.rowBytes += summarizeRow(new RowReader(row!), current.writer)
-    // Skip the rest of a bucket of small values.
-    if (current.writer.length > this.#maxFraction * current.rowBytes) return
-    if (++current.nextRow % BUCKET_ROWS !== 0) return
+  add(number: number, row: RowReader): void {
     const bucket = Math.floor(number / BUCKET_ROWS)
-    this.byBucket.set(bucket, summaryRecord(bucket, current.writer))
+    if (this.#draft?.bucket !== bucket) this.endBucket()
+    const draft = (this.#draft ??= { bucket, writer: new Writer(), rows: 0, rowBytes: 0 })
+    if (this.#isQuick && draft.writer.length > this.#maxFraction * draft.rowBytes) return
+    const bytes = summarizeRow(row, draft.writer)
+    draft.rowBytes += bytes
+    this.rowBytes += bytes
+    draft.rows |= 1 << (number % BUCKET_ROWS)
+    if ((number + 1) % BUCKET_ROWS === 0) this.endBucket()
+  }
+
+  /** Declares that the current bucket has no further rows, and never will. */
+  endBucket(): void {
+    const draft = this.#draft
+    this.#draft = undefined
+    if (draft === undefined || draft.writer.length > this.#maxFraction * draft.rowBytes) return
+    const key = numberedKey(Prefix.Summary, draft.bucket)
+    this.#finished.set(draft.bucket, { record: sealedRecord(key, draft.writer.finish()), rows: draft.rows })
+    this.bytes += draft.writer.length
+  }
+
+  /** Returns the summaries of the finished buckets, and forgets them. */
+  take(): ReadonlyMap<number, NewSummary> {
+    const finished = this.#finished
+    this.#finished = new Map()
+    this.bytes = 0
+    return finished
   }
 }
 
@@ -275,10 +299,6 @@ function isMostlyDeleted({ rows, deleted }: Masks): boolean {
 function readMasks(reader: Reader): Masks {
   const read = (): number => (reader.tag(), reader.uint() | 0)
   return { rows: read(), deleted: read() }
-}
-
-function summaryRecord(bucket: number, writer: Writer): Buffer {
-  return sealedRecord(numberedKey(Prefix.Summary, bucket), writer.finish())
 }
 
 function masksRecord(bucket: number, { rows, deleted }: Masks): StateChange {

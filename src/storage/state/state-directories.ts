@@ -50,7 +50,7 @@ export class StateDirectories {
   }
 
   async replace(name: string, adopt: (store: StateStore) => Promise<void>): Promise<void> {
-    // These tables have just been written, and loading the state verifies each of their rows.
+    // Each row was verified just before it was written.
     const store = await this.#open(name, { createIfMissing: false, verifiesRows: false })
     try {
       await adopt(store)

@@ -37,7 +37,7 @@ async function written(changes: readonly string[], state: Partial<Meta>): Promis
   })
   const meta = encodeMeta({ ...EMPTY_META, ...state })
   writer.begin(meta)
-  await writer.destination.store.write([...changes.map(rowOf), [META_KEY, meta]])
+  await writer.destination.store.fill([...changes.map(rowOf), [META_KEY, meta]])
   const path = join(directory, 'db')
   await writeFile(path, writer.chunks())
   await using file = await open(path)

@@ -245,7 +245,7 @@ async function rebuild(archive: Archive, restorePoint: RestorePoint): Promise<St
   const { name, source, changes } = openRestorePoint(archive, restorePoint, () => {})
   const store = new MemoryStateStore()
   await store.open()
-  const keptOpen = { write: store.write.bind(store), close: async () => {} }
+  const keptOpen = { fill: store.fill.bind(store), close: async () => {} }
   await readBackup(source, { name, destination: { ...nullDestination(), store: keptOpen } })
   return stateOf(await replayChanges(store, changes))
 }

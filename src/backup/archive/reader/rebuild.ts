@@ -89,7 +89,7 @@ export async function withState(
     })
     await store.open()
     try {
-      const nonClosingStore = { write: store.write.bind(store), close: async () => {} }
+      const nonClosingStore = { fill: store.fill.bind(store), close: async () => {} }
       await readBackup(source, { name, destination: { ...nullDestination(), store: nonClosingStore } })
       const state = await replayChanges(store, changes)
       await use?.(state)
