@@ -143,14 +143,15 @@ export class BalsaCluster extends Cluster {
   async rebuild(node: NodeProcess): Promise<void> {
     this.start(node)
     // This fails until the leader has seen the empty node.
-    await eventually(() => this.run(['members', 'replace', node.id, '--learner']))
+    await eventually(() => this.client.changeMembers([{ action: 'replace', id: node.id }]))
     // A node that is still loading its snapshot forwards reads, so they say nothing about its own state.
-    for (let target = Infinity; ; await sleep(500)) {
+    const revision = await this.revision()
+    for (; ; await sleep(250)) {
       const { nodes } = await this.client.status()
-      if ((nodes.find(({ id }) => id === node.id)?.revision ?? 0) >= target) break
-      target = nodes.find(({ role }) => role === 'leader')?.revision ?? Infinity
+      if ((nodes.find(({ id }) => id === node.id)?.revision ?? 0) >= revision) break
     }
-    await eventually(() => this.run(['members', 'promote', node.id]), this.layout.timeoutMs)
+    await node.serving(this.layout.timeoutMs)
+    await eventually(() => this.client.changeMembers([{ action: 'voter', id: node.id }]), this.layout.timeoutMs)
   }
 
   /** Runs a `balsa` command against this cluster. */

@@ -263,8 +263,8 @@ export const SETTINGS = Object.freeze({
     'Interval for comparing state hashes with other nodes.',
   ),
   warmUp: onOff(
-    true,
-    'Warm up the JIT compiler if the node is idle after startup, so that infrequent requests are faster.',
+    false,
+    'Warm up the JIT compiler once the node is idle, so that infrequent requests are slightly faster. Costs about 4 s of CPU and 15 MB.',
   ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   metricsPrefixes: onOff(

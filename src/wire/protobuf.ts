@@ -294,9 +294,9 @@ export class Reader {
 
   fixed32(): number {
     if (this.end - this.position < 4) throw new WireError('truncated fixed32')
-    const value = this.buffer.readUInt32LE(this.position)
+    const { buffer, position: at } = this
     this.position += 4
-    return value
+    return (buffer[at]! | (buffer[at + 1]! << 8) | (buffer[at + 2]! << 16) | (buffer[at + 3]! << 24)) >>> 0
   }
 
   fixed64(): bigint {

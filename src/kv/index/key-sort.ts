@@ -3,7 +3,7 @@ import type { KeyCells } from './key-cells.ts'
 /** Lists of up to this many cells are sorted by comparing whole keys. */
 const SMALL_LIST = 12
 
-/** Longer lists are partitioned first, because the built-in sort cannot be interrupted. */
+/** Longer lists are partitioned first, because the built-in sort cannot be interrupted. A position has 16 bits. */
 const LARGE_LIST = 2 ** 16
 
 /** The number of cells to process before letting other work run. */
@@ -27,18 +27,18 @@ export function* sortByKey(cells: KeyCells, all: Uint32Array): Generator<undefin
   for (let group = pending.pop(); group !== undefined; group = pending.pop()) {
     const { list } = group
     const from = yield* skipCommonPrefix(cells, list, group.start)
-    const start = from + (list.length > LARGE_LIST ? 2 : 4)
+    const start = from + (list.length > LARGE_LIST ? 2 : 6)
     const split = (first: number, end: number): void => {
       if (end - first < 2) return
       const run = list.subarray(first, end)
-      if (run.length <= SMALL_LIST) sortSmall(cells, run)
+      if (run.length <= SMALL_LIST) sortSmall(cells, run, start)
       // Keys that have all ended differ only in their number of trailing zeros.
       else if (run.every((cell) => cells.keyLength(cell) <= start))
         run.sort((a, b) => cells.keyLength(a) - cells.keyLength(b))
       else pending.push({ list: run, start })
     }
     if (list.length > LARGE_LIST) yield* partitionByTwoBytes(cells, list, from, split)
-    else yield* sortByFourBytes(cells, list, from, split)
+    else yield* sortBySixBytes(cells, list, from, split)
     work += list.length
     if (work < CELLS_PER_TURN) continue
     work = 0
@@ -77,8 +77,8 @@ function* partitionByTwoBytes(
   }
 }
 
-/** Packs the bytes and the cell into a 64-bit number, and sorts those. */
-function* sortByFourBytes(
+/** Packs the bytes and the cell's position in the list into a 64-bit number, and sorts those. */
+function* sortBySixBytes(
   cells: KeyCells,
   list: Uint32Array,
   from: number,
@@ -86,15 +86,20 @@ function* sortByFourBytes(
 ): Generator<undefined, void> {
   const pairs = new BigUint64Array(list.length)
   const words = new Uint32Array(pairs.buffer)
+  const unsorted = list.slice()
   for (let i = 0; i < list.length; i++) {
-    words[2 * i] = list[i]!
+    words[2 * i] = (cells.keyWord(list[i]!, from + 4) & ~0xffff) | i
     words[2 * i + 1] = cells.keyWord(list[i]!, from)
   }
   pairs.sort()
   for (let i = 0, first = 0; i < list.length; i++) {
     if ((i + 1) % CELLS_PER_TURN === 0) yield
-    list[i] = words[2 * i]!
-    if (i + 1 < list.length && words[2 * i + 3] === words[2 * i + 1]) continue
+    list[i] = unsorted[words[2 * i]! & 0xffff]!
+    const isTied =
+      i + 1 < list.length &&
+      words[2 * i + 3] === words[2 * i + 1] &&
+      words[2 * i + 2]! >>> 16 === words[2 * i]! >>> 16
+    if (isTied) continue
     onRun(first, i + 1)
     first = i + 1
   }
@@ -112,11 +117,11 @@ function* skipCommonPrefix(cells: KeyCells, list: Uint32Array, start: number): G
   return start + common
 }
 
-function sortSmall(cells: KeyCells, list: Uint32Array): void {
+function sortSmall(cells: KeyCells, list: Uint32Array, start: number): void {
   for (let i = 1; i < list.length; i++) {
     const cell = list[i]!
     let at = i
-    for (; at > 0 && cells.compareCells(list[at - 1]!, cell) > 0; at--) list[at] = list[at - 1]!
+    for (; at > 0 && cells.compareCells(list[at - 1]!, cell, start) > 0; at--) list[at] = list[at - 1]!
     list[at] = cell
   }
 }

@@ -29,7 +29,7 @@ import { damaged } from '../disk-failure.ts'
  * The approximate size of a batch of rows. The next batch is collected while the previous one is being
  * written.
  */
-const BATCH_BYTES = 4 * 1024 * 1024
+const BATCH_BYTES = 512 * 1024
 
 /** Where a state is built. */
 export interface Destination {
