@@ -151,7 +151,10 @@ export class BalsaCluster extends Cluster {
       if ((nodes.find(({ id }) => id === node.id)?.revision ?? 0) >= revision) break
     }
     await node.serving(this.layout.timeoutMs)
-    await eventually(() => this.client.changeMembers([{ action: 'voter', id: node.id }]), this.layout.timeoutMs)
+    await eventually(
+      () => this.client.changeMembers([{ action: 'voter', id: node.id }]),
+      this.layout.timeoutMs,
+    )
   }
 
   /** Runs a `balsa` command against this cluster. */

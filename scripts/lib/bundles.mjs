@@ -232,7 +232,9 @@ function withoutCommands(except) {
     name: 'without-commands',
     setup: (build) =>
       build.onResolve({ filter: /commands/ }, ({ kind, importer, path }) =>
-        kind === 'dynamic-import' && basename(importer) === 'program.js' && basename(path, '.js') !== except ? { path: posix.join('../cli', path), external: true } : undefined,
+        kind === 'dynamic-import' && basename(importer) === 'program.js' && basename(path, '.js') !== except
+          ? { path: posix.join('../cli', path), external: true }
+          : undefined,
       ),
   }
 }

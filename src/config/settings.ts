@@ -264,7 +264,7 @@ export const SETTINGS = Object.freeze({
   ),
   warmUp: onOff(
     false,
-    'Warm up the JIT compiler once the node is idle, so that infrequent requests are slightly faster. Costs about 4 s of CPU and 15 MB.',
+    'Warm up the JIT compiler once the node is idle. Infrequent requests get slightly faster, for more CPU and memory.',
   ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   metricsPrefixes: onOff(

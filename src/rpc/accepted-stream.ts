@@ -20,7 +20,14 @@ import {
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
-import { RESPONSE_HEADERS, responseHeaders, trailersOnly, trailers, type CallStatus, type Metadata } from './trailers.ts'
+import {
+  RESPONSE_HEADERS,
+  responseHeaders,
+  trailersOnly,
+  trailers,
+  type CallStatus,
+  type Metadata,
+} from './trailers.ts'
 import { CountedCall } from './counted-call.ts'
 
 const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })

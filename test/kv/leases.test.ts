@@ -38,6 +38,18 @@ function leaseOf(machine: KvStateMachine, key: string): bigint | undefined {
 }
 
 describe('leases', () => {
+  it('that are long are counted, because they need cluster time to advance', async () => {
+    const replica = await Replica.create()
+    for (const [id, ttlMs] of [
+      [1n, 1000],
+      [2n, 3_600_000],
+      [3n, 3_600_000],
+    ] as const)
+      replica.run(grant(id, ttlMs))
+    for (const lease of [1n, 2n]) replica.run({ type: 'revokeLease', lease })
+    assert.equal(replica.machine.leases.longCount, 1)
+  })
+
   it('without keys are listed without visiting the others', async () => {
     const replica = await Replica.create()
     const keyless = ({ machine }: Replica) => Array.from(machine.leases.keyless(), ({ id }) => id).sort()

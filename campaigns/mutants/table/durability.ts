@@ -105,7 +105,7 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    return this.#batch.write({ sync: true })\n`,
+        find: `    return this.#batch.write({ sync })\n`,
         replace: `    return this.#batch.write({ sync: false })\n`,
       },
     ],

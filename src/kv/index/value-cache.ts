@@ -88,11 +88,15 @@ export class ValueCache {
     this.#cells.setCached(cell, this.#address(start))
   }
 
-  /** Call before a key's value is replaced or deleted. Its cell may be freed afterward, and must not be read then. */
-  forget(cell: number): void {
+  /**
+   * Call before a key's value is replaced or deleted. Its cell may be freed afterward, and must not be read then.
+   * Returns whether the value was cached.
+   */
+  forget(cell: number): boolean {
     const address = this.#cells.cached(cell)
-    if (address === 0) return
+    if (address === 0) return false
     this.#slabs[address >>> SLAB_BITS]!.words[((address & (2 ** SLAB_BITS - 1)) * UNIT) / 4 - 2] = 0
+    return true
   }
 
   #address(start: number): number {

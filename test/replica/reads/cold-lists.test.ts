@@ -14,6 +14,7 @@ import { tooBusy } from '../../../src/replica/refusals.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 import { type RangeQuery, WHOLE_RANGE } from '../../../src/wire/range.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
+import { Replica } from '../../kv/support.ts'
 
 const ALL = { ...WHOLE_RANGE, from: Buffer.of(0), to: undefined }
 
@@ -47,6 +48,20 @@ async function coldStore() {
       }),
   }
 }
+
+describe('the value cache', () => {
+  it('takes no value that is only written, and keeps up with a key that has been read', async () => {
+    const replica = await Replica.create()
+    const { machine } = replica
+    const [key, value] = [Buffer.from('key'), Buffer.from('value')]
+    replica.run({ type: 'put', key, value })
+    assert.equal(machine.cacheUsage.bytes, 0)
+    machine.get(key)
+    replica.run({ type: 'put', key, value: key })
+    assert.deepEqual(machine.get(key)?.value, key)
+    assert.deepEqual([machine.cacheUsage.misses, machine.cacheUsage.hits], [1, 1])
+  })
+})
 
 describe('a list of values that are not in memory', () => {
   it('reads all but its first few off the main thread, and hardly any that it does not return', async () => {

@@ -265,6 +265,20 @@ describe('compaction by the leader', () => {
     assert.deepEqual([await dueLater(), await dueLater()], [undefined, 9])
   })
 
+  it('waits on time only for history that will expire by age', () => {
+    const isWaiting = (overrides: object): boolean => {
+      const { machine, schedule: compaction } = schedule(overrides)
+      machine.compactionTarget = ({ historyMs }) => (historyMs === 0 ? 7 : undefined)
+      return compaction.isWaiting
+    }
+    const cases = [
+      { historyMs: 60_000 },
+      { historyMs: Infinity },
+      { historyMs: 60_000, autoCompaction: false },
+    ]
+    assert.deepEqual(cases.map(isWaiting), [true, false, false])
+  })
+
   it('can be turned off', async () => {
     const { clock, schedule: compaction } = schedule({ autoCompaction: false })
     await clock.advance(COMPACTION_INTERVAL_MS)

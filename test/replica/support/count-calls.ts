@@ -227,7 +227,9 @@ const results = await outsidePromises(() => {
   const key = Buffer.from('key')
   // Like a node's warm-up, this gives frequent messages their generated codecs.
   for (let i = 0; i < 500; i++) send(follower, 'Put', encode(key, key), WARM_UP_MS)
-  runFor(REQUEST_MS)
+  // Only a key that has been read is cached.
+  for (const node of [leader, follower]) send(node, 'Range', encode(key), WARM_UP_MS)
+  runFor(REQUEST_MS - 2 * WARM_UP_MS)
   return {
     put: measure(nodes, leader, 'Put', encode(key, Buffer.alloc(256, 'v'))),
     get: measure(nodes, leader, 'Range', encode(key)),
