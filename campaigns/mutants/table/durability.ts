@@ -105,8 +105,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    return this.#batch.write({ sync })\n`,
-        replace: `    return this.#batch.write({ sync: false })\n`,
+        find: `  write(sync = true): Promise<void> {\n`,
+        replace: `  write(sync = false): Promise<void> {\n`,
       },
     ],
     caughtBy: simulation(3),
