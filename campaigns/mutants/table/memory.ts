@@ -21,8 +21,8 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
-        find: `if (address === 0) return\n    this.#slabs`,
-        replace: `if (address >= 0) return\n    this.#slabs`,
+        find: `if (address === 0) return false\n    this.#slabs`,
+        replace: `if (address >= 0) return false\n    this.#slabs`,
       },
     ],
     caughtBy: tests('kv/index/value-cache'),
