@@ -8,6 +8,9 @@ import { methodsOf, UnaryClient } from './unary.ts'
 /** The offset from a node's client port to its peer port. */
 export const PEER_PORT_OFFSET = 50
 
+// Each node adds a listener, and a duel runs dozens of them.
+process.setMaxListeners(100)
+
 export const ETCD_KV = methodsOf('etcd/rpc.proto', 'etcdserverpb.KV')
 
 /** A process of Balsa or etcd on loopback. It keeps its directory and ports across restarts, and dies with this process. */

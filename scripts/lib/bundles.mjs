@@ -123,7 +123,9 @@ const require = createRequire(import.meta.url)`,
  * @param {'cjs' | 'esm'} format
  */
 export async function bundleClient(dist, file, format) {
-  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true })
+  // Few programs load the CommonJS copy, so it is compacted to keep `balsa-client` under 1 MB. Names are kept.
+  const compact = format === 'cjs' && { minifyWhitespace: true, lineLimit: 200 }
+  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true, ...compact })
 }
 
 /**
