@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/cli/node-flags.ts'
+import { ALLOCATOR_SETTINGS, nodeFlags, v8Flags } from '../../src/cli/node-flags.ts'
 
 describe('the Node.js flags for a node', () => {
   it('keep the young generation small', () => {
@@ -19,6 +19,12 @@ describe('the Node.js flags for a node', () => {
     assert.deepEqual(nodeFlags([], '--no-warnings --max-semi-space-size=64'), [])
     assert.deepEqual(nodeFlags([], '--max_semi_space_size=64'), [])
     assert.deepEqual(nodeFlags([], '--no-warnings'), ['--max-semi-space-size=8'])
+  })
+
+  it('that a node sets itself are known to this V8', () => {
+    const { status, stderr } = spawnSync(process.execPath, [...v8Flags(process.versions.v8), '-e', ''])
+    assert.deepEqual([status, stderr.toString()], [0, ''])
+    assert.equal(v8Flags('13.6.233').length, v8Flags('11.3.244').length + 1)
   })
 
   it('are accepted by Node, including in NODE_OPTIONS as the image and the systemd unit use them', () => {

@@ -52,6 +52,7 @@ export class RangeReader implements RangeRead {
   /** The search for the next key's past state, if it spans several turns. */
   #search: HistorySearch | undefined
   #mayWait = false
+  #canReadAhead = true
   #fetched: FetchedRows | undefined
   /** The row that the read last waited for. If reading it failed, it is read again directly, which reports the error. */
   #awaitedRow = 0
@@ -84,7 +85,7 @@ export class RangeReader implements RangeRead {
     const refusal = pastRefusal(this.#store, this.#revision)
     if (refusal !== undefined) return refusal
     this.#budget = maxBytes
-    this.#mayWait = mayWait && !this.#query.keysOnly
+    this.#mayWait = mayWait && this.#canReadAhead && !this.#query.keysOnly
     this.needsDisk = false
     while (this.#remaining !== undefined) {
       if (this.#budget < 0 || this.needsDisk) return undefined
@@ -108,13 +109,13 @@ export class RangeReader implements RangeRead {
     )
     this.#fetched = new Map([...(first ?? []), ...(second ?? [])])
     // Without a store that can read ahead, every row is read directly.
-    if (first === undefined) this.#awaitedRow = Infinity
+    this.#canReadAhead = first !== undefined
   }
 
   #waitsFor(cell: number): boolean {
     if (!this.#mayWait || this.#space.isCached(cell) || !this.#wantsValue(cell) || this.#isFull) return false
     const row = this.#space.rowToRead(cell)
-    if (row === 0 || this.#fetched?.has(row) || [row, Infinity].includes(this.#awaitedRow)) return false
+    if (row === 0 || this.#fetched?.has(row) || row === this.#awaitedRow) return false
     this.#awaitedRow = row
     return (this.needsDisk = true)
   }
