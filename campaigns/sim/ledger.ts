@@ -255,7 +255,12 @@ export class Ledger {
   }
 
   #applyStep(step: Step, revision: number): void {
-    if (step.type === 'put') this.#put(step.key, revision, step.value)
+    if (step.type === 'put') {
+      const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
+      const sum =
+        step.increment && Number(this.newestOf(text(step.key))?.value ?? 0) + Number(text(step.value))
+      this.#put(step.key, revision, sum === undefined ? step.value : Buffer.from(`${sum}`))
+    }
     if (step.type !== 'delete') return
     const { from, to } = step
     for (const name of [...this.#versions.keys()].sort()) {

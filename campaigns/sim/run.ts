@@ -213,7 +213,7 @@ class Run {
     }
     this.#endClients()
     if (swarm === undefined) return
-    this.#within(plan.timeoutMs, () => swarm.bulkWriter?.isDone !== false)
+    this.#within(plan.timeoutMs, () => swarm.bulkWriter?.isDone !== false && swarm.counters?.isDone !== false)
     swarm.operator.mayDeleteKeys = true
   }
 

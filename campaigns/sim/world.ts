@@ -75,7 +75,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
     const unary = Array.from({ length: plan.unaryClients }, (_, i) => `u${i + 1}`)
     const broken = (rule: string, what: string): void => this.broken(rule, what)
     this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders ?? this.voterIds)
-    this.locks = [1, 2].map((number) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${number}`, broken))
+    const permits = [1, plan.swarm?.features.has('semaphores') ? 2 : 1]
+    this.locks = permits.map((each, i) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${i + 1}`, broken, each))
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
       this.swarm?.changed(change)

@@ -140,8 +140,11 @@ function groupOf(
   const kind = rng.pick(['puts', 'deletes', 'conditions', 'conditions', 'ranges', 'ranges'] as const)
   const where = `${kind === 'puts' ? 'key' : width} of ${prefix}`
   switch (kind) {
-    case 'puts':
-      return { name: `puts by ${where}`, steps: times(count, (i) => put(`${keyOf(prefix, i)}/${number}`)) }
+    case 'puts': {
+      const increment = count % 2 === 1 && ({ value: bytes('1'), increment: 'int64' } as const)
+      const steps = times(count, (i) => ({ ...put(`${keyOf(prefix, i)}/${number}`), ...increment }) as Step)
+      return { name: `${increment ? 'increments' : 'puts'} by ${where}`, steps }
+    }
     case 'deletes':
       return {
         name: `deletes by ${where}`,

@@ -9,13 +9,15 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   count: ['jobs/'],
   delete: ['greeting', 'jobs/ --prefix'],
   cas: ['greeting hello goodbye', 'owner --absent ada', 'greeting --if-revision 12 goodbye'],
+  incr: ['visits', 'stock -3', 'failures/ada --ttl 15m'],
   transaction: [`'{"if":[{"key":"a","value":"1"}],"then":[{"delete":"a"}]}'`, '- < transaction.json'],
   copy: ['config/ config-old/'],
   move: ['jobs/ done/'],
   export: ['config/ config.jsonl'],
   import: ['config.jsonl', 'settings.yaml --prefix app/ --dry-run'],
   watch: ['jobs/', "config/ --exec 'nginx -s reload'"],
-  lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'ls', 'ls jobs/ --json'],
+  lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'builds --permits 4 -- make', 'ls'],
+  once: ['report/2027-01-31 -- ./report.sh', 'cleanup --remember 50m -- ./cleanup.sh'],
   elect: ['scheduler --value web-1 -- ./scheduler.sh'],
   lease: ['ls', 'show 7587'],
   'lease ls': [''],
@@ -25,7 +27,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   top: ['', '--by key', '--once --json'],
   clients: ['', '--sort watches --limit 5', 'kill n1-17'],
   'clients slow': ['', '--limit 5 --json'],
-  'clients kill': ['n1-17'],
+  'clients kill': ['n1-17', 'mobile-api'],
   du: ['', 'jobs/ --limit 50 --largest 10', '--separator . --json'],
   health: ['--endpoints 10.0.0.1:7001'],
   members: ['', 'remove n3'],
@@ -92,11 +94,16 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   completion: ['bash'],
 }
 
-/** The examples section of a command's help. Empty if it has none. */
-export function examplesOf(command: Command): string {
+/** A command's name with those of its parents, such as `quota set`. Empty for the program. */
+export function fullNameOf(command: Command): string {
   const names: string[] = []
   for (let each = command; each.parent; each = each.parent) names.unshift(each.name())
-  const name = names.join(' ')
+  return names.join(' ')
+}
+
+/** The examples section of a command's help. Empty if it has none. */
+export function examplesOf(command: Command): string {
+  const name = fullNameOf(command)
   const lines = EXAMPLES[name]?.map((rest) => `  balsa ${name} ${rest}`.trimEnd())
   return lines ? `\n${lines.length === 1 ? 'Example' : 'Examples'}:\n${lines.join('\n')}` : ''
 }

@@ -13,6 +13,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
   ...group('Coordinate programs:', {
     watch: async () => (await import('./commands/keys/watch.ts')).addWatch,
     lock: async () => (await import('./commands/keys/lock.ts')).addLock,
+    once: async () => (await import('./commands/keys/lock.ts')).addOnce,
     elect: async () => (await import('./commands/keys/lock.ts')).addElect,
     lease: async () => (await import('./commands/keys/lease.ts')).addLease,
   }),

@@ -1,8 +1,8 @@
 import { Command, CommanderError, Help } from 'commander'
 import { formatBuild } from './build.ts'
-import { commandNameIn, normalizeArgs } from './command-line.ts'
+import { commandNameIn, expandAliases, normalizeArgs, placeAfter } from './command-line.ts'
 import { write, type CliContext, type Invocation } from './context.ts'
-import { examplesOf } from './examples.ts'
+import { examplesOf, fullNameOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
 
@@ -45,7 +45,7 @@ export async function run(
     return invocation.exitCode
   } catch (error) {
     if (error instanceof CommanderError && isHelp(error)) return error.exitCode === 0 ? 0 : ExitCode.Usage
-    const failure = explain(error)
+    const failure = explain(error, fullNameOf(placeAfter(expandAliases(args, program), program).command))
     await write(context.stderr, formatFailure(failure, wantsJson(args)))
     return failure.exitCode
   }

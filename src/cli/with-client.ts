@@ -7,6 +7,7 @@ import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
 import { messageOf } from './failure.ts'
+import { checkPrefixes } from './mistakes.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
 export interface Call {
@@ -32,6 +33,7 @@ export async function withClient(
   const { endpoints, timeoutMs, tls, login, name } = options
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
   if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
+  await checkPrefixes(command, context)
   const bulk = BULK_COMMANDS.has(command.name()) && !options.isTimeoutGiven && { waitForRateLimit: true }
   const client =
     context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name, ...bulk }))

@@ -3,8 +3,7 @@ import { keyAfter } from '../wire/range.ts'
 import { type CallOptions, checkOptions, type SizeLimits } from './arguments.ts'
 import type { DeletedRange } from './results.ts'
 import { keyRange, type Range, type ScanOptions } from './scan.ts'
-import { sleep } from '../clock.ts'
-import type { Runtime } from './runtime.ts'
+import { type Runtime, pause } from './runtime.ts'
 
 /** Other writes wait for one batch, which takes a few milliseconds. Larger ones are hardly faster in total. */
 const DEFAULT_BATCH_SIZE = 1000
@@ -39,7 +38,7 @@ export async function deleteInBatches(
   client: BatchClient,
   range: Range,
   limits: SizeLimits,
-  { clock, keepAlive }: Runtime,
+  runtime: Runtime,
   options: BatchOptions | undefined,
 ): Promise<BatchProgress> {
   const { batchSize = DEFAULT_BATCH_SIZE, onProgress, ...call } = checkOptions(options, BATCH_OPTIONS) ?? {}
@@ -47,7 +46,7 @@ export async function deleteInBatches(
     throw new InvalidArgumentError('batchSize must be a positive integer')
   const { from: start, to } = keyRange(range, limits)
   for (let from = start, deleted = 0; ;) {
-    const startedAt = clock.now()
+    const startedAt = runtime.clock.now()
     let [count, last] = [0, from]
     const page = { ...call, limit: batchSize, pageSize: Math.min(batchSize, MAX_PAGE_SIZE) }
     for await (const key of client.keys({ from, to }, page)) [count, last] = [count + 1, key]
@@ -58,8 +57,6 @@ export async function deleteInBatches(
     if (end === undefined) return progress
     from = end
     // Resting as long as the batch took leaves the nodes time for others, and more of it the busier they are.
-    keepAlive?.begin()
-    await sleep(clock, Math.min(MAX_REST_MS, clock.now() - startedAt))
-    keepAlive?.end()
+    await pause(runtime, Math.min(MAX_REST_MS, runtime.clock.now() - startedAt))
   }
 }

@@ -1,6 +1,14 @@
 import { BalsaError, InvalidArgumentError, LockLostError } from '../errors.ts'
-import type { Value } from './arguments.ts'
-import type { Leadership, Lock, QueueClient } from './locks.ts'
+import {
+  type Bytes,
+  type CallOptions,
+  checkCount,
+  checkOptions,
+  type PutOptions,
+  type Value,
+} from './arguments.ts'
+import type { Leadership, Lock, LockOptions, QueueClient } from './locks.ts'
+import { retryRead } from './retry.ts'
 
 export interface LeadOptions {
   /** The value that `leaderOf` returns. */
@@ -13,6 +21,80 @@ export interface LeadOptions {
 
 /** Runs once per term. `signal` is aborted when leadership is lost or the loop is stopped. */
 export type LeaderTask = (term: Pick<Leadership, 'key' | 'token' | 'signal'>) => unknown
+
+/**
+ * Runs under a lock. The property makes it resemble `LockOptions`, so that a subclass can override `lock` with only the
+ * signature that takes no task.
+ */
+export type LockTask<Result> = ((lock: Lock) => Result) & { readonly permits?: undefined }
+
+export interface OnceOptions extends Omit<LockOptions, 'permits'> {
+  /** How long to remember that the task has finished, in milliseconds. Default: one day. */
+  readonly rememberMs?: number | undefined
+}
+
+/** `ran` is false if another caller has finished the task. */
+export type OnceResult<Result> =
+  { readonly ran: true; readonly result: Result } | { readonly ran: false; readonly result?: undefined }
+
+const ONCE_OPTIONS = new Set<string>([
+  'rememberMs',
+  'ttlMs',
+  'waitMs',
+  'timeoutMs',
+  'signal',
+] satisfies (keyof OnceOptions)[])
+
+const DEFAULT_REMEMBER_MS = 24 * 3_600_000
+
+interface OnceClient extends QueueClient {
+  put(key: Bytes, value: Value, options: PutOptions): Promise<unknown>
+  lock(name: string, options: LockOptions): Promise<Lock>
+}
+
+/**
+ * Takes the lock `id`, and records success in the key `id/done` before releasing it.
+ *
+ * @internal
+ */
+export async function runOnce<Result>(
+  client: OnceClient,
+  id: string,
+  task: (lock: Lock) => Result,
+  options: OnceOptions | undefined,
+): Promise<OnceResult<Awaited<Result>>> {
+  const { rememberMs = DEFAULT_REMEMBER_MS, ...lockOptions } = checkOptions(options, ONCE_OPTIONS) ?? {}
+  checkCount('rememberMs', rememberMs)
+  if (typeof id !== 'string' || id === '')
+    throw new InvalidArgumentError('runOnce: the id must be a non-empty string')
+  if (typeof task !== 'function') throw new InvalidArgumentError('runOnce: the task must be a function')
+  const marker = `${id}/done`
+  const isDone = async (call: CallOptions): Promise<boolean> =>
+    (await client.read([marker], call)).entries[0] !== undefined
+  if (await isDone({ signal: lockOptions.signal, timeoutMs: lockOptions.timeoutMs })) return { ran: false }
+  const lock = await client.lock(id, lockOptions)
+  const { signal, token } = lock
+  return runLocked(client, id, lock, async () => {
+    if (await retryRead(() => isDone({ signal }))) return { ran: false } as const
+    const result = await task(lock)
+    // Even if the lock is lost by now, the record keeps later callers from running the task yet again.
+    await retryWhileHeld(() => client.put(marker, `${token}`, { ttlMs: rememberMs }), signal)
+    return { ran: true, result } as const
+  })
+}
+
+async function retryWhileHeld(write: () => Promise<unknown>, signal: AbortSignal): Promise<unknown> {
+  for (;;) {
+    try {
+      return await write()
+    } catch (error) {
+      // Each attempt runs until its own deadline, so no backoff is needed.
+      const isOutage =
+        error instanceof BalsaError && ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN'].includes(error.code)
+      if (!isOutage || signal.aborted) throw error
+    }
+  }
+}
 
 /** @internal */
 export async function runLocked<Result>(

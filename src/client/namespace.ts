@@ -2,7 +2,7 @@ import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyAfter, type KeyRange, prefixEnd } from '../wire/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { type Bytes, keyBytes, prefixBytes, type SizeLimits, lookupKey } from './arguments.ts'
-import { type Change, changeOf, Entry, type OwnBytes } from './results.ts'
+import { type WatchedChange, changeOf, Entry, type OwnBytes } from './results.ts'
 import { keyRange, type Range } from './scan.ts'
 
 /**
@@ -68,7 +68,7 @@ export class Namespace {
     return stored.map((item) => item && this.entry(item))
   }
 
-  change(stored: KeyEntry): Change {
+  change(stored: KeyEntry): WatchedChange {
     return changeOf(this.#stripped(stored))
   }
 

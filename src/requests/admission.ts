@@ -74,6 +74,7 @@ export class Admission {
     if (account === undefined) return { user }
     if (keepWaiting !== undefined) return limiter.admitWatch(caller, user, keepWaiting).then(() => ({ user }))
     if (limiter.admit(account, bytes)) return { user, account }
+    if (caller.account !== undefined) caller.account.refused++
     const error = limiter.refusalOf(account)
     // Respond well before the deadline, or the client could not tell that nothing was executed.
     const delayMs = Math.min(account.callDelayMs(bytes), ((caller.deadline ?? Infinity) - Date.now()) / 2)

@@ -24,12 +24,13 @@ export type AccountSocket = Pick<Socket, 'bytesRead' | 'bytesWritten' | 'remoteA
 
 export interface Usage {
   readonly requests: number
+  readonly refused: number
   readonly bytesIn: number
   readonly bytesOut: number
   readonly costMs: number
 }
 
-const NO_USAGE: Usage = Object.freeze({ requests: 0, bytesIn: 0, bytesOut: 0, costMs: 0 })
+const NO_USAGE: Usage = Object.freeze({ requests: 0, refused: 0, bytesIn: 0, bytesOut: 0, costMs: 0 })
 
 /**
  * What one client connection has used. The request path only increments its fields, and bytes are counted by the
@@ -46,6 +47,8 @@ export class ClientAccount {
   user = ''
   api: ClientApi = 'other'
   requests = 0
+  /** Those of its requests that a rate limit has refused. */
+  refused = 0
   /** The time that the fair queues have measured for it. */
   costMs = 0
   /** Once it is closed: the account that it was added to. */
@@ -92,9 +95,10 @@ export class ClientAccount {
   /** The usage per second over the last few seconds. */
   rates(now: number): Usage {
     const seconds = this.windowSeconds(now)
-    const { requests, bytesIn, bytesOut, costMs } = this.#recent()
+    const { requests, refused, bytesIn, bytesOut, costMs } = this.#recent()
     return {
       requests: requests / seconds,
+      refused: refused / seconds,
       bytesIn: bytesIn / seconds,
       bytesOut: bytesOut / seconds,
       costMs: costMs / seconds,
@@ -114,7 +118,7 @@ export class ClientAccount {
 
   /** Adds the recent usage of a closed connection to this group. */
   absorb(closed: ClientAccount): void {
-    const { requests, bytesIn, bytesOut, costMs } = closed.#recent()
+    const { requests, refused, bytesIn, bytesOut, costMs } = closed.#recent()
     // Starting when the connection's window did keeps the first one's rates unchanged.
     if (this.#marks.length === 0) {
       const now = this.#activate(this)
@@ -122,6 +126,7 @@ export class ClientAccount {
     }
     this.api = closed.api
     this.requests += requests
+    this.refused += refused
     this.costMs += costMs
     this.#groupBytesIn += bytesIn
     this.#groupBytesOut += bytesOut
@@ -129,9 +134,9 @@ export class ClientAccount {
   }
 
   #totals(): Usage {
-    const { requests, costMs, socket } = this
+    const { requests, refused, costMs, socket } = this
     const bytesIn = socket?.bytesRead ?? this.#groupBytesIn
-    return { requests, costMs, bytesIn, bytesOut: socket?.bytesWritten ?? this.#groupBytesOut }
+    return { requests, refused, costMs, bytesIn, bytesOut: socket?.bytesWritten ?? this.#groupBytesOut }
   }
 
   #recent(): Usage {
@@ -140,6 +145,7 @@ export class ClientAccount {
     const now = this.#totals()
     return {
       requests: now.requests - before.requests,
+      refused: now.refused - before.refused,
       bytesIn: Math.max(0, now.bytesIn - before.bytesIn),
       // A socket forgets the bytes that it could not send.
       bytesOut: Math.max(0, now.bytesOut - before.bytesOut),

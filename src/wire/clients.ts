@@ -44,6 +44,8 @@ export interface ClientInfo {
   readonly costMicrosPerSecond: number
   /** True for recently closed connections, which are summed per IP address, user and name. They cannot be killed. */
   readonly closed: boolean
+  /** The part of `requestsPerSecond` that a rate limit refuses. Absent if there is none. */
+  readonly refusedPerSecond?: number | undefined
 }
 
 /** A client's part of the requests for a hot key or prefix. */
@@ -159,6 +161,7 @@ const clientInfo = message<ClientInfo>({
   bytesOutPerSecond: [13, uint],
   costMicrosPerSecond: [14, uint],
   closed: [15, bool],
+  refusedPerSecond: [16, unlessZero(uint)],
 })
 
 const hotKeyClient = message<HotKeyClient>({

@@ -45,9 +45,11 @@ export const Level = Object.freeze({
   Limits: 8,
   /** Encrypted archives. An older leader would ignore the recipients and write plaintext. */
   Encryption: 9,
+  /** Increments of counters. */
+  Counters: 10,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Encryption
+export const NEWEST_LEVEL = Level.Counters

@@ -17,27 +17,42 @@ export interface QueuePage<Entry> {
 }
 
 /**
- * Finds a waiter's own entry in a lock or election queue, and the entry just ahead of it, without fetching the whole
+ * Finds a waiter's own entry in a lock or election queue, and the entries just ahead of it, without fetching the whole
  * queue. Keys are ordered by lease, not by age, so a waiter with many others ahead of it reads increasingly long
  * spans of revisions before its own.
  *
  * @param token the revision that created the waiter's entry
  * @param isWaiter false for other keys under the same prefix
- * @returns as of `revision`: the entries that `token` created, and the newest older one, if any
+ * @param count how many of the entries ahead to find
+ * @returns as of `revision`: the entries that `token` created, and up to `count` older ones, nearest first
  */
 export async function findNeighbors<Entry extends { readonly createRevision: number }>(
   token: number,
   read: (query: QueueQuery) => Promise<QueuePage<Entry>>,
   isWaiter: (entry: Entry) => boolean,
-): Promise<{ own: Entry[]; before: Entry | undefined; revision: number }> {
+  count = 1,
+): Promise<{ own: Entry[]; ahead: Entry[]; revision: number }> {
   let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN }
   for (let span = FIRST_SPAN; ; span *= 8) {
     const { entries, revision } = await read(query)
     const waiters = entries.filter(isWaiter).sort((a, b) => a.createRevision - b.createRevision)
-    const before = waiters.findLast(({ createRevision }) => createRevision < token)
+    const ahead = waiters
+      .filter(({ createRevision }) => createRevision < token)
+      .slice(-count)
+      .reverse()
     const isTruncated = query.limit > 0 && entries.length >= query.limit
-    if (!isTruncated && (before !== undefined || query.minCreateRevision === 0))
-      return { own: waiters.filter(({ createRevision }) => createRevision === token), before, revision }
+    if (!isTruncated && (ahead.length === count || query.minCreateRevision === 0))
+      return { own: waiters.filter(({ createRevision }) => createRevision === token), ahead, revision }
     query = { minCreateRevision: Math.max(0, token - span), maxCreateRevision: token, limit: 0 }
   }
+}
+
+/** The value of a waiter's key, which states how many may hold the lock. A plain lock's is empty, as in etcd. */
+export function permitsValue(permits: number): string {
+  return permits === 1 ? '' : `permits=${permits}`
+}
+
+/** The inverse of `permitsValue`. Any other value belongs to a plain lock or an election. */
+export function permitsIn(value: Uint8Array): number {
+  return Number(/^permits=([1-9]\d*)$/.exec(String.fromCharCode(...value.subarray(0, 32)))?.[1] ?? 1)
 }

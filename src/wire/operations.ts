@@ -21,7 +21,7 @@ import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
 import { RIGHTS_CHANGE, type RightsChange } from './access-control.ts'
 
-const { First, Rights, EtcdRules } = Level
+const { First, Rights, EtcdRules, Counters } = Level
 
 export type Operation =
   | PutOperation
@@ -260,9 +260,17 @@ interface PutStep extends Put {
   readonly keepsLease?: boolean | undefined
   /** If nonzero, the key gets its own new lease with this TTL, and keeps neither its value nor its lease. */
   readonly ttlMs?: number | undefined
+  /**
+   * Makes it an increment: `value` is a decimal integer to add to the key's. The key keeps its lease, and `ttlMs`
+   * applies only if it is new.
+   */
+  readonly increment?: CounterRange | undefined
 }
 
-const putStep = leveled<Omit<PutStep, 'ttlMs'>>({
+/** The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. */
+export type CounterRange = 'int64' | 'double'
+
+const putStep = leveled<Omit<PutStep, 'ttlMs' | 'increment'>>({
   type: 'put',
   ...PAIR,
   previous: [4, bool, First],
@@ -274,7 +282,7 @@ const putStep = leveled<Omit<PutStep, 'ttlMs'>>({
  * A separate step type on the wire, so that older nodes refuse it. They would ignore a new field, and keep the key
  * forever.
  */
-interface PutWithTtlStep extends Omit<PutStep, 'type' | 'lease' | 'keepsValue' | 'keepsLease'> {
+interface PutWithTtlStep extends Pick<PutStep, 'key' | 'value' | 'ttlMs' | 'previous'> {
   readonly type: 'putWithTtl'
 }
 
@@ -284,6 +292,25 @@ const putWithTtlStep = leveled<PutWithTtlStep>({
   value: [2, bytes, First],
   ttlMs: [3, unlessZero(uint), First],
   previous: [4, bool, First],
+})
+
+interface IncrementStep extends Pick<PutStep, 'key' | 'value' | 'ttlMs'> {
+  readonly type: 'increment'
+  readonly increment: CounterRange
+}
+
+const incrementStep = leveled<IncrementStep>({
+  type: 'increment',
+  key: [1, bytes, First],
+  value: [2, bytes, First],
+  ttlMs: [3, unlessZero(uint), First],
+  increment: [
+    4,
+    leveledEnum<CounterRange>({ int64: First, double: First }, () => {
+      throw new WireError('an increment has an unknown range')
+    }),
+    First,
+  ],
 })
 
 interface DeleteStep extends KeyRange {
@@ -333,21 +360,37 @@ const nestedStep: MessageType<NestedStep> = depthLimited(
   leveled<NestedStep>(() => ({ type: 'transaction', ...TRANSACTION })),
 )
 
-const steps = leveledOneOf<Step | PutWithTtlStep>(
+type EncodedStep = Step | PutWithTtlStep | IncrementStep
+
+const steps = leveledOneOf<EncodedStep>(
   {
     put: [1, putStep, First],
     delete: [2, deleteStep, First],
     range: [3, rangeStep, First],
     transaction: [4, nestedStep, First],
     putWithTtl: [5, putWithTtlStep, EtcdRules],
+    increment: [6, incrementStep, Counters],
   },
   { once: 'a step', needed: 'a transaction has an unknown step' },
 )
 
-const step = converted<Step | PutWithTtlStep, Step>(
+function encodedStep(step: Step): EncodedStep {
+  if (step.type !== 'put') return step
+  const { key, value, ttlMs, increment } = step
+  if (increment !== undefined) return { type: 'increment', key, value, ttlMs, increment }
+  return ttlMs ? { ...step, type: 'putWithTtl' } : step
+}
+
+function decodedStep(step: EncodedStep): Step {
+  if (step.type !== 'increment') return step.type === 'putWithTtl' ? { ...step, type: 'put' } : step
+  const { key, value, ttlMs, increment } = step
+  return { type: 'put', key, value, previous: false, ttlMs, increment }
+}
+
+const step = converted<EncodedStep, Step>(
   { ...union(steps), levelOf: steps.levelOf },
-  (value) => (value.type === 'put' && value.ttlMs ? { ...value, type: 'putWithTtl' } : value),
-  (decoded) => (decoded.type === 'putWithTtl' ? { ...decoded, type: 'put' } : decoded),
+  encodedStep,
+  decodedStep,
 )
 
 const TRANSACTION: LeveledFields<Transaction> = {

@@ -8,8 +8,10 @@ import {
   message,
   type MessageType,
   optional,
+  string,
   uint,
   union,
+  unlessZero,
 } from './codec.ts'
 import { type ErrorDetail, invalid } from './error-detail.ts'
 import type { KeyRange } from './range.ts'
@@ -21,7 +23,12 @@ export { MAX_NESTING_DEPTH, NESTED_TOO_DEEPLY, transaction } from './operations.
 
 /** The result of an executed step. */
 export type StepResult<Range = ReadResult> =
-  | { readonly type: 'put'; readonly previous: KeyEntry | undefined }
+  | {
+      readonly type: 'put'
+      readonly previous: KeyEntry | undefined
+      /** For an increment: the new value. */
+      readonly sum?: string | undefined
+    }
   | { readonly type: 'delete'; readonly deleted: number; readonly previous: readonly KeyEntry[] }
   | ({ readonly type: 'range' } & Range)
   | {
@@ -37,7 +44,11 @@ export type StepResponse = StepResult<ReadResponse>
 
 type ResultOf<Type extends StepResult['type']> = Extract<StepResult, { readonly type: Type }>
 
-const putResult = message<ResultOf<'put'>>({ type: 'put', previous: [1, optional(keyEntry)] })
+const putResult = message<ResultOf<'put'>>({
+  type: 'put',
+  previous: [1, optional(keyEntry)],
+  sum: [2, unlessZero(string)],
+})
 
 const deleteResult = message<ResultOf<'delete'>>({
   type: 'delete',

@@ -18,7 +18,7 @@ const first = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().n
 
 /** The type checker finds a method that is missing here. For a watch, `timeoutMs` means something else, and `lead` has none. */
 const CALLS: Record<
-  Exclude<Method, 'watch' | 'lead'>,
+  Exclude<Method, 'watch' | 'watchLeader' | 'lead'>,
   (client: BalsaClient, options: CallOptions) => Promise<unknown>
 > = {
   connect: (client, options) => client.connect(options),
@@ -30,6 +30,10 @@ const CALLS: Record<
   deleteInBatches: (client, options) => client.deleteInBatches({ prefix: 'k' }, options),
   deleteRange: (client, options) => client.deleteRange(ALL, options),
   update: (client, options) => client.update('a', () => '', options),
+  updateMany: (client, options) => client.updateMany(['a'], () => [''], options),
+  increment: (client, options) => client.increment('a', 1, options),
+  keyTexts: (client, options) => first(client.keyTexts(ALL, options)),
+  runOnce: (client, options) => client.runOnce('a', () => {}, options),
   touch: (client, options) => client.touch('a', options),
   compact: (client, options) => client.compact(1, options),
   get: (client, options) => client.get('a', options),

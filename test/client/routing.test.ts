@@ -90,6 +90,25 @@ describe('following the leader', () => {
     assert.equal(cluster.dials.length, 3)
   })
 
+  it('returns from a follower to the leader once it is reachable, and tries ever less often until then', async () => {
+    const cluster = new FakeCluster()
+    cluster.nodes.delete('b:1')
+    cluster.elect(cluster.n2, 2, 'inside:1')
+    const client = cluster.client({ endpoints: ['a:1'] })
+    const writeFor = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        const put = new Outcome(client.put('k', 'v'))
+        await cluster.clock.advance(1000)
+        assert.ok(put.value)
+      }
+    }
+    await writeFor(40)
+    assert.equal(cluster.dials.filter(({ endpoint }) => endpoint === 'inside:1').length, 5)
+    cluster.nodes.set('inside:1', cluster.n2)
+    await writeFor(30)
+    assert.deepEqual([cluster.n1.openStreams, cluster.n2.hellos.at(-1)?.forward], [0, false])
+  })
+
   it('does not mistake the forwarding endpoint for the leader’s', async () => {
     const cluster = new FakeCluster()
     const { clock, n1, n2 } = cluster

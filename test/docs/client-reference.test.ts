@@ -78,8 +78,8 @@ describe('the reference in docs/client.md, compared with the types,', () => {
     const common = membersOf(exported('ReadOptions'))
     for (const [names, , options] of rowsUnder('Methods')) {
       const method = names![0]!
-      // These two never read values.
-      const unlisted = ['keys', 'list'].includes(method) ? [...common, 'keysOnly'] : common
+      // These never read values.
+      const unlisted = ['keys', 'keyTexts', 'list'].includes(method) ? [...common, 'keysOnly'] : common
       const own = optionsOf(method).filter((name) => !unlisted.includes(name))
       assert.deepEqual({ [method]: new Set(options) }, { [method]: new Set(own) })
     }
@@ -102,7 +102,7 @@ describe('the reference in docs/client.md, compared with the types,', () => {
   it('lists every field of conditions and operations', () => {
     const code = ['Ranges', 'Transactions'].flatMap((heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [])
     const words = new Set(code.join().match(/\w+/g))
-    const fields = ['If', 'Operation'].map(exported).flatMap(membersOf)
+    const fields = ['If', 'AnyOperation'].map(exported).flatMap(membersOf)
     assert.deepEqual(
       fields.filter((field) => !words.has(field)),
       [],

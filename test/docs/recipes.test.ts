@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { NestFactory } from '@nestjs/core'
+import { SchedulerRegistry } from '@nestjs/schedule'
+import { transform } from 'esbuild'
 import type { BalsaClient, Lease, Mirror } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
@@ -42,11 +46,19 @@ interface Recipes {
     ) => Promise<void>
     readonly leaderAddress: (client: BalsaClient) => Promise<string | undefined>
   }
+  readonly 'node-cron': {
+    readonly scheduleOnce: (
+      client: BalsaClient,
+      name: string,
+      when: string,
+      job: () => void,
+    ) => { destroy(): unknown }
+  }
   readonly 'Rate limit': {
     readonly isAllowed: (client: BalsaClient, user: string, limit: number) => Promise<boolean>
   }
   readonly 'Expiring counter': {
-    readonly countFailure: (client: BalsaClient, user: string) => Promise<void>
+    readonly countFailure: (client: BalsaClient, user: string) => Promise<number>
   }
   readonly Deduplication: {
     readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
@@ -165,6 +177,46 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     await Promise.all(['a', 'b'].map(run))
     assert.deepEqual(leaders.sort(), ['a', 'b'])
     assert.equal(await leaderAddress(client), undefined)
+  })
+
+  it('runs each tick of node-cron on one of three replicas', async () => {
+    const { scheduleOnce } = await recipe('node-cron')
+    let runs = 0
+    const tasks = [1, 2, 3].map(() => scheduleOnce(client, 'tick', '* * * * * *', () => void runs++))
+    await until('two ticks', () => runs >= 2)
+    for (const task of tasks) await task.destroy()
+    const keys = () => client.keyTexts({ prefix: 'cron/tick/' }).toArray()
+    await until('the last release', async () => (await keys()).every((key) => key.endsWith('/done')))
+    assert.equal((await keys()).length, runs)
+    for (const key of await keys()) assert.match(key, /:\d\d\.000Z\/done$/)
+  })
+
+  it('runs a NestJS job on one of two applications', async (t) => {
+    run.push('NestJS')
+    const tsconfigRaw = { compilerOptions: { experimentalDecorators: true } }
+    const { code } = await transform(await readFile(join(dir, 'NestJS.ts')), { loader: 'ts', tsconfigRaw })
+    await writeFile(join(dir, 'nest.js'), code)
+    type Class = new () => unknown
+    const { AppModule, Reports } = (await import(join(dir, 'nest.js'))) as {
+      AppModule: Class
+      Reports: Class
+    }
+    const send = t.mock.method(Reports.prototype as { send(): void }, 'send')
+    process.env.BALSA_ENDPOINTS = cluster.addresses.join()
+    const apps = await Promise.all(
+      [1, 2].map(() => NestFactory.createApplicationContext(AppModule, { logger: false })),
+    )
+    t.after(() => Promise.all(apps.map((app) => app.close())))
+    const now = Date.now()
+    t.mock.method(Date, 'now', () => now)
+    for (const app of apps) await app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+    await until(
+      'the end of both',
+      async () =>
+        (await client.keyTexts({ prefix: 'cron/report/' }).toArray()).join().endsWith('done') &&
+        (await client.count({ prefix: 'cron/report/' })) === 1,
+    )
+    assert.equal(send.mock.callCount(), 1)
   })
 
   it('enforces a rate limit', async () => {

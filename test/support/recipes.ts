@@ -1,5 +1,6 @@
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 
 const PAGES = ['recipes.md', 'leases-and-locks.md']
 const LIBRARY = new URL('../../src/index.ts', import.meta.url)
@@ -14,6 +15,12 @@ export async function writeRecipes(dir: string): Promise<string[]> {
   await writeFile(join(dir, 'package.json'), '{ "type": "module" }')
   await writeFile(join(library, 'package.json'), '{ "type": "module", "exports": "./index.js" }')
   await writeFile(join(library, 'index.js'), `export * from '${LIBRARY.href}'\n`)
+  for (const name of ['node-cron', '@nestjs'])
+    await symlink(
+      fileURLToPath(new URL(`../../node_modules/${name}`, import.meta.url)),
+      join(dir, 'node_modules', name),
+      'junction',
+    )
   const headings: string[] = []
   const pages = PAGES.map((page) => readFile(new URL(`../../docs/${page}`, import.meta.url), 'utf8'))
   for (const section of (await Promise.all(pages)).join('\n').split(/^## /m)) {

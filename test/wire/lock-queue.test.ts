@@ -6,7 +6,7 @@ import { findNeighbors } from '../../src/wire/lock-queue.ts'
 async function search(token: number, revisions: readonly number[]) {
   const all = revisions.map((each) => ({ createRevision: Math.abs(each), isPlace: each > 0 }))
   let fetched = 0
-  const { own, before } = await findNeighbors(
+  const { own, ahead } = await findNeighbors(
     token,
     async ({ minCreateRevision: min, maxCreateRevision: max, limit }) => {
       const matching = all.filter(({ createRevision }) => createRevision >= min && createRevision <= max)
@@ -16,7 +16,7 @@ async function search(token: number, revisions: readonly number[]) {
     },
     ({ isPlace }) => isPlace,
   )
-  return { hasPlace: own.length > 0, before: before?.createRevision, fetched }
+  return { hasPlace: own.length > 0, before: ahead[0]?.createRevision, fetched }
 }
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1)

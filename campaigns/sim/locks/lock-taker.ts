@@ -134,7 +134,11 @@ export class LockTaker {
     const timer = this.#process.clock.after(this.#rng.exponential(WAIT_MS), giveUp)
     const ttlMs = Math.round(this.#rng.between(1000, MAX_TTL_MS))
     try {
-      const lock = await this.#client.lock(wanted.name, { ttlMs, signal: controller.signal })
+      const lock = await this.#client.lock(wanted.name, {
+        ttlMs,
+        permits: wanted.permits,
+        signal: controller.signal,
+      })
       timer.cancel()
       await this.#workWhileHolding(lock, wanted)
       await this.#release(lock)

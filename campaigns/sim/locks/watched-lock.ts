@@ -19,6 +19,7 @@ export class WatchedLock {
   readonly name: string
   /** A key that is written only under this lock, conditional on the token. Its value is the token. */
   readonly guarded: string
+  readonly permits: number
   readonly #broken: (what: string) => void
   /** The create revision of each key in the queue, in queue order. */
   readonly #queue = new Map<string, number>()
@@ -27,8 +28,9 @@ export class WatchedLock {
   /** The highest token that an external store has seen. */
   #highestToken = 0
 
-  constructor(name: string, broken: (rule: string, what: string) => void) {
+  constructor(name: string, broken: (rule: string, what: string) => void, permits = 1) {
     this.name = name
+    this.permits = permits
     this.guarded = `${name} guards this`
     this.#broken = (what) => broken('locks', `${name}: ${what}`)
   }
@@ -44,11 +46,12 @@ export class WatchedLock {
 
   /** A client was notified that it holds the lock. */
   granted(grant: Grant): void {
-    for (const other of this.#grants) {
-      if (other.signal.aborted) this.#grants.delete(other)
-      else if (reliesOnLock(other) && reliesOnLock(grant))
-        this.#broken(`${nameOf(grant)} acquired it while ${nameOf(other)} still relies on it`)
-    }
+    for (const other of this.#grants) if (other.signal.aborted) this.#grants.delete(other)
+    const others = [...this.#grants].filter(reliesOnLock)
+    if (others.length >= this.permits && reliesOnLock(grant))
+      this.#broken(
+        `${nameOf(grant)} acquired it while ${others.map(nameOf).join(' and ')} still relies on it`,
+      )
     this.#grants.add(grant)
     this.#checkTurn(grant)
   }
@@ -66,7 +69,7 @@ export class WatchedLock {
   /** Writes to an external store, which rejects any token lower than the highest it has seen. */
   writeExternal(grant: Grant): void {
     if (grant.token >= this.#highestToken) this.#highestToken = grant.token
-    else if (reliesOnLock(grant))
+    else if (reliesOnLock(grant) && this.permits === 1)
       this.#broken(
         `${nameOf(grant)} was rejected by the external store, which has seen token ${this.#highestToken}`,
       )
@@ -74,16 +77,18 @@ export class WatchedLock {
 
   #checkTurn(grant: Grant): void {
     if (!reliesOnLock(grant)) return
-    const [first] = this.#queue.keys()
-    if (first === grant.key) return
+    const holders = [...this.#queue.keys()].slice(0, this.permits)
+    const [first] = holders
+    if (holders.includes(grant.key)) return
     if (this.#queue.has(grant.key))
       this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
     else this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
   }
 
   #written(token: number): void {
-    const [first] = this.#queue.values()
-    if (token !== first)
+    const tokens = [...this.#queue.values()].slice(0, this.permits)
+    const [first] = tokens
+    if (!tokens.includes(token))
       this.#broken(`a write with token ${token} succeeded while token ${first} held the lock`)
   }
 }

@@ -23,6 +23,8 @@ export const FEATURES = Object.freeze([
   'read-replicas',
   'self-repair',
   'standby',
+  'counters',
+  'semaphores',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]
@@ -73,7 +75,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     only: undefined,
     rate: options.rate ?? 8,
     leaseHolders: options.leaseHolders ?? Number(has('leases')),
-    lockTakers: options.lockTakers ?? 2 * Number(has('leases')),
+    lockTakers: options.lockTakers ?? (has('semaphores') ? 3 : 2 * Number(has('leases'))),
   })
   const voters = Array.from({ length: base.nodes }, (_, i) => `n${i + 1}`)
   const readReplica = has('read-replicas') ? `n${base.nodes + 1}` : undefined

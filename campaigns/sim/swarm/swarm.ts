@@ -5,6 +5,7 @@ import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
 import type { World } from '../world.ts'
 import { SimulatedAccess, userOf } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
+import { SimulatedCounters } from './counters.ts'
 import { GuardChecks } from './guards.ts'
 import { SwarmOperator } from './operator.ts'
 import type { SwarmPlan } from './plan.ts'
@@ -20,6 +21,7 @@ export class Swarm {
   readonly quotas: SimulatedQuotas | undefined
   readonly access: SimulatedAccess | undefined
   readonly bulkWriter: BulkWriter | undefined
+  readonly counters: SimulatedCounters | undefined
 
   constructor(world: World, { features, oldLevel }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
@@ -31,15 +33,18 @@ export class Swarm {
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
     this.access = hasAny('access-control') ? new SimulatedAccess(world) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
+    this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
   }
 
   start(): void {
-    for (const actor of [this.operator, this.sites, this.quotas, this.access, this.bulkWriter]) actor?.start()
+    for (const actor of [this.operator, this.sites, this.quotas, this.access, this.bulkWriter, this.counters])
+      actor?.start()
   }
 
   changed(change: LedgerChange): void {
     this.quotas?.changed(change)
     this.access?.changed(change)
+    this.counters?.changed(change)
   }
 
   /** Call whenever any node has applied an entry, after the ledger has seen it. */

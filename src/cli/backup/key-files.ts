@@ -7,6 +7,7 @@ import { isEncrypted } from './decryption.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
 import { sourceName, withInputErrors } from '../input/text-input.ts'
+import { warn } from '../mistakes.ts'
 
 // No message here may quote a line of a key file, or an argument that may be a private key.
 
@@ -58,6 +59,11 @@ export async function readRecipients(
       : await readKeyFile(value, 'public', context)
     recipients.push(...keys)
   }
+  if (new Set(recipients.map((key) => key.startsWith('age1pq1'))).size > 1)
+    await warn(
+      context,
+      'post-quantum and classic keys are mixed. Any one key opens the file, so it has no post-quantum protection: use only age1pq1… keys',
+    )
   return checkRecipients(recipients)
 }
 

@@ -1,7 +1,8 @@
+import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { shellPath } from '../../config/shell-path.ts'
-import { TextError, decodeText, TextReader } from '../../text.ts'
+import { TextError, decodeText, encodingOf, TextReader } from '../../text.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { readStandardInput, standardInput } from './standard-input.ts'
@@ -37,6 +38,25 @@ export async function* textChunks(path: string, context: CliContext): AsyncGener
   } finally {
     await chunks.return?.()
   }
+}
+
+/** Like `textChunks`, but reads text that is not valid UTF-8 as ISO 8859-1. Throws UsageError beyond `maxBytes`. */
+export async function* utf8OrLatin1(
+  path: string,
+  context: CliContext,
+  maxBytes: number,
+): AsyncGenerator<string> {
+  yield await withInputErrors(path, async () => {
+    const chunks: Buffer[] = []
+    let length = 0
+    for await (const chunk of path === '-' ? standardInput(context) : createReadStream(path)) {
+      chunks.push(Buffer.from(chunk as Uint8Array | string))
+      if ((length += chunks.at(-1)!.length) > maxBytes)
+        throw new UsageError(`${sourceName(path)} is too large for settings: split it`)
+    }
+    const bytes = Buffer.concat(chunks)
+    return encodingOf(bytes) === 'utf-8' && !isUtf8(bytes) ? bytes.toString('latin1') : decodeText(bytes)
+  })
 }
 
 /** Converts errors about the source or its encoding to a UsageError, because the user can fix them. */

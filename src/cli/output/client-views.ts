@@ -58,6 +58,9 @@ export function clientsView(report: ClientsReport, order: ClientOrder, limit: nu
         number('watches', ({ watches }) => formatCount(watches), rankFor('watches', 5)),
         number('leases', ({ leases }) => formatCount(leases), rankFor('leases', 5)),
         number('req/s', ({ requestsPerSecond }) => formatCount(requestsPerSecond), 0),
+        ...(clients.some(({ refusedPerSecond }) => refusedPerSecond)
+          ? [number('refused/s', ({ refusedPerSecond = 0 }) => formatCount(refusedPerSecond), 0)]
+          : []),
         number('in/s', ({ bytesInPerSecond }) => formatBytes(bytesInPerSecond), rankFor('bytes', 4)),
         number('out/s', ({ bytesOutPerSecond }) => formatBytes(bytesOutPerSecond), rankFor('bytes', 3)),
         number('cost', (client) => formatMetric('millicores', client.costMicrosPerSecond / 1000), 0),
@@ -107,7 +110,7 @@ function actionOf({
 }
 
 function describeActivity({ requestsPerSecond, watches }: ClientInfo, mostly: Activity | undefined): string {
-  if (mostly) return `${mostly.action} ${formatKey(mostly.hot, mostly.isPrefix)}`
+  if (mostly) return `${mostly.action} ${formatKey(mostly.hot)}`
   if (requestsPerSecond > 0) return ''
   return watches > 0 ? 'watches' : 'idle'
 }
@@ -122,7 +125,7 @@ export function hotKeysView(report: ClientsReport, kind: 'key' | 'prefix', limit
     lines(width, paint) {
       const { text, number } = columnsFor(keys)
       const columns = [
-        text(kind, (hot) => formatKey(hot, isPrefix), 0, 20),
+        text(kind, (hot) => formatKey(hot), 0, 20),
         number('reads/s', ({ readsPerSecond }) => formatCount(readsPerSecond), 0),
         ...(isPrefix ? [number('lists/s', ({ listsPerSecond }) => formatCount(listsPerSecond), 0)] : []),
         number('writes/s', ({ writesPerSecond }) => formatCount(writesPerSecond), 0),
@@ -151,7 +154,7 @@ export function slowRequestsView(report: ClientsReport, limit: number): View {
         number('ago', ({ atMs }) => formatAge(now - atMs), 0),
         number('took', ({ micros }) => formatMetric('requestP99Micros', micros), 0),
         text('method', ({ method }) => method, 0),
-        text('key', (request) => formatKey(request, false), 0, 14),
+        text('key', (request) => formatKey(request), 0, 14),
         text('client', ({ name, address }) => name || address, 0, 14),
         text('id', ({ client, node }) => client || node, 3),
         ...(requests.some(({ user }) => user) ? [text('user', ({ user }) => user, 4, 10)] : []),
@@ -208,10 +211,10 @@ function columnsFor<Row>(rows: readonly Row[]) {
 
 type ReportedKey = Pick<HotKey, 'key' | 'truncated'>
 
-function formatKey({ key, truncated }: ReportedKey, isPrefix: boolean): string {
+function formatKey({ key, truncated }: ReportedKey): string {
   // Truncation may have split a character.
   const text = truncated ? display(withoutLastCharacter(key), 'utf8') : display(key, 'utf8')
-  return `${text}${truncated ? '…' : ''}${isPrefix ? '*' : ''}`
+  return `${text}${truncated ? '…' : ''}`
 }
 
 function withoutLastCharacter(key: Uint8Array): Uint8Array {

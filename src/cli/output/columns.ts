@@ -61,6 +61,24 @@ export function fitColumns(columns: readonly FittedColumn[], width: number, pain
   )
 }
 
+/**
+ * Draws a table with all its columns, however wide.
+ * @param numeric the right-aligned columns
+ */
+export function formatTable(
+  head: readonly string[],
+  rows: readonly (readonly Cell[])[],
+  paint: Colors,
+  numeric: ReadonlySet<string> = new Set(),
+): string {
+  const columns = head.map((title, i) => ({
+    title,
+    isNumeric: numeric.has(title),
+    cells: rows.map((cells) => cells[i] ?? ''),
+  }))
+  return fitColumns(columns, Infinity, paint).join('\n')
+}
+
 /** Removes the middle, because names and keys tend to differ at both ends. */
 function shorten(text: string, width: number): string {
   if (widthOf(text) <= width) return text

@@ -1,4 +1,3 @@
-import Table from 'cli-table3'
 import type { CliContext } from '../context.ts'
 import { escapeField } from './escape.ts'
 
@@ -24,28 +23,6 @@ export const NO_COLORS: Colors = Object.freeze({ plain: String, good: String, ba
 
 /** The text of a table cell, optionally with a color. */
 export type Cell = string | { readonly text: string; readonly color: keyof Colors }
-
-/**
- * Renders a human-readable table.
- * @param numeric the right-aligned columns
- */
-export function formatTable(
-  head: readonly string[],
-  rows: readonly (readonly Cell[])[],
-  paint: Colors,
-  numeric: ReadonlySet<string> = new Set(),
-): string {
-  const table = new Table({
-    head: head.map((title) => paint.strong(title)),
-    colAligns: head.map((title) => (numeric.has(title) ? 'right' : 'left')),
-    // Turn off the package's default colors, which it would also write to files.
-    style: { head: [], border: [] },
-  })
-  const painted = (cell: Cell) =>
-    typeof cell === 'string' ? paint.plain(cell) : paint[cell.color](cell.text)
-  table.push(...rows.map((cells) => cells.map(painted)))
-  return table.toString()
-}
 
 /**
  * Wraps text at word boundaries and indents all lines but the first. A command in backticks is never split, so that

@@ -102,7 +102,7 @@ function permissionsForTransaction(
       const range = step.type === 'put' ? rangeOf(step.key) : step
       write.push(range)
       if (step.type === 'put' && step.lease) leases.add(step.lease)
-      if (step.previous) read.push(range)
+      if (step.previous || (step.type === 'put' && step.increment !== undefined)) read.push(range)
     }
   }
   for (const step of [...then, ...otherwise]) add(step)

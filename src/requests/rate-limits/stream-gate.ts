@@ -122,6 +122,7 @@ export class StreamGate {
   }
 
   #refuse(account: Account, ids: readonly number[], bytes: number): void {
+    if (this.#caller.account !== undefined) this.#caller.account.refused += ids.length
     const error = this.#limiter.refusalOf(account)
     const delayMs = account.refusalDelayMs(ids.length * REFUSAL_MS.batched + bytes * REFUSAL_MS.perByte)
     const send = (): void => {

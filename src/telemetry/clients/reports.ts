@@ -39,7 +39,7 @@ export function nodeReport({ node, now, accounts, activity, watches }: NodeClien
     return { id: clientId(node, account), address, user, name }
   }
   const clients = accounts.map((account): ClientInfo => {
-    const { requests, bytesIn, bytesOut, costMs } = account.rates(now)
+    const { requests, refused, bytesIn, bytesOut, costMs } = account.rates(now)
     return {
       ...identityOf(account),
       node,
@@ -53,6 +53,7 @@ export function nodeReport({ node, now, accounts, activity, watches }: NodeClien
       bytesOutPerSecond: Math.ceil(bytesOut),
       costMicrosPerSecond: Math.max(0, Math.ceil(1000 * costMs)),
       closed: account.socket === undefined,
+      ...(refused > 0 && { refusedPerSecond: Math.ceil(refused) }),
     }
   })
   const hot = (kind: 'keys' | 'prefixes'): HotKey[] => {

@@ -122,6 +122,21 @@ describe('S3 as an object store', () => {
     )
   })
 
+  it('waits longer for the completion of an upload than for other requests', async (t) => {
+    const respond: RequestListener = (request, response) => {
+      request.resume()
+      if (request.url!.includes('?uploads'))
+        response.end('<InitiateMultipartUploadResult><UploadId>07</UploadId></InitiateMultipartUploadResult>')
+      else if (request.method === 'PUT') request.on('end', () => response.end())
+      else
+        setTimeout(
+          () => response.end('<CompleteMultipartUploadResult><Key/></CompleteMultipartUploadResult>'),
+          600,
+        )
+    }
+    await (await storeAt(t, respond, { idleTimeoutMs: 400 })).put('a', [Buffer.alloc(9_000_000)])
+  })
+
   it('aborts an upload whose completion fails with status 200', async (t) => {
     let last = ''
     const store = await storeAt(t, ({ method, url }, response) => {

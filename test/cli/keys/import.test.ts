@@ -18,7 +18,7 @@ const accepting: FakeMethods = {
   transaction: () => Promise.resolve({ revision: 1, succeeded: true, results: [] }),
 }
 
-async function run(name: string, text: string, flags: string[] = [], methods = accepting) {
+async function run(name: string, text: string | Buffer, flags: string[] = [], methods = accepting) {
   const file = join(directory, name)
   await writeFile(file, text)
   const world = fakeWorld({ methods })
@@ -207,5 +207,62 @@ describe('balsa import of settings', () => {
       assert.deepEqual([code, keys], [2, {}], text)
       assert.ok(errors.includes(`line 2: ${message}`), errors)
     }
+  })
+})
+
+describe('balsa import of what only looks like a Consul export', () => {
+  const records = (...values: string[]) =>
+    JSON.stringify(values.map((value, i) => ({ key: `k${i}`, flags: 0, value })))
+
+  it('refuses to guess, and writes nothing', async () => {
+    const { code, keys, errors } = await run('decoded', records('true', '8080', ''))
+    assert.deepEqual([code, keys], [2, {}])
+    assert.match(errors, /"true" may be text as well as base64. Pass --format consul .* or --format balsa/)
+    assert.deepEqual((await run('decoded', records('true'), ['--format', 'balsa'])).keys, { k0: 'true' })
+    assert.equal((await run('decoded', records('true'), ['--format', 'consul'])).code, 0)
+  })
+
+  it('names the format of a real one, which may have binary values', async () => {
+    const { code, errors } = await run('real', records(base64('true'), base64('8080'), '/////w=='))
+    assert.equal(code, 0)
+    assert.match(errors, /as a Consul export/)
+  })
+})
+
+describe('balsa import of common settings files', () => {
+  const settings = (name: string, text: string, ...flags: string[]) =>
+    run(name, text, ['--prefix', '', ...flags])
+
+  it('merges YAML documents, unless they disagree', async () => {
+    assert.deepEqual((await settings('a.yml', 'a: 1\n---\n---\na: 1\nb: 2\n')).keys, { a: '1', b: '2' })
+    const profiles = 'a: 1\n---\na: 2\n'
+    assert.match(
+      (await settings('a.yml', profiles)).errors,
+      /line 3: "a" has another value on line 1.*--document 1 to 2/,
+    )
+    assert.deepEqual((await settings('a.yml', profiles, '--document', '2')).keys, { a: '2' })
+    assert.match((await settings('a.yml', profiles, '--document', '3')).errors, /no document 3/)
+  })
+
+  it('reads JSON with comments and trailing commas', async () => {
+    for (const head of ['', '// "header {\n', '/* a\n{ b */ '])
+      assert.deepEqual(
+        (await settings('a.json', `${head}{\n // it's "x\n "u": "http://a/*b*/", /* c */ "n": [1,],\n}`))
+          .keys,
+        { u: 'http://a/*b*/', 'n/0': '1' },
+      )
+  })
+
+  it('reads .properties as Java does', async () => {
+    const text =
+      '# c \\\n! d\r\n a.b = x=y \nc:1\nd 2\ne\nf\\ g\\:=\\u00e9\\n\\q\\\\\nh=a,\\\n   #b\nc=3\ni=\\'
+    const { keys, errors } = await settings('a.properties', text)
+    assert.deepEqual(keys, { 'a.b': 'x=y ', c: '3', d: '2', e: '', 'f g:': 'é\nq\\', h: 'a,#b', i: '' })
+    assert.match(errors, /line 10: "c" is defined again/)
+    assert.match((await settings('a.properties', '\na=C:\\users')).errors, /line 2: \\u must be followed/)
+    for (const encoding of ['latin1', 'utf8', 'utf16le'] as const)
+      assert.deepEqual((await run('a.properties', Buffer.from('a=é', encoding), ['--prefix', ''])).keys, {
+        a: 'é',
+      })
   })
 })

@@ -50,7 +50,7 @@ describe('a long queue', () => {
       return Promise.resolve({ entries: entries.filter((entry) => entry !== undefined), revision })
     }
     const before = async (token: number) =>
-      (await findNeighbors(token, read, () => true)).before?.createRevision
+      (await findNeighbors(token, read, () => true)).ahead[0]?.createRevision
     const places: ReturnType<typeof join>[] = []
     const visits = await visitsOf(async () => {
       for (let i = 1; i <= WAITERS; i++) {

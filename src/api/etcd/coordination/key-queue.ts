@@ -130,7 +130,8 @@ export class KeyQueue {
       let found = await this.#neighbors(revision, caller, true)
       if (found.revision < revision) found = await this.#neighbors(revision, caller)
       for (; ; found = await this.#neighbors(revision, caller)) {
-        const { own, before, revision: seen } = found
+        const { own, ahead, revision: seen } = found
+        const [before] = ahead
         if (before === undefined)
           return own.some((waiter) => Buffer.compare(waiter.key, key) === 0) ? seen : undefined
         for await (const { entry } of changesOf(this.#node, rangeOf(before.key), seen + 1, caller))

@@ -28,6 +28,8 @@ export interface S3Request {
   readonly body?: Uint8Array | readonly Uint8Array[]
   /** Whether the request starts a new object, which is when server-side encryption is requested. */
   readonly createsObject?: boolean
+  /** Whether the store may work on the request for minutes, in silence. */
+  readonly isSlow?: boolean
   /** The S3 error codes that the caller handles. */
   readonly expected?: readonly string[]
 }
@@ -38,6 +40,8 @@ export interface S3Response extends HttpResponse {
 }
 
 const IDLE_TIMEOUT_MS = 20_000
+/** A slow request may be silent for this many idle timeouts: ten minutes. */
+const SLOW_FACTOR = 30
 const RETRY_DELAYS_MS = [100, 400, 1000]
 /** Hashing this much blocks the event loop for about a millisecond. */
 const HASH_BYTES = 256 * 1024
@@ -113,7 +117,12 @@ export class S3Bucket {
         headers,
       })
       const signed = Object.fromEntries((await signer.sign()).headers)
-      const response = await sendRequest('S3', url, { method, headers: signed, body }, network)
+      const response = await sendRequest(
+        'S3',
+        url,
+        { method, headers: signed, body },
+        { ...network, idleTimeoutMs: idleTimeoutMs * (request.isSlow ? SLOW_FACTOR : 1) },
+      )
       const failure = failureOf(method, response)
       if (failure === undefined || expected.includes(failure.code))
         return { ...response, code: failure?.code }

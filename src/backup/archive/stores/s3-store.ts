@@ -51,7 +51,7 @@ export class S3Store implements ObjectStore {
       const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`)
       const headers = { 'content-type': 'application/xml' }
       this.#document(
-        await this.#bucket.send('POST', key, { query: { uploadId }, headers, body }),
+        await this.#bucket.send('POST', key, { query: { uploadId }, headers, body, isSlow: true }),
         'CompleteMultipartUploadResult',
       )
     } catch (error) {

@@ -8,8 +8,10 @@ import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readNewPassword } from '../../input/password-input.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
-import { createColors, formatTable } from '../../output/terminal.ts'
+import { createColors } from '../../output/terminal.ts'
 import { decode, display } from '../../input/values.ts'
+import { warn } from '../../mistakes.ts'
+import { formatTable } from '../../output/columns.ts'
 
 const NOTATION = 'utf8'
 
@@ -133,7 +135,7 @@ export function addRole(program: Command, invocation: Invocation): void {
     const rows = roles.flatMap(({ name, permissions }) =>
       permissions.length === 0
         ? [[name, 'none', '']]
-        : permissions.map((each) => [name, formatAccess(each), formatKeyRange(each)]),
+        : permissions.map((each) => [name, formatAccess(each), formatKeyRange(each, ' --prefix')]),
     )
     return formatTable(['role', 'permission', 'keys'], rows, createColors(invocation.context))
   })
@@ -164,9 +166,14 @@ export function addRole(program: Command, invocation: Invocation): void {
         .argument('<read|write|readwrite>', 'permission to grant'),
     ),
     invocation,
-    ([subject = '', mode, key = '', to], flags) => {
+    async ([subject = '', mode, key = '', to], flags) => {
       if (!ACCESS_MODES.includes(mode as AccessMode))
         throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
+      if (/[/:]$/.test(key) && to === undefined && !flags.prefix)
+        await warn(
+          invocation.context,
+          `this grants only the key "${key}". For all keys that start with it, add --prefix`,
+        )
       const [read, write] = [mode !== 'write', mode !== 'read']
       return { action: 'grantPermission', role: subject, range: rangeOf(key, to, flags), read, write }
     },
@@ -255,7 +262,8 @@ function formatAccess({ read, write }: RolePermission): string {
   return read && write ? 'read and write' : read ? 'read' : 'write'
 }
 
-function formatKeyRange({ from, to }: RolePermission): string {
+/** @param prefixMark follows a prefix */
+function formatKeyRange({ from, to }: RolePermission, prefixMark = '…'): string {
   const text = (bytes: Uint8Array): string => display(bytes, NOTATION)
   if (to === undefined) return from.length === 0 ? 'all' : `from ${text(from)} onward`
   if (Buffer.concat([from, Buffer.of(0)]).equals(to)) return text(from)
@@ -264,7 +272,7 @@ function formatKeyRange({ from, to }: RolePermission): string {
     last !== undefined &&
     to.at(-1) === last + 1 &&
     Buffer.compare(from.subarray(0, -1), to.subarray(0, -1)) === 0
-  return isPrefix ? `${text(from)}…` : `from ${text(from)} to ${text(to)}`
+  return isPrefix ? text(from) + prefixMark : `from ${text(from)} to ${text(to)}`
 }
 
 /** `balsa user token`: prints only the token, so that scripts can use the output directly. */

@@ -12,7 +12,7 @@ import type { Invocation } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseCount, withOptionErrors } from '../../input/option-values.ts'
-import { type Cell, createColors, formatTable } from '../../output/terminal.ts'
+import { type Cell, createColors } from '../../output/terminal.ts'
 import {
   addNotationOptions,
   decode,
@@ -23,6 +23,7 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
+import { formatTable } from '../../output/columns.ts'
 
 const PREFIX_HELP = "key prefix, or '' for all keys"
 
@@ -110,7 +111,7 @@ async function list(call: Call, notation: Notation): Promise<number> {
       (mode === 'log' ? 'log only' : 'enforce') + (copied ? ', copied' : ''),
     ]
   })
-  const head = ['Prefix', 'Bytes', 'Keys', 'Used', 'Mode']
+  const head = ['prefix', 'bytes', 'keys', 'used', 'mode']
   const table =
     rows.length === 0
       ? 'No quotas. Add one with `balsa quota set`.'

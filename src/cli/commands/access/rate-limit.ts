@@ -7,8 +7,11 @@ import type { Invocation } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { integerParser, withOptionErrors } from '../../input/option-values.ts'
-import { createColors, formatTable } from '../../output/terminal.ts'
-import { printResult, printTable, withClient } from '../../with-client.ts'
+import { createColors, type Cell } from '../../output/terminal.ts'
+import { printResult, printTable, withClient, type Call } from '../../with-client.ts'
+import { warn } from '../../mistakes.ts'
+import type { AccessControl } from '../../../client/access-control.ts'
+import { formatTable } from '../../output/columns.ts'
 
 const SUBJECT_HELP = "user name, IP address if access control is off, or '*' for each of the others"
 
@@ -27,7 +30,14 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
   ls.action(() =>
     withClient(ls, invocation, async (call) => {
       const { rateLimits } = await listLimits(call.options)
-      const rows = rateLimits.map((limit) => [limit.subject, ...ratesOf(limit), limit.mode])
+      const accessControl = await accessControlOf(call)
+      const rows = rateLimits.map((limit) => {
+        const problem = whyUnused(limit.subject, accessControl)
+        const mode: Cell = problem
+          ? { text: `${limit.mode}, but applies to nobody: ${problem}`, color: 'bad' }
+          : limit.mode
+        return [limit.subject, ...ratesOf(limit), mode]
+      })
       const head = ['subject', 'requests/s', 'bytes/s', 'mode']
       const table = formatTable(head, rows, createColors(invocation.context), new Set(head.slice(1, 3)))
       await printTable(call, { rateLimits }, rows.length === 0 ? 'No rate limits are set.' : table)
@@ -65,6 +75,12 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
         rateLimit,
         escape(`Set the rate limit for ${subject}: ${rates}.${scopeOf(subject)}`),
       )
+      const problem = whyUnused(subject, await accessControlOf(call))
+      if (problem !== undefined)
+        await warn(
+          invocation.context,
+          `the limit applies to nobody for now: ${problem}. See \`balsa clients\` for users and addresses`,
+        )
       return ExitCode.Ok
     })
   })
@@ -100,4 +116,18 @@ function ratesOf({ requestsPerSecond, bytesPerSecond }: RateLimit): [string, str
 function scopeOf(subject: string): string {
   if (subject === DEFAULT_SUBJECT) return ''
   return ` It applies while access control is ${isIP(subject) === 0 ? 'on' : 'off'}.`
+}
+
+/** Only used for a hint, so a failure must not fail the command. */
+function accessControlOf({ client, options: { timeoutMs } }: Call): Promise<AccessControl | undefined> {
+  return client.accessControl({ timeoutMs }).catch(() => undefined)
+}
+
+function whyUnused(subject: string, accessControl: AccessControl | undefined): string | undefined {
+  if (accessControl === undefined || subject === DEFAULT_SUBJECT) return undefined
+  const isAddress = isIP(subject) !== 0
+  if (!accessControl.enabled)
+    return isAddress ? undefined : 'access control is off, so clients are limited by IP address'
+  if (accessControl.users.some(({ name }) => name === subject)) return undefined
+  return isAddress ? 'access control is on, so clients are limited by user' : 'there is no such user'
 }

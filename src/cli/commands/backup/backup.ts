@@ -29,6 +29,7 @@ import {
 } from '../../backup/key-files.ts'
 import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
+import { checkName } from '../../mistakes.ts'
 
 interface BackupFlags extends IncompleteFlag, EncryptToFlag, IdentityFlag {
   readonly force?: boolean
@@ -106,6 +107,7 @@ async function backUp(
         'Take an encrypted backup, and convert it when needed with --from and --identity',
     )
   }
+  await checkName(context, name)
   const recipients = await readRecipients(keyFlags, context)
   const identities = from === undefined ? [] : await readIdentities(keyFlags, context, [from])
   const etcd = format === 'etcd' ? await import('../../backup/etcd-backup.ts') : undefined

@@ -8,6 +8,7 @@ import { type Invocation, print, write } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readIdentities } from '../../backup/key-files.ts'
+import { checkName } from '../../mistakes.ts'
 
 const loadAge = () => import('../../../backup/age.ts')
 
@@ -20,6 +21,7 @@ export function addKeygen(program: Command, { context }: Invocation): void {
     .option('--public', 'print the public key of an existing file instead')
   command.action(async (file: string, flags: { public?: boolean }) => {
     const { json } = globalOptions(command, context.env)
+    if (!flags.public) await checkName(context, file)
     const { generateIdentity, recipientOf } = await loadAge()
     const identities = flags.public
       ? await readIdentities({ identity: [file] }, context)

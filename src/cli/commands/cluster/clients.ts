@@ -8,7 +8,7 @@ import {
   type View,
 } from '../../output/client-views.ts'
 import type { Invocation } from '../../context.ts'
-import { ExitCode } from '../../failure.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
 import { integerParser } from '../../input/option-values.ts'
 import { createColors } from '../../output/terminal.ts'
 import { type Call, printExitReason, printResult, printTable, withClient } from '../../with-client.ts'
@@ -68,14 +68,28 @@ export function addClients(program: Command, invocation: Invocation): void {
   clients
     .command('kill')
     .description("close a client's connection; the client may reconnect")
-    .argument('<id>', 'client id from `balsa clients`')
+    .argument('<id>', 'client id from `balsa clients`, or the name of a client with one connection')
     .action((id: string, _: object, command: Command) =>
       withClient(command, invocation, (call) => kill(call, id)),
     )
 }
 
-async function kill(call: Call, id: string): Promise<number> {
-  const killed = await killClient(id, call.options)
+/** Resolves a name, user or address to the id of its connection. Anything else is taken for an id. */
+async function idOf(call: Call, given: string): Promise<string> {
+  const { clients } = await fetchClientsReport(MAX_LIMIT, call.options)
+  const ids = clients.flatMap(({ id, name, user, address, closed }) =>
+    !closed && [name, user, address, address.replace(/:\d+$/, '')].includes(given) ? id : [],
+  )
+  if (ids.length <= 1) return ids[0] ?? given
+  throw new UsageError(
+    `${given} has ${ids.length} connections. Pass one of their ids: ${ids.slice(0, DEFAULT_ROWS).join(', ')}`,
+  )
+}
+
+async function kill(call: Call, given: string): Promise<number> {
+  let id = given
+  let killed = await killClient(id, call.options)
+  if (!killed && (id = await idOf(call, given)) !== given) killed = await killClient(id, call.options)
   if (killed || call.options.json)
     await printResult(call, { id, killed }, `Closed ${id}. If it reconnects, see \`balsa help rate-limit\`.`)
   if (killed) return ExitCode.Ok

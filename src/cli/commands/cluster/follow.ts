@@ -6,6 +6,7 @@ import type { Invocation } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { type Call, printResult, withClient } from '../../with-client.ts'
+import { checkName } from '../../mistakes.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive source, so that the
@@ -45,6 +46,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
         throw new UsageError('specify the address of the cluster to follow')
       await withClient(command, invocation, async (call) => {
         if (source === undefined && !promote) return showStatus(call)
+        await checkName(invocation.context, source ?? '', "the source's address", 'See `balsa help follow`')
         const { options } = call
         const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force, recopy }
         const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : DEFAULT_TIMEOUT_MS

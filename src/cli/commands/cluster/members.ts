@@ -5,7 +5,8 @@ import { UnavailableError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { printExitReason, printTable, withClient, type Call } from '../../with-client.ts'
-import { type Cell, createColors, formatTable, type Colors } from '../../output/terminal.ts'
+import { type Cell, createColors, type Colors } from '../../output/terminal.ts'
+import { formatTable } from '../../output/columns.ts'
 
 /** Interval between attempts to promote a learner, in milliseconds. */
 const RETRY_MS = 500

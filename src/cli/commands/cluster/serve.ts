@@ -33,6 +33,18 @@ Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unav
 data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 outdated copy of
 the data, 70 internal error. The last line of the log explains what to do.`
 
+/** The headings of the help, each with the settings under it. A setting belongs to the first that matches. */
+const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
+  ['Options:', /^(id|data|memory|cors)$|listen$|advertise$/i],
+  ['Cluster:', /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$/],
+  ['TLS:', /^(tls|peerTls)/],
+  ['Standby:', /^follow/],
+  ['History:', /history|autoCompaction/i],
+  ['Logs and metrics:', /^(logLevel|audit|slowMs)$|metrics/i],
+  ['Limits:', /^(max(Key|Value|Request)Bytes|maxTxnOps|maxConnections|minFreeBytes)$/],
+  ['Advanced (the defaults suit most clusters):', /./],
+]
+
 type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
 
 /** `balsa serve`: runs one node in this process until a signal or an error stops it. */
@@ -43,7 +55,9 @@ export function addServe(program: Command, invocation: Invocation): void {
     .configureHelp({ showGlobalOptions: false })
     .addOption(new Option('--config <file>', 'JSON configuration file (or BALSA_CONFIG)'))
     .addOption(new Option('--with-parent', 'exit when the parent process exits').hideHelp())
-  for (const key of SETTING_KEYS) {
+  const groupOf = (key: string): number => HELP_GROUPS.findIndex(([, keys]) => keys.test(key))
+  for (const key of SETTING_KEYS.toSorted((a, b) => groupOf(a) - groupOf(b))) {
+    command.optionsGroup(HELP_GROUPS[groupOf(key)]![0])
     const flag = flagOf(key)
     const { placeholder, description, defaultText } = SETTINGS[key]
     const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`

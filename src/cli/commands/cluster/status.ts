@@ -15,9 +15,10 @@ import { accessAdvice } from '../../output/access-advice.ts'
 import type { Invocation } from '../../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../../output/node-table.ts'
-import { createColors, type Colors, formatTable, NO_COLORS, wrap } from '../../output/terminal.ts'
+import { createColors, type Colors, NO_COLORS, wrap } from '../../output/terminal.ts'
 import { printTable, withClient } from '../../with-client.ts'
 import { formatBuild } from '../../build.ts'
+import { formatTable } from '../../output/columns.ts'
 
 /** A node that does not respond within this time is considered unreachable. */
 const MAX_WAIT_MS = 2000
@@ -73,7 +74,9 @@ function tableOf(columns: readonly Column[], paint: Colors): string {
 }
 
 function fitsWidth(columns: readonly Column[], width: number): boolean {
-  return tableOf(columns, NO_COLORS).indexOf('\n') <= width
+  return tableOf(columns, NO_COLORS)
+    .split('\n')
+    .every((line) => line.length <= width)
 }
 
 /** Each node's role and health, plus as many other columns as fit, in order of usefulness. */

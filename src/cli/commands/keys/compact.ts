@@ -3,7 +3,8 @@ import type { Invocation } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { ExitCode } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
-import { printResult, withClient } from '../../with-client.ts'
+import { printResult, withClient, type Call } from '../../with-client.ts'
+import { CompactedError } from '../../../errors.ts'
 
 /** `balsa compact R`: deletes the history before revision R. */
 export function addCompact(program: Command, invocation: Invocation): void {
@@ -13,10 +14,21 @@ export function addCompact(program: Command, invocation: Invocation): void {
     .argument('<revision>', 'oldest revision to keep readable', parseRevision)
     .action(async (oldest: number) => {
       await withClient(command, invocation, async (call) => {
+        const isDone = await isCompacted(call, oldest - 1)
         const { revision } = await call.client.compact(oldest, callOptions(call.options))
-        const text = `compacted the history before revision ${oldest} (current revision ${revision})`
+        const text = isDone
+          ? `the history before revision ${oldest} was already compacted (current revision ${revision})`
+          : `compacted the history before revision ${oldest} (current revision ${revision})`
         await printResult(call, { revision }, text)
         return ExitCode.Ok
       })
     })
+}
+
+/** The compaction itself reports every other problem. */
+function isCompacted({ client, options }: Call, revision: number): Promise<boolean> {
+  return client.get('\0', { ...callOptions(options), consistency: 'stale', revision }).then(
+    () => false,
+    (error: unknown) => error instanceof CompactedError,
+  )
 }

@@ -12,6 +12,7 @@ import { showProgress } from '../../output/progress.ts'
 import { sourceName } from '../../input/text-input.ts'
 import { display } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
+import { parseCount } from '../../input/option-values.ts'
 
 const MAX_BATCH_KEYS = 1000
 const MAX_BATCH_BYTES = 1024 * 1024
@@ -33,14 +34,12 @@ export function addImport(program: Command, invocation: Invocation): void {
   const command = program
     .command('import')
     .description(
-      'import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites existing keys',
+      'import a Balsa, Consul or etcd export, or JSON, YAML, .env or .properties settings; overwrites existing keys',
     )
     .argument('<file>', 'input file, or - for standard input')
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
-    .option(
-      '--prefix <prefix>',
-      'prepend this to every key, such as app/; required for JSON, YAML and .env settings',
-    )
+    .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
+    .option('--document <number>', 'import only this document of a YAML file, counting from 1', parseCount)
     .option('--dry-run', 'list the keys that would be created or updated, without writing them')
     .action(async (path: string, flags: ImportOptions) => {
       const stats: ImportStats = { keys: 0, changes: 0 }
@@ -63,6 +62,8 @@ async function importFile(path: string, flags: ImportOptions, call: Call, stats:
   const { context } = call.invocation
   const warn = (message: string): void =>
     void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
+  const onDetected = (format: string): void =>
+    void write(context.stderr, `balsa: reading ${sourceName(path)} as ${format}, and decoding its base64\n`)
   using progress = flags.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
   let bytes = 0
 
@@ -88,7 +89,7 @@ async function importFile(path: string, flags: ImportOptions, call: Call, stats:
     progress?.update(bytes, stats.keys)
   }
 
-  for await (const batch of batchesOf(readItems(path, flags, context, warn))) await send(batch)
+  for await (const batch of batchesOf(readItems(path, flags, context, warn, onDetected))) await send(batch)
 }
 
 async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly Item[]> {

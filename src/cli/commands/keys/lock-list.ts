@@ -5,6 +5,7 @@ import { ExitCode } from '../../failure.ts'
 import { createColors } from '../../output/terminal.ts'
 import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../../input/values.ts'
 import { type Call, printExitReason, printTable } from '../../with-client.ts'
+import { permitsIn } from '../../../wire/lock-queue.ts'
 
 export interface LockListFlags {
   readonly limit: number
@@ -43,7 +44,7 @@ export async function listLocks(
   const now = Date.now()
   const rows = locks.flatMap((lock) => rowsOf(lock, now))
   const columns = COLUMNS.map((column, i) => ({ ...column, cells: rows.map((cells) => cells[i] ?? '') }))
-  // Only elections have values.
+  // Only elections and semaphores have values.
   const filled = columns.filter(({ cells }) => cells.length === 0 || cells.some((cell) => cell !== ''))
   const { context } = invocation
   const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
@@ -60,17 +61,22 @@ function ageOf({ owner }: Contender, now: number): number | undefined {
 
 function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
   const label = display(name, 'utf8')
+  const permits = permitsIn(queue[0]!.value)
   const rows = queue.map((contender, position) => {
     const { owner, token, lease, value, valueBytes } = contender
     const age = ageOf(contender, now)
     return [
       label,
-      position > 0 ? `waiter ${position}` : owner?.isElection === true ? 'leader' : 'holder',
+      position >= permits
+        ? `waiter ${position + 1 - permits}`
+        : owner?.isElection === true
+          ? 'leader'
+          : 'holder',
       owner?.host ?? '-',
       `${owner?.pid ?? '-'}`,
       age === undefined ? '-' : formatRoundedDuration(age),
       `${token}`,
-      `0x${lease.toString(16)}`,
+      `${lease}`,
       formatTimeLeft(contender),
       // Not `display`, because truncation may have split a character.
       Buffer.from(value).toString() + (valueBytes > value.length ? '…' : ''),
@@ -82,7 +88,8 @@ function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
 }
 
 function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
-  const [holder, ...others] = queue.map((contender) => {
+  const permits = permitsIn(queue[0]!.value)
+  const contenders = queue.map((contender) => {
     const { owner, token, lease, ttlMs, leftMs, value, valueBytes } = contender
     return {
       host: owner?.host ?? null,
@@ -98,5 +105,13 @@ function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
   })
   const owner = queue[0]?.owner
   const kind = owner === undefined ? null : owner.isElection ? 'election' : 'lock'
-  return { ...jsonKey(name, 'utf8'), kind, holder, waiters: others, waiterCount: waiters }
+  return {
+    ...jsonKey(name, 'utf8'),
+    kind,
+    permits,
+    holder: contenders[0],
+    holders: contenders.slice(0, permits),
+    waiters: contenders.slice(permits),
+    waiterCount: Math.max(0, waiters + 1 - permits),
+  }
 }

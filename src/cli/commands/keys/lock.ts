@@ -3,17 +3,19 @@ import type { QueueOptions, Leadership, Lock } from '../../../client/locks.ts'
 import { MAX_LISTED } from '../../../client/inspection.ts'
 import { BalsaError } from '../../../errors.ts'
 import { type Invocation, write } from '../../context.ts'
-import { durationOption, integerParser, parseCount } from '../../input/option-values.ts'
+import { durationOption, integerParser, parseCount, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
-import { type Call, printResult, withClient } from '../../with-client.ts'
+import { type Call, printResult, withClient, printExitReason } from '../../with-client.ts'
 import { interruptible } from '../../signals.ts'
 import { Job } from '../../job.ts'
 import type { LockListFlags } from './lock-list.ts'
+import { checkName } from '../../mistakes.ts'
 
 interface HoldOptions {
   readonly ttl: number
   readonly wait?: number
   readonly value?: string
+  readonly permits?: number
 }
 
 /**
@@ -29,6 +31,11 @@ export function addLock(program: Command, invocation: Invocation): void {
     .usage('[options] <name> -- <command> [arguments...]\n       balsa lock ls [options]')
     .argument('<name>')
     .argument('[command...]')
+    .option(
+      '--permits <count>',
+      'let this many hold the lock at a time; all must pass the same number',
+      parseCount,
+    )
     .option('--prefix <prefix>', 'with ls: only locks whose names start with this')
     .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
     .option(
@@ -40,7 +47,7 @@ export function addLock(program: Command, invocation: Invocation): void {
   command.action(
     async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags & { prefix?: string }) => {
       const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
-      if (name === 'ls' && commandArgs.length === 0 && !isGiven('ttl') && !isGiven('wait')) {
+      if (name === 'ls' && commandArgs.length === 0 && !['ttl', 'wait', 'permits'].some(isGiven)) {
         const { listLocks } = await import('./lock-list.ts')
         return withClient(command, invocation, (call) =>
           interruptible(invocation.context.signals, (signal) =>
@@ -57,10 +64,55 @@ export function addLock(program: Command, invocation: Invocation): void {
           '--prefix, --limit and --waiters apply only to `balsa lock ls`; put -- before the command',
         )
       return withInterruptibleClient(command, invocation, flags, async (call, options) => {
-        await using lock = await call.client.lock(name, options)
+        await using lock = await call.client.lock(
+          name,
+          flags.permits ? { ...options, permits: flags.permits } : options,
+        )
         return await run(call, commandArgs, lock, options)
       })
     },
+  )
+}
+
+/** Keeps a command that failed from being recorded as finished. */
+class CommandFailure extends Error {}
+
+/** `balsa once ID -- CMD …`: runs a command unless it has already succeeded under this id. */
+export function addOnce(program: Command, invocation: Invocation): void {
+  const command = addHoldOptions(program.command('once'))
+    .description(
+      'run a command on only one of many machines; the others wait, and exit with 0 once it has succeeded. If it fails ' +
+        'or its machine dies, the next one runs it, so it can run twice. Sets $BALSA_LOCK_TOKEN to the fencing token',
+    )
+    .usage('[options] <id> -- <command> [arguments...]')
+    .argument('<id>', 'names this run of the job, such as report/2027-01-31')
+    .argument('<command...>')
+    .addOption(
+      durationOption(
+        '--remember <duration>',
+        'skip the command for this long after it has succeeded (default: 1d)',
+        MAX_TTL_DAYS,
+      ),
+    )
+  command.action((id: string, commandArgs: string[], flags: HoldOptions & { readonly remember?: number }) =>
+    withInterruptibleClient(command, invocation, flags, async (call, options) => {
+      let exitCode: number = ExitCode.Ok
+      const task = async (lock: Lock): Promise<void> => {
+        exitCode = await run(call, commandArgs, lock, options)
+        if (exitCode !== ExitCode.Ok) throw new CommandFailure()
+      }
+      try {
+        const { ran } = await call.client.runOnce(id, task, { ...options, rememberMs: flags.remember })
+        if (!ran)
+          await printExitReason(
+            call,
+            `skipped: ${id} has already run. To run it again, delete the key ${id}/done`,
+          )
+      } catch (error) {
+        if (!(error instanceof CommandFailure)) throw error
+      }
+      return exitCode
+    }),
   )
 }
 
@@ -80,6 +132,13 @@ export function addElect(program: Command, invocation: Invocation): void {
   command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
     withInterruptibleClient(command, invocation, flags, async (call, options) => {
       const { signal } = options
+      if (commandArgs.length === 0)
+        await checkName(
+          invocation.context,
+          name,
+          'the name of an election',
+          'To list elections, use `balsa lock ls`',
+        )
       await using leadership = await call.client.elect(name, { value: flags.value ?? '', ...options })
       if (commandArgs.length > 0) return await run(call, commandArgs, leadership, options)
       const { token } = leadership

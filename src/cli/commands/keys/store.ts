@@ -9,5 +9,6 @@ export const STORE_COMMANDS: Commands = Object.freeze({
   count: async () => (await import('./list.ts')).addCount,
   delete: async () => (await import('./delete.ts')).addDelete,
   cas: async () => (await import('./cas.ts')).addCas,
+  incr: async () => (await import('./incr.ts')).addIncr,
   transaction: async () => (await import('./transaction.ts')).addTransaction,
 })

@@ -10,6 +10,7 @@ import {
   visit,
   type YAMLMap,
 } from 'yaml'
+import stripJsonComments from 'strip-json-comments'
 import { type Item, lineError } from './item.ts'
 import { partitionPoint } from '../../../binary-search.ts'
 
@@ -20,8 +21,10 @@ const MAX_NODES = 1_000_000
 /** Tags that do not change the text of a value. */
 const PLAIN_TAG = /^(?:!|tag:yaml\.org,2002:(?:str|int|float|bool|null|timestamp|map|seq))$/
 
-/** Returns one item per leaf of a JSON document. Throws TextError. */
-export function jsonItems(text: string): Item[] {
+/** Returns one item per leaf of a JSON document, which may have comments. Throws TextError. */
+export function jsonItems(commented: string): Item[] {
+  // Comments and trailing commas become spaces, so positions stay the same.
+  const text = stripJsonComments(commented, { trailingCommas: true })
   const problem = syntaxProblem(text)
   if (problem !== undefined) {
     const line = text.slice(0, offsetOf(problem, text)).split('\n').length
@@ -32,8 +35,11 @@ export function jsonItems(text: string): Item[] {
   return yamlItems(text.replaceAll('\t', ' '))
 }
 
-/** Returns one item per leaf of a YAML document, with its path as the key. Throws TextError. */
-export function yamlItems(text: string): Item[] {
+/**
+ * Returns one item per leaf of YAML documents, with its path as the key. Throws TextError.
+ * @param selected the number of the only document to read, from 1. Empty documents do not count
+ */
+export function yamlItems(text: string, selected?: number): Item[] {
   const lineCounter = new LineCounter()
   const lineAt = (offset = 0): number => lineCounter.linePos(offset).line
   const lineOf = (node: Node): number => lineAt(node.range?.[0])
@@ -47,11 +53,29 @@ export function yamlItems(text: string): Item[] {
   })
   const [error] = documents.flatMap(({ errors }) => errors)
   if (error) throw lineError(lineAt(error.pos[0]), `invalid YAML: ${error.message}`)
-  const [root, second] = documents.flatMap(({ contents }) =>
+  const roots = documents.flatMap(({ contents }) =>
     contents === null || (isScalar(contents) && contents.source === '') ? [] : [contents],
   )
-  if (root === undefined) return []
-  if (second) throw lineError(lineOf(second), 'a second YAML document starts here: import one at a time')
+  if (selected !== undefined && selected > roots.length)
+    throw lineError(1, `there is no document ${selected}: the file has ${roots.length}`)
+  const items = new Map<string, Item>()
+  for (const root of selected === undefined ? roots : [roots[selected - 1]!]) {
+    for (const [key, item] of leavesOf(root, lineOf)) {
+      const earlier = items.get(key)
+      // Later documents are often alternatives, such as Spring's profiles, so none of them wins.
+      if (earlier?.value.equals(item.value) === false)
+        throw lineError(
+          item.line,
+          `${JSON.stringify(key)} has another value on line ${earlier.line}: choose a document with --document 1 to ${roots.length}`,
+        )
+      items.set(key, item)
+    }
+    if (items.size > MAX_NODES) throw lineError(lineOf(root), `more than ${MAX_NODES} names and values`)
+  }
+  return [...items.values()]
+}
+
+function leavesOf(root: Node, lineOf: (node: Node) => number): Map<string, Item> {
   if (isScalar(root)) throw lineError(lineOf(root), 'expected names with values, not a single value')
 
   const anchors = new Map<string, Node>()
@@ -123,7 +147,7 @@ export function yamlItems(text: string): Item[] {
     items.set(key, { key: Buffer.from(key), value: Buffer.from(value), line })
   }
   walk({ node: root, line: lineOf(root) }, [])
-  return [...items.values()]
+  return items
 }
 
 interface Child {

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import { type JsonPart, JsonSplitter, parseJson } from '../../../json.ts'
 import { TextError } from '../../../text.ts'
 import { decode } from '../values.ts'
@@ -19,6 +20,15 @@ const ENVELOPE_FIELDS = ['header', 'kvs', 'more', 'count', 'revision', 'entries'
 /** Maximum number of characters before the first record. */
 const MAX_ENVELOPE_HEAD = 4096
 
+const NAMES = Object.freeze({ consul: 'a Consul export', etcd: 'an etcd export' })
+
+/** The sample of a Consul export ends after this many records, or with a value of this size. */
+const SAMPLE_RECORDS = 1000
+const SAMPLE_VALUE_BYTES = 16 * 1024
+
+/** A longer value is unlikely to be valid base64 by accident. */
+const MAX_WORD_BYTES = 24
+
 const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
 
 /**
@@ -30,8 +40,12 @@ export async function* recordItems(
   chunks: AsyncIterable<string>,
   explicitFormat: RecordFormat | undefined,
   warn: Warn,
+  onDetected: (format: string) => void,
 ): AsyncGenerator<Item> {
   let fileFormat: RecordFormat | undefined
+  /** The first records of what looks like a Consul export. They wait until their values have confirmed that. */
+  const sample: Item[] = []
+  let isConfirmed = explicitFormat !== undefined
   for await (const part of partsOf(chunks)) {
     const { line } = part
     const fields = fieldsOf(part)
@@ -45,8 +59,37 @@ export async function* recordItems(
     if (fields.encoding === undefined && format !== (fileFormat ??= format))
       throw lineError(line, `a record in ${format} format follows ${fileFormat} records: pass --format`)
     const item = itemOf(fields, format, line, warn)
-    if (item) yield item
+    if (!isConfirmed && format === 'consul') {
+      if (item && sample.push(item) < SAMPLE_RECORDS && item.value.length < SAMPLE_VALUE_BYTES) continue
+      assertEncoded(sample)
+    } else if (item) sample.push(item)
+    if (!isConfirmed && format !== 'balsa') onDetected(NAMES[format])
+    isConfirmed ||= format !== 'balsa'
+    yield* sample.splice(0)
   }
+  if (sample.length === 0) return
+  assertEncoded(sample)
+  onDetected(NAMES.consul)
+  yield* sample
+}
+
+/**
+ * Scripts often decode the values of a Consul export and keep its other fields. Short words such as `true` and `8080` are
+ * valid base64 too, but what they decode to is not text.
+ */
+function assertEncoded(items: readonly Item[]): void {
+  const values = items.filter(({ value }) => value.length > 0)
+  const doubtful = values.filter(
+    ({ value }) =>
+      value.length <= MAX_WORD_BYTES && (!isUtf8(value) || /[^\P{Cc}\s]/u.test(value.toString())),
+  )
+  const [first] = doubtful
+  if (first === undefined || doubtful.length < values.length / 2) return
+  throw lineError(
+    first.line,
+    `this looks like a Consul export, but the value "${first.value.toString('base64')}" may be text as well as base64. ` +
+      'Pass --format consul to decode the values, or --format balsa to store them as they are',
+  )
 }
 
 /** Tells `JsonSplitter` whether the array that follows `head` holds the records. */
@@ -85,7 +128,7 @@ function fieldsOf({ text, line }: JsonPart): Fields {
 }
 
 function settingsHint(line: number): string {
-  return line === 1 ? '; for settings, pass --format json, yaml or env' : ''
+  return line === 1 ? '; for settings, pass --format json, yaml, env or properties' : ''
 }
 
 function isEmptyEnvelope(fields: Fields): boolean {

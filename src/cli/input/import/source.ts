@@ -2,20 +2,22 @@ import { basename } from 'node:path'
 import { JsonSplitter } from '../../../json.ts'
 import type { CliContext } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
-import { sourceName, textChunks } from '../text-input.ts'
+import { sourceName, textChunks, utf8OrLatin1 } from '../text-input.ts'
 import { envItems } from './env.ts'
 import { type Item, lineError, type Warn } from './item.ts'
 import { isEnvelope, looksLikeRecord, recordItems } from './records.ts'
+import { propertiesItems } from './properties.ts'
 
 /** The values of `--format`. */
-export const FORMATS = ['balsa', 'consul', 'etcd', 'json', 'yaml', 'env'] as const
+export const FORMATS = ['balsa', 'consul', 'etcd', 'json', 'yaml', 'env', 'properties'] as const
 
-type SettingsFormat = 'json' | 'yaml' | 'env'
+type SettingsFormat = 'json' | 'yaml' | 'env' | 'properties'
 
 /** The flags that determine how a file is read. */
 export interface SourceOptions {
   readonly format?: (typeof FORMATS)[number]
   readonly prefix?: string
+  readonly document?: number
 }
 
 /** Maximum size of a settings file in characters, because settings are parsed in memory. */
@@ -30,9 +32,10 @@ const MAX_WARNINGS = 20
  */
 export async function* readItems(
   path: string,
-  { format: explicitFormat, prefix }: SourceOptions,
+  { format: explicitFormat, prefix, document }: SourceOptions,
   context: CliContext,
   report: (message: string) => void,
+  onDetected: (format: string) => void,
 ): AsyncGenerator<Item> {
   const warned = new Set<string>()
   const warn: Warn = (line, message) => {
@@ -40,7 +43,11 @@ export async function* readItems(
     warned.add(message)
     report(warned.size > MAX_WARNINGS ? 'further warnings are omitted' : `line ${line}: ${message}`)
   }
-  const source = textChunks(path, context)
+  // Java wrote these files in ISO 8859-1 before version 9, and still falls back to it.
+  const mayBeLatin1 = (explicitFormat ?? formatOfName(basename(path).toLowerCase())) === 'properties'
+  const source = mayBeLatin1
+    ? utf8OrLatin1(path, context, 2 * MAX_SETTINGS_LENGTH)
+    : textChunks(path, context)
   try {
     const head: string[] = []
     const format = explicitFormat ?? (await detectFormat(path, source, head))
@@ -48,15 +55,16 @@ export async function* readItems(
       yield* head
       yield* source
     })()
+    if (document !== undefined && format !== 'yaml') throw new UsageError('--document applies only to YAML')
     let items: AsyncIterable<Item> | Item[]
-    if (format === 'json' || format === 'yaml' || format === 'env') {
-      items = await settingsItems(chunks, format, warn)
+    if (format === 'json' || format === 'yaml' || format === 'env' || format === 'properties') {
+      items = await settingsItems(chunks, format, warn, document)
       if (prefix === undefined)
         throw new UsageError(
           `${sourceName(path)} contains settings: pass --prefix, such as --prefix app/, or --prefix "" for none`,
         )
     } else {
-      items = recordItems(chunks, format, warn)
+      items = recordItems(chunks, format, warn, onDetected)
     }
     const start = Buffer.from(prefix ?? '')
     for await (const item of items) {
@@ -89,7 +97,8 @@ async function detectFormat(
 }
 
 function formatOfName(name: string): SettingsFormat | undefined {
-  if (name.endsWith('.json')) return 'json'
+  if (/\.jsonc?$/.test(name)) return 'json'
+  if (name.endsWith('.properties')) return 'properties'
   if (/\.ya?ml$/.test(name)) return 'yaml'
   return /^\.env\.|\.env$/.test(name) ? 'env' : undefined
 }
@@ -98,6 +107,7 @@ async function settingsItems(
   chunks: AsyncIterable<string>,
   format: SettingsFormat,
   warn: Warn,
+  document: number | undefined,
 ): Promise<Item[]> {
   let text = ''
   for await (const chunk of chunks) {
@@ -107,6 +117,7 @@ async function settingsItems(
   }
   text = text.replaceAll(/\r\n?/g, '\n')
   if (format === 'env') return envItems(text, warn)
+  if (format === 'properties') return propertiesItems(text, warn)
   const { jsonItems, yamlItems } = await import('./nested.ts')
-  return format === 'json' ? jsonItems(text) : yamlItems(text)
+  return format === 'json' ? jsonItems(text) : yamlItems(text, document)
 }

@@ -57,3 +57,10 @@ await root.close()
 
 await using cluster = await startTestCluster()
 await cluster.client().put('a', 'b')
+
+export class LoggingClient extends BalsaClient {
+  override async lock(name: string, options?: import('balsa').QueueOptions): Promise<import('balsa').Lock> {
+    return super.lock(name, options)
+  }
+}
+export const asReader = (client: import('balsa').KeyValueClient): Pick<BalsaClient, 'get' | 'scan' | 'keys' | 'list' | 'history' | 'transaction'> => client

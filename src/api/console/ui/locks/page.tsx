@@ -6,6 +6,7 @@ import { escapeKey, unescapeKey } from '../keys/bytes.ts'
 import { pluralize } from '../keys/labels.ts'
 import { useLiveList } from '../live-list.tsx'
 import { type Column, KeyLink, Table, Untrusted } from '../table.tsx'
+import { permitsIn } from '../../../../wire/lock-queue.ts'
 
 const POLL_MS = 2000
 
@@ -111,8 +112,27 @@ const LOCK_COLUMNS: readonly Column<LockRow>[] = [
       </>
     ),
   },
-  { title: 'Holder', kind: 'main', cell: ({ holder }) => <Contender contender={holder} /> },
-  { title: 'Waiters', kind: 'main', cell: (lock) => <Waiters lock={lock} /> },
+  {
+    title: 'Holder',
+    kind: 'main',
+    cell: (lock) =>
+      [lock.holder, ...lock.queue.slice(0, otherHolders(lock))].map((holder) => (
+        <Contender key={holder.lease} contender={holder} />
+      )),
+  },
+  {
+    title: 'Waiters',
+    kind: 'main',
+    cell: (lock) => (
+      <Waiters
+        lock={{
+          ...lock,
+          queue: lock.queue.slice(otherHolders(lock)),
+          waiters: lock.waiters - otherHolders(lock),
+        }}
+      />
+    ),
+  },
   {
     title: 'Age',
     kind: 'number',
@@ -172,6 +192,11 @@ const LEASE_COLUMNS: readonly Column<LeaseRow>[] = [
     cell: ({ leftMs }) => formatAge(leftMs),
   },
 ]
+
+/** The number of those behind the first in line that hold a semaphore too. */
+function otherHolders({ holder, waiters }: LockRow): number {
+  return Math.min(waiters, permitsIn(new TextEncoder().encode(holder.value)) - 1)
+}
 
 /** Tenths of a second would suggest more precision than a list that is refreshed every two seconds has. */
 function formatAge(ms: number): string {

@@ -1,0 +1,60 @@
+// Command lines that are valid, but rarely do what their author meant. Scripts may rely on them, so they still run.
+import type { Command } from 'commander'
+import { type CliContext, write } from './context.ts'
+import { UsageError } from './failure.ts'
+import { escapeField } from './output/escape.ts'
+
+/** Subcommands of other commands. */
+const VERBS: ReadonlySet<string> = new Set([
+  'ls',
+  'list',
+  'status',
+  'show',
+  'info',
+  'help',
+  'create',
+  'restore',
+  'start',
+  'stop',
+])
+
+/** Unlike other notes, a warning is printed with `--json` too. */
+export function warn({ stderr }: CliContext, message: string): Promise<void> {
+  return write(stderr, `balsa: warning: ${escapeField(message, stderr)}\n`)
+}
+
+/** Warns about each prefix on the command line that ends like a pattern. */
+export async function checkPrefixes(command: Command, context: CliContext): Promise<void> {
+  const isKeyPrefix = (name: string): boolean =>
+    ['prefix', 'from', 'to'].includes(name) || (name === 'key' && command.name() === 'grant')
+  const operands = command.registeredArguments.map((argument, i): unknown =>
+    isKeyPrefix(argument.name()) ? command.processedArgs[i] : undefined,
+  )
+  for (const prefix of [...operands, command.opts()['prefix']]) {
+    const start = typeof prefix === 'string' ? prefix.replace(/[*…]+$/, '') : undefined
+    if (start === undefined || start === prefix) continue
+    const flag = command.name() === 'grant' ? ' --prefix' : ''
+    await warn(
+      context,
+      `"${prefix as string}" is taken literally, because there are no wildcards. For all keys that start with "${start}", use '${start}'${flag}`,
+    )
+  }
+}
+
+/**
+ * Catches a word such as `ls` where a name is expected. On a terminal, a file of that name is refused.
+ *
+ * @param meaning what the word is taken for, if not a file
+ */
+export async function checkName(
+  context: CliContext,
+  name: string,
+  meaning?: string,
+  advice?: string,
+): Promise<void> {
+  if (!VERBS.has(name)) return
+  const message = `"${name}" is not a subcommand here, but ${meaning ?? 'the name of a file to write'}. ${advice ?? `If you mean that, write ./${name}`}`
+  if (meaning === undefined && context.stdin.isTTY === true && context.stderr.isTTY === true)
+    throw new UsageError(message)
+  await warn(context, message)
+}
