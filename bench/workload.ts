@@ -7,7 +7,7 @@ import type { LoadOptions, CallTimer } from './load.ts'
 export const OPS = Object.freeze([
   ...(['put', 'get', 'lease-get', 'stale-get', 'mixed', 'recent'] as const),
   ...(['fast-put', 'fast-mixed', 'fast-recent'] as const),
-  ...(['range', 'scan', 'count'] as const),
+  ...(['range', 'scan', 'count', 'increment'] as const),
 ])
 
 /** One of OPS. */
@@ -40,9 +40,10 @@ export interface Workload {
   readonly writes: { begun: number; acknowledged: number }
 }
 
-type Store = Pick<BalsaClient, 'put' | 'get' | 'count'> & {
-  scan(...args: Parameters<BalsaClient['scan']>): AsyncIterable<{ readonly value: Uint8Array }>
-}
+type Store = Pick<BalsaClient, 'put' | 'get' | 'count'> &
+  Partial<Pick<BalsaClient, 'increment'>> & {
+    scan(...args: Parameters<BalsaClient['scan']>): AsyncIterable<{ readonly value: Uint8Array }>
+  }
 
 const untimed: CallTimer = (_name, call) => call()
 
@@ -85,6 +86,11 @@ export function workloadOf(op: Op, client: Store, options: WorkloadOptions, rand
   const runs: Record<Op, LoadOptions['run']> = {
     put: putRandom,
     'fast-put': putRandom,
+    increment: async () => {
+      writes.begun++
+      await client.increment!('counter')
+      writes.acknowledged++
+    },
     get,
     'lease-get': () => client.get(names[choose()]!, { consistency: 'lease' }),
     'stale-get': () => client.get(names[choose()]!, { consistency: 'stale' }),

@@ -52,7 +52,7 @@ describe('the view of clients', () => {
       '',
       'id       name  address        req/s  in/s     out/s   cost  mostly',
       'n1-ham   ham   10.244.12.133  9,000   0 B       0 B  2.0 %  writes flags/beta',
-      'n1-list  list  10.244.12.133      4   0 B  8.58 MiB   60 %  lists orders/*',
+      'n1-list  list  10.244.12.133      4   0 B  8.58 MiB   60 %  lists orders/',
       'n1-web   web   10.244.12.133     50   0 B       0 B  3.0 %  -',
     ])
   })

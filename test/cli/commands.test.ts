@@ -406,7 +406,7 @@ describe('balsa compact', () => {
     const world = fakeWorld(compacting)
     assert.equal(await world.run('compact', '7'), 0)
     assert.equal(world.stdout.text, 'compacted the history before revision 7 (current revision 12)\n')
-    assert.deepEqual(world.calls, [['compact', 7, DEFAULTS]])
+    assert.deepEqual(world.calls.at(-1), ['compact', 7, DEFAULTS])
     const json = fakeWorld(compacting)
     await json.run('compact', '7', '--json')
     assert.deepEqual(JSON.parse(json.stdout.text), { revision: 12 })

@@ -97,7 +97,7 @@ describe('the command line on a real node', () => {
       assert.equal((await balsa(['put', 'k'.repeat(70_000), 'v', ...at])).exitCode, 2)
       const status = await balsa(['status', ...at])
       assert.equal(status.exitCode, 0)
-      assert.match(status.text, /│ \* .*n1 .*leader .*serving/)
+      assert.match(status.text, /\* +n1 .*leader .*serving/)
       assert.equal(await node.stop(), 0)
 
       const away = await balsa(['get', 'bytes', '--endpoints', found[1]!, '--timeout', '200ms', '--json'])

@@ -142,7 +142,7 @@ describe('increment', () => {
     await using old = await startLiveNode({}, undefined, Level.Encryption)
     await using early = new BalsaClient({ endpoints: [old.clientAddress], timeoutMs: 500 })
     await early.put('n', '1', { timeoutMs: 10_000 })
-    await assert.rejects(early.increment('n'), { outcomeUnknown: false, message: /level 10/ })
+    await assert.rejects(early.increment('n'), { outcomeUnknown: false, message: /a newer release/ })
   })
 })
 

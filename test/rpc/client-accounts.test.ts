@@ -42,7 +42,13 @@ describe('a client account', () => {
       clock.pass(1000)
       if (second === 0) assert.equal(account.rates(clock.now()).requests, 1000)
     }
-    assert.deepEqual(account.rates(clock.now()), { requests: 10, bytesIn: 0, bytesOut: 500, costMs: 0 })
+    assert.deepEqual(account.rates(clock.now()), {
+      requests: 10,
+      refused: 0,
+      bytesIn: 0,
+      bytesOut: 500,
+      costMs: 0,
+    })
     for (let second = 0; second < 5; second++) clock.pass(1000)
     assert.equal(account.rates(clock.now()).requests, 0)
     assert.equal(clock.timerCount, 0)
@@ -101,7 +107,9 @@ describe('closed connections', () => {
     socket.destroy()
     for (let i = 0; i < 50; i++) useOnce(accounts, 'curl')
     const summary = accounts.all().map((each) => [each.address, each.name, each.rates(clock.now())])
-    assert.deepEqual(summary, [['10.0.0.1', 'curl', { requests: 50, bytesIn: 5000, bytesOut: 0, costMs: 0 }]])
+    assert.deepEqual(summary, [
+      ['10.0.0.1', 'curl', { requests: 50, refused: 0, bytesIn: 5000, bytesOut: 0, costMs: 0 }],
+    ])
     assert.equal(accounts.find(accounts.all()[0]!.number), undefined)
     for (let second = 0; second < 5; second++) clock.pass(1000)
     assert.deepEqual([accounts.all(), clock.timerCount], [[], 0])

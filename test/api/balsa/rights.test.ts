@@ -271,7 +271,7 @@ describe('user permissions', () => {
     await done('user', 'grant', 'olga', 'ops')
     assert.match(await done('user'), /olga .* ops/)
     const roles = await done('role')
-    assert.match(roles, /ops .* read and write .* jobs\/…/)
+    assert.match(roles, /ops .* read and write .* jobs\/ --prefix/)
     assert.match(roles, /ops .* read .* one key/)
     const olga = ['--endpoints', cluster.addresses.join(','), '--user', 'olga:pass word']
     assert.equal((await balsa(...olga, 'put', 'jobs/1', 'x')).exitCode, 0)

@@ -124,10 +124,9 @@ describe('S3 as an object store', () => {
 
   it('waits longer for the completion of an upload than for other requests', async (t) => {
     const respond: RequestListener = (request, response) => {
-      request.resume()
       if (request.url!.includes('?uploads'))
         response.end('<InitiateMultipartUploadResult><UploadId>07</UploadId></InitiateMultipartUploadResult>')
-      else if (request.method === 'PUT') request.on('end', () => response.end())
+      else if (request.method === 'PUT') response.end()
       else
         setTimeout(
           () => response.end('<CompleteMultipartUploadResult><Key/></CompleteMultipartUploadResult>'),

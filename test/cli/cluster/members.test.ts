@@ -14,8 +14,8 @@ describe('balsa members', () => {
   it('lists the members, as text and as JSON', async () => {
     const world = fakeWorld({ methods: { members } })
     assert.equal(await world.run('members'), 0)
-    assert.match(world.stdout.text, /n1 +│ leader +│ n1:7001 +│ n1:8001 +│ up to date/)
-    assert.match(world.stdout.text, /n2 +│ learner .* 1 entry behind/)
+    assert.match(world.stdout.text, /n1 +leader +n1:7001 +n1:8001 +up to date/)
+    assert.match(world.stdout.text, /n2 +learner .* 1 entry behind/)
     const json = fakeWorld({ methods: { members } })
     await json.run('members', '--json')
     assert.deepEqual(JSON.parse(json.stdout.text), MEMBERS)

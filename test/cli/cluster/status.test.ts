@@ -73,13 +73,8 @@ describe('balsa status', () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--wide'), 0)
     const lines = world.stdout.text.split('\n')
-    const rows = lines.filter((line) => /n\d/.test(line) && line.includes('│'))
-    const cells = rows.map((row) =>
-      row
-        .split('│')
-        .map((cell) => cell.trim())
-        .slice(1, -1),
-    )
+    const rows = lines.filter((line) => /^[* ]*n\d  /.test(line))
+    const cells = rows.map((row) => row.split(/  +/))
     assert.deepEqual(cells, [
       ['', 'n1', 'follower', '4', '120', '119', '121', '77', '127.0.0.1:7001', 'serving', '1.2.3'],
       ['*', 'n2', 'leader', '4', '120', '119', '121', '77', '127.0.0.1:7002', 'serving', '1.2.3'],
@@ -91,13 +86,8 @@ describe('balsa status', () => {
   it('shows used and free space with --disk', async () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--disk', '--wide'), 0)
-    const rows = world.stdout.text.split('\n').filter((line) => /n\d/.test(line) && line.includes('│'))
-    const cells = rows.map((row) =>
-      row
-        .split('│')
-        .map((cell) => cell.trim())
-        .slice(1, -1),
-    )
+    const rows = world.stdout.text.split('\n').filter((line) => /^[* ]*n\d  /.test(line))
+    const cells = rows.map((row) => row.split(/  +/))
     const data = ['1–121', '5.00 MiB', '999 B']
     const rest = ['100', '1.2 s', '7', '300 GiB', '1.00 TiB']
     assert.deepEqual(cells, [
@@ -114,7 +104,7 @@ describe('balsa status', () => {
     }
     const world = fakeWorld(withStatus({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, ...memory }) }))
     assert.equal(await world.run('status', '--memory'), 0)
-    assert.match(world.stdout.text, /limit │ +keys .*n1 +│ +256 MiB │ 1\.00 MiB │.*n2 +│ +- +│ +- +│/s)
+    assert.match(world.stdout.text, /limit +keys\nn1 +256 MiB +1\.00 MiB\nn2 +- +-\n/)
   })
 
   it('fits 80 columns, and lists problems and fixes below the table', async () => {
@@ -140,7 +130,7 @@ describe('balsa status', () => {
       text.split('\n').filter((line) => line.length > 80),
       [],
     )
-    assert.match(text, /123456789012 .*│ alarm .*│ disk low .*│ unreachable .*┘\nbalsa-0: its state differs/s)
+    assert.match(text, /123456789012 .* alarm .* disk low .* unreachable .*\n\nbalsa-0: its state differs/s)
     for (const part of [
       cure,
       'n3: unreachable: connection refused',
@@ -163,7 +153,7 @@ describe('balsa status', () => {
       }),
     )
     await mixed.run('status')
-    assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0\+c0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
+    assert.match(mixed.stdout.text, / n1 .*7001 .* 1\.3\.0\+c0\n.* n2 .* 1\.2\.3\n/)
     assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
   })
 
@@ -208,7 +198,7 @@ describe('balsa status', () => {
   it('shows the endpoints if no node responds', async () => {
     const world = fakeWorld(withStatus({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
     assert.equal(await world.run('status'), 3)
-    assert.match(world.stdout.text, /│ \? .*127\.0\.0\.1:7001 .*unreachable/)
+    assert.match(world.stdout.text, / \? .*127\.0\.0\.1:7001 .*unreachable/)
     assert.match(world.stdout.text, /0 of 1 nodes reachable/)
   })
 

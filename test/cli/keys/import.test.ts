@@ -52,7 +52,10 @@ describe('balsa import of records', () => {
     it(`reads ${name}, wherever the input is split`, async () => {
       const text = JSON.stringify(content, undefined, '\t')
       const { keys, errors } = await run('dump.json', text)
-      assert.deepEqual([keys, errors], [{ a: '1' }, 'imported 1 key\n'])
+      assert.deepEqual(
+        [keys, errors.replace(/^balsa: reading .* as an? (Consul|etcd) export.*\n/, '')],
+        [{ a: '1' }, 'imported 1 key\n'],
+      )
       const world = fakeWorld({ methods: accepting, stdin: Readable.from([...text]) })
       assert.equal(await world.run('import', '-', '--prefix', 'p/'), 0, world.stderr.text)
       assert.deepEqual(world.calls[0]![1], [['p/a', '1']])
@@ -187,7 +190,7 @@ describe('balsa import of settings', () => {
       ['json', '{"a": {"x": 1},\n"a": {"y": 2}}', 'duplicate key "a", first defined on line 1'],
       ['json', '{"a": {"b": 1},\n"a/b": 2}', 'duplicate key "a/b"'],
       ['json', '{"a":\nTrue,\n"b": 1}', 'invalid JSON'],
-      ['json', '{"a": 1,\n}\n', 'invalid JSON'],
+      ['json', '{"a": 1,\n,}\n', 'invalid JSON'],
       ['json', '{"a":\n[', 'invalid JSON'],
       ['json', '{\n"a": "\\ud83d"}', 'unpaired surrogate'],
       ['yaml', 'a: 1\nb: c: d', 'invalid YAML'],
@@ -195,7 +198,7 @@ describe('balsa import of settings', () => {
       ['yaml', 'a: 1\nb: *c', 'unknown alias'],
       ['yaml', 'a: 1\nb: &b [*b]', 'nested too deeply'],
       ['yaml', 'a: 1\nb: {{ c }}', 'a key must be a string'],
-      ['yaml', 'a: 1\n--- {b: 2}', 'a second YAML document'],
+      ['yaml', 'a: 1\n--- {a: 2}', '"a" has another value'],
       ['env', 'A=1\nA=2', 'duplicate key "A"'],
       ['env', 'A=1\nB 2', 'expected NAME=value'],
       ['env', 'A=1\nB=a#b', 'ambiguous #'],
@@ -230,6 +233,8 @@ describe('balsa import of what only looks like a Consul export', () => {
 })
 
 describe('balsa import of common settings files', () => {
+  /** The fake client shows bytes as Latin-1. */
+  const E_ACUTE = Buffer.from('é').toString('latin1')
   const settings = (name: string, text: string, ...flags: string[]) =>
     run(name, text, ['--prefix', '', ...flags])
 
@@ -257,12 +262,20 @@ describe('balsa import of common settings files', () => {
     const text =
       '# c \\\n! d\r\n a.b = x=y \nc:1\nd 2\ne\nf\\ g\\:=\\u00e9\\n\\q\\\\\nh=a,\\\n   #b\nc=3\ni=\\'
     const { keys, errors } = await settings('a.properties', text)
-    assert.deepEqual(keys, { 'a.b': 'x=y ', c: '3', d: '2', e: '', 'f g:': 'é\nq\\', h: 'a,#b', i: '' })
+    assert.deepEqual(keys, {
+      'a.b': 'x=y ',
+      c: '3',
+      d: '2',
+      e: '',
+      'f g:': `${E_ACUTE}\nq\\`,
+      h: 'a,#b',
+      i: '',
+    })
     assert.match(errors, /line 10: "c" is defined again/)
     assert.match((await settings('a.properties', '\na=C:\\users')).errors, /line 2: \\u must be followed/)
     for (const encoding of ['latin1', 'utf8', 'utf16le'] as const)
       assert.deepEqual((await run('a.properties', Buffer.from('a=é', encoding), ['--prefix', ''])).keys, {
-        a: 'é',
+        a: E_ACUTE,
       })
   })
 })

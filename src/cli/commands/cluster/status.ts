@@ -49,7 +49,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
       const problems = problemLines(status)
       const output = [
-        ...tables.map((columns) => tableOf(columns, paint)),
+        ...tables.map((columns) => `${tableOf(columns, paint)}\n`),
         ...lines(problems, 'bad'),
         ...lines(
           [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
