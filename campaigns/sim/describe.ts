@@ -89,6 +89,8 @@ function describeEntry(entry: LogEntry): string {
   switch (operation.type) {
     case 'put':
       return `${position} put ${text(operation.key)}=${text(operation.value)}${who}`
+    case 'increment':
+      return `${position} increment ${text(operation.key)}${who}`
     case 'cas':
       return `${position} cas ${text(operation.key)}=${text(operation.newValue)}${who}`
     case 'transaction':

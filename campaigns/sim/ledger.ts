@@ -111,6 +111,8 @@ export class Ledger {
         this.#applyStep(step, revision)
     } else if (operation.type === 'delete') {
       this.#put(operation.key, revision, undefined)
+    } else if (operation.type === 'increment') {
+      this.#put(operation.key, revision, this.#sumOf(operation))
     } else if (operation.type === 'put' || operation.type === 'cas') {
       this.#put(operation.key, revision, operation.type === 'put' ? operation.value : operation.newValue)
       this.leased.changed(Buffer.from(operation.key).toString(), result.lease ?? operation.lease)
@@ -254,13 +256,13 @@ export class Ledger {
     for (const key of this.leased.deletedBy(expiry)) this.#put(Buffer.from(key), this.revision, undefined)
   }
 
+  #sumOf({ key, value }: Put): Uint8Array {
+    const before = this.newestOf(Buffer.from(key).toString())?.value ?? 0
+    return Buffer.from(`${Number(before) + Number(Buffer.from(value).toString())}`)
+  }
+
   #applyStep(step: Step, revision: number): void {
-    if (step.type === 'put') {
-      const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
-      const sum =
-        step.increment && Number(this.newestOf(text(step.key))?.value ?? 0) + Number(text(step.value))
-      this.#put(step.key, revision, sum === undefined ? step.value : Buffer.from(`${sum}`))
-    }
+    if (step.type === 'put') this.#put(step.key, revision, step.increment ? this.#sumOf(step) : step.value)
     if (step.type !== 'delete') return
     const { from, to } = step
     for (const name of [...this.#versions.keys()].sort()) {

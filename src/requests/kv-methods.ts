@@ -117,6 +117,7 @@ export const KV_METHODS = withPaths({
   PutMany: write(writes.putManyRequest, writes.putManyResponse),
   Delete: write(writes.deleteRequest, writes.deleteResponse),
   CompareAndSwap: write(writes.compareAndSwapRequest, writes.compareAndSwapResponse),
+  Increment: write(writes.incrementRequest, writes.putResponse),
   Transaction: write(writes.transactionRequest, writes.transactionResponse),
   Compact: {
     ...write(writes.compactRequest, writes.compactResponse),
@@ -176,6 +177,7 @@ const METHOD_BY_OPERATION: Readonly<Record<Operation['type'], Method<Command, Co
     putMany: KV_METHODS.PutMany,
     delete: KV_METHODS.Delete,
     cas: KV_METHODS.CompareAndSwap,
+    increment: KV_METHODS.Increment,
     compact: KV_METHODS.Compact,
     transaction: KV_METHODS.Transaction,
     grantLease: KV_METHODS.GrantLease,

@@ -27,6 +27,7 @@ export type Operation =
   | PutOperation
   | DeleteOperation
   | CasOperation
+  | IncrementOperation
   | PutManyOperation
   | CompactOperation
   | TransactionOperation
@@ -128,6 +129,34 @@ export const CAS: LeveledFields<CasOperation> = {
   lease: [6, unlessZero(leaseId), First],
   previous: [7, bool, First],
 }
+
+/** The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. */
+export type CounterRange = 'int64' | 'double'
+
+/** Adds to a key's value, a decimal integer. The key keeps its lease. */
+export interface IncrementOperation {
+  readonly type: 'increment'
+  readonly key: Uint8Array
+  /** The amount, in decimal. */
+  readonly value: Uint8Array
+  /** Applies only if the key is new. */
+  readonly ttlMs?: number | undefined
+  readonly increment: CounterRange
+}
+
+const counterRange = leveledEnum<CounterRange>({ int64: First, double: First }, () => {
+  throw new WireError('an increment has an unknown range')
+})
+
+export const INCREMENT: LeveledFields<IncrementOperation> = {
+  type: 'increment',
+  key: [1, bytes, First],
+  value: [2, bytes, First],
+  ttlMs: [3, unlessZero(uint), First],
+  increment: [4, counterRange, First],
+}
+
+const increment = leveled<IncrementOperation>(INCREMENT)
 
 /** Discards the history before a revision. */
 interface CompactOperation {
@@ -260,15 +289,9 @@ interface PutStep extends Put {
   readonly keepsLease?: boolean | undefined
   /** If nonzero, the key gets its own new lease with this TTL, and keeps neither its value nor its lease. */
   readonly ttlMs?: number | undefined
-  /**
-   * Makes it an increment: `value` is a decimal integer to add to the key's. The key keeps its lease, and `ttlMs`
-   * applies only if it is new.
-   */
+  /** Makes it an `IncrementOperation`. As a kind of put, it is subject to every rule for puts. */
   readonly increment?: CounterRange | undefined
 }
-
-/** The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. */
-export type CounterRange = 'int64' | 'double'
 
 const putStep = leveled<Omit<PutStep, 'ttlMs' | 'increment'>>({
   type: 'put',
@@ -292,25 +315,6 @@ const putWithTtlStep = leveled<PutWithTtlStep>({
   value: [2, bytes, First],
   ttlMs: [3, unlessZero(uint), First],
   previous: [4, bool, First],
-})
-
-interface IncrementStep extends Pick<PutStep, 'key' | 'value' | 'ttlMs'> {
-  readonly type: 'increment'
-  readonly increment: CounterRange
-}
-
-const incrementStep = leveled<IncrementStep>({
-  type: 'increment',
-  key: [1, bytes, First],
-  value: [2, bytes, First],
-  ttlMs: [3, unlessZero(uint), First],
-  increment: [
-    4,
-    leveledEnum<CounterRange>({ int64: First, double: First }, () => {
-      throw new WireError('an increment has an unknown range')
-    }),
-    First,
-  ],
 })
 
 interface DeleteStep extends KeyRange {
@@ -360,7 +364,7 @@ const nestedStep: MessageType<NestedStep> = depthLimited(
   leveled<NestedStep>(() => ({ type: 'transaction', ...TRANSACTION })),
 )
 
-type EncodedStep = Step | PutWithTtlStep | IncrementStep
+type EncodedStep = Step | PutWithTtlStep | IncrementOperation
 
 const steps = leveledOneOf<EncodedStep>(
   {
@@ -369,7 +373,7 @@ const steps = leveledOneOf<EncodedStep>(
     range: [3, rangeStep, First],
     transaction: [4, nestedStep, First],
     putWithTtl: [5, putWithTtlStep, EtcdRules],
-    increment: [6, incrementStep, Counters],
+    increment: [6, increment, Counters],
   },
   { once: 'a step', needed: 'a transaction has an unknown step' },
 )
@@ -477,6 +481,7 @@ export const OPERATION = leveledOneOf<Operation>(
     grantLease: [10, leveled<GrantLeaseOperation>(GRANT_LEASE), First],
     revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
     rights: [12, leveled<AccessControlOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
+    increment: [13, increment, Counters],
   },
   { once: 'an operation', needed: 'a command has a missing or unknown operation' },
 )

@@ -99,7 +99,7 @@ export interface CommandResult {
    * in the future. revokeLease: the lease existed.
    */
   readonly succeeded: boolean
-  /** The key's entry before the write, if it existed. Set for a failed cas, or if requested. */
+  /** The key's entry before the write, if it existed. Set for a failed cas, or if requested. For an increment, its new entry. */
   readonly current: KeyEntry | undefined
   /** The session that was opened; 0 for none. */
   readonly session: number

@@ -392,6 +392,18 @@ export const EXAMPLES: readonly Example[] = [
   example('PutMany, answer', writes.putManyResponse, { revision: 300 }),
   example('Delete', writes.deleteRequest, commandOf('delete')),
   example('Delete, answer', writes.deleteResponse, { revision: 300, succeeded: true, current: entry }),
+  example('Increment', writes.incrementRequest, {
+    session: 1,
+    sequence: 2,
+    firstUnacked: 2,
+    operation: {
+      type: 'increment',
+      key: Buffer.from('n'),
+      value: Buffer.from('-5'),
+      ttlMs: 300,
+      increment: 'double',
+    },
+  }),
   example('CompareAndSwap', writes.compareAndSwapRequest, commandOf('cas')),
   example('CompareAndSwap, answer', writes.compareAndSwapResponse, {
     revision: 300,

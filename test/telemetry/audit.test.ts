@@ -30,6 +30,7 @@ const OPERATIONS: { readonly [Type in Operation['type']]: readonly (Operation & 
   cas: [
     { type: 'cas', key: bytes('a'), expected: { type: 'value', value }, newValue: value, previous: true },
   ],
+  increment: [{ type: 'increment', key: bytes('n'), value: bytes('1'), increment: 'int64' }],
   delete: [{ type: 'delete', key: bytes('a'), previous: true }],
   putMany: [{ type: 'putMany', puts: ['t/1', 't/2', 'u'].map((key) => ({ key: bytes(key), value })) }],
   transaction: [

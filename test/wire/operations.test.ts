@@ -192,6 +192,7 @@ describe('the descriptions of operations have the same fields as kv.proto', () =
     PutRequest: writes.putRequest,
     PutManyRequest: writes.putManyRequest,
     DeleteRequest: writes.deleteRequest,
+    IncrementRequest: writes.incrementRequest,
     CompareAndSwapRequest: writes.compareAndSwapRequest,
     TransactionRequest: writes.transactionRequest,
     CompactRequest: writes.compactRequest,

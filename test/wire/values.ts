@@ -186,6 +186,8 @@ export function plainCommand({ operation, ...numbers }: Command): object {
       const { key, value, lease, previous, ttlMs } = operation
       return { ...numbers, put: { key, value, lease, previous, ttlMs } }
     }
+    case 'increment':
+      return { ...numbers, increment: operation }
     case 'delete':
       return { ...numbers, delete: { key: operation.key, previous: operation.previous } }
     case 'cas': {

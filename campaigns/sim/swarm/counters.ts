@@ -37,7 +37,12 @@ export class SimulatedCounters {
         const before = this.#values.length
         this.#possible++
         try {
-          this.#acknowledged(await client.increment(KEY), before)
+          this.#acknowledged(
+            this.#rng.chance(0.7)
+              ? await client.increment(KEY)
+              : (await client.transaction({ then: [{ increment: KEY }] })).results[0].value,
+            before,
+          )
         } catch (error) {
           if (!(error instanceof BalsaError)) throw error
           if (!error.outcomeUnknown) this.#possible--

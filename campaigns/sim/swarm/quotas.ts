@@ -178,7 +178,7 @@ function describe({ prefix, maxBytes, maxKeys, mode }: Quota, { bytes, keys }: U
   return `"${Buffer.from(prefix).toString()}" ${bytes}/${maxBytes} B ${keys}/${maxKeys} keys ${mode}`
 }
 
-/** What an operation does if it is executed. Undefined for transactions, which depend on their conditions. */
+/** What an operation does if it is executed. Undefined for those that depend on the state. */
 function effectsIn(operation: Operation): Effect[] | undefined {
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
   switch (operation.type) {
@@ -188,6 +188,7 @@ function effectsIn(operation: Operation): Effect[] | undefined {
       return [[text(operation.key), operation.newValue && text(operation.newValue)]]
     case 'putMany':
       return operation.puts.map(({ key, value }) => [text(key), text(value)])
+    case 'increment':
     case 'transaction':
       return undefined
     default:

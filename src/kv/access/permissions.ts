@@ -41,6 +41,7 @@ export function permissionsForWrite(
       const range = [rangeOf(operation.key)]
       return { read: operation.previous ? range : [], write: range }
     }
+    case 'increment':
     case 'cas': {
       const range = [rangeOf(operation.key)]
       return { read: range, write: range }

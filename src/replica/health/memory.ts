@@ -128,6 +128,7 @@ export class MemoryGauge {
     switch (operation.type) {
       case 'put':
       case 'cas':
+      case 'increment':
         return this.#isNewKey(operation.key)
       case 'putMany':
         return operation.puts.some(({ key }) => this.#isNewKey(key))

@@ -34,6 +34,7 @@ export function usesOfRead({ keys, range }: ReadRequest, response?: ReadResponse
 export function usesOfWrite(operation: Operation, succeeded = true): KeyUses {
   switch (operation.type) {
     case 'put':
+    case 'increment':
       return [keyUse(operation.key, 'write', operation.value.length)]
     case 'delete':
       return [keyUse(operation.key, 'write')]

@@ -8,6 +8,7 @@ import {
   ENCODED_TRANSACTION,
   encodedTransaction,
   type EncodedTransaction,
+  INCREMENT,
   pair,
   PUT,
   PUT_MANY,
@@ -27,6 +28,7 @@ export const DEFAULT_MAX_RESPONSE_BYTES = 4 * 1024 * 1024 - 64 * 1024
 export const putRequest = commandRequest<'put'>(PUT, 3)
 export const deleteRequest = commandRequest<'delete'>(DELETE, 2)
 export const compareAndSwapRequest = commandRequest<'cas'>(CAS, 6)
+export const incrementRequest = commandRequest<'increment'>(INCREMENT, 5)
 export const compactRequest = commandRequest<'compact'>(COMPACT, 2)
 
 /** A request has a lower limit on pairs than an entry that is already in the log. */

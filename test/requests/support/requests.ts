@@ -71,6 +71,15 @@ export const REQUESTS: Readonly<
   Delete: [
     ['write', writes.deleteRequest.encode({ ...command, operation: { type: 'delete', key: bytes('a/9') } })],
   ],
+  Increment: [
+    [
+      'read and write',
+      writes.incrementRequest.encode({
+        ...command,
+        operation: { type: 'increment', key: bytes('a/n'), value: bytes('1'), increment: 'int64' },
+      }),
+    ],
+  ],
   CompareAndSwap: [
     [
       'read and write',
