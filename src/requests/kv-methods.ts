@@ -117,7 +117,7 @@ export const KV_METHODS = withPaths({
   PutMany: write(writes.putManyRequest, writes.putManyResponse),
   Delete: write(writes.deleteRequest, writes.deleteResponse),
   CompareAndSwap: write(writes.compareAndSwapRequest, writes.compareAndSwapResponse),
-  Increment: write(writes.incrementRequest, writes.putResponse),
+  Increment: write(writes.incrementRequest, writes.incrementResponse),
   Transaction: write(writes.transactionRequest, writes.transactionResponse),
   Compact: {
     ...write(writes.compactRequest, writes.compactResponse),

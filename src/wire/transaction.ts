@@ -108,6 +108,22 @@ export function stepResultsOf(results: Encodable | undefined): readonly StepResp
   return results === undefined ? [] : stepResults.decode(results.bytes).results
 }
 
+/** The result of an increment outside a transaction: the same as inside one. A hot counter needs this to be cheap. */
+export function sumResults(sum: Uint8Array): Encodable {
+  const { length } = sum
+  const bytes = new Uint8Array(6 + length)
+  // StepResults.results, StepResult.put and PutResult.sum, each with its length.
+  bytes.set([0x0a, length + 4, 0x0a, length + 2, 0x12, length])
+  bytes.set(sum, 6)
+  return { bytes }
+}
+
+/** The inverse of `sumResults`. Undefined for any other result. Throws a WireError. */
+export function sumIn(results: Encodable | undefined): string | undefined {
+  const [result] = stepResultsOf(results)
+  return result?.type === 'put' ? result.sum : undefined
+}
+
 /** The field type for step results. */
 export const encodable: FieldType<Encodable> = mapped(
   bytes,

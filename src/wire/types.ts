@@ -99,11 +99,11 @@ export interface CommandResult {
    * in the future. revokeLease: the lease existed.
    */
   readonly succeeded: boolean
-  /** The key's entry before the write, if it existed. Set for a failed cas, or if requested. For an increment, its new entry. */
+  /** The key's entry before the write, if it existed. Set for a failed cas, or if requested. */
   readonly current: KeyEntry | undefined
   /** The session that was opened; 0 for none. */
   readonly session: number
-  /** For a transaction: the results of its steps. See `stepResultsOf`. */
+  /** For a transaction or an increment: the results of its steps. See `stepResultsOf`. */
   readonly results?: Encodable | undefined
   /** The id of the granted lease, if any. */
   readonly lease?: bigint | undefined

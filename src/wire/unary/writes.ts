@@ -1,4 +1,4 @@
-import { bool, type Codec, converted, list, message, optional, uint } from '../codec.ts'
+import { bool, type Codec, converted, list, message, optional, uint, string } from '../codec.ts'
 import { Level } from '../feature-level.ts'
 import { leveled } from '../leveled.ts'
 import {
@@ -15,7 +15,7 @@ import {
   transactionOperation,
 } from '../operations.ts'
 import { assertRequestRoom, keyEntry } from '../reads.ts'
-import { encodable } from '../transaction.ts'
+import { encodable, sumIn, sumResults } from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
 
@@ -80,5 +80,14 @@ export const transactionResponse: ResponseWith<'revision' | 'succeeded' | 'resul
   succeeded: [2, bool],
   results: [3, optional(encodable)],
 })
+
+export const incrementResponse: ResponseWith<'revision' | 'results'> = converted(
+  message<{ readonly revision: number; readonly sum: string }>({ revision: [1, uint], sum: [2, string] }),
+  ({ revision, results }) => ({ revision, sum: sumIn(results) ?? '' }),
+  ({ revision, sum }): Pick<CommandResult, 'revision' | 'results'> => ({
+    revision,
+    results: sumResults(Buffer.from(sum)),
+  }),
+)
 
 export const compactResponse: ResponseWith<'revision'> = message({ revision: [1, uint] })
