@@ -53,7 +53,7 @@ export async function checkName(
   advice?: string,
 ): Promise<void> {
   if (!VERBS.has(name)) return
-  const message = `"${name}" is not a subcommand here, but ${meaning ?? 'the name of a file to write'}. ${advice ?? `If you mean that, write ./${name}`}`
+  const message = `"${name}" is not a subcommand here, but ${meaning ?? 'a path to write to'}. ${advice ?? `If you mean that, write ./${name}`}`
   if (meaning === undefined && context.stdin.isTTY === true && context.stderr.isTTY === true)
     throw new UsageError(message)
   await warn(context, message)

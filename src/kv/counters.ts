@@ -23,7 +23,7 @@ export function resolveIncrement(
 ): PutStep | ErrorDetail {
   const { key } = step
   const refuse = (problem: string): ErrorDetail =>
-    invalid(`cannot increment ${JSON.stringify(Buffer.from(key).toString())}: ${problem}`)
+    invalid(`cannot add to ${JSON.stringify(Buffer.from(key).toString())}: ${problem}`)
   const amount = integerIn(step.value)
   if (amount === undefined) return refuse('the amount is not a 64-bit integer')
   const cell = keys.find(key)

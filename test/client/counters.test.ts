@@ -100,7 +100,7 @@ describe('increment', () => {
     const nested = { if: [{ key: 'stock', value: '6' }], then: [{ increment: 'word' }] }
     await assert.rejects(
       client.transaction({ then: [{ increment: 'stock' }, { transaction: nested }] }),
-      /cannot increment "word"/,
+      /cannot add to "word"/,
     )
     await assert.rejects(
       client.transaction({ then: [{ increment: 'stock' }, { increment: 'stock' }] }),

@@ -15,6 +15,7 @@ import {
 import { durationOption } from '../../input/option-values.ts'
 import { type Call, printResult, withClient } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
+import { checkName } from '../../mistakes.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the
@@ -61,6 +62,7 @@ function addStart(group: Command, invocation: Invocation): void {
   command.action(async (target: string, flags: StartFlags) => {
     if (target.trim() === '')
       throw new UsageError('the target must not be empty: specify s3://bucket/path or a directory')
+    await checkName(invocation.context, target)
     const location = /^[a-z][a-z\d+.-]+:/i.test(target) ? target : resolve(target)
     const { archiveLag: lagMs = 0, keep: keepMs = 0, encryption } = flags
     const recipients = await readRecipients(flags, invocation.context)

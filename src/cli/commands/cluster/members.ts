@@ -7,6 +7,7 @@ import { ExitCode } from '../../failure.ts'
 import { printExitReason, printTable, withClient, type Call } from '../../with-client.ts'
 import { type Cell, createColors, type Colors } from '../../output/terminal.ts'
 import { formatTable } from '../../output/columns.ts'
+import { warn } from '../../mistakes.ts'
 
 /** Interval between attempts to promote a learner, in milliseconds. */
 const RETRY_MS = 500
@@ -47,6 +48,8 @@ export function addMembers(program: Command, invocation: Invocation): void {
           await printExitReason(call, `${id} is not a member`)
           return ExitCode.NotFound
         }
+        if (name === 'update' && !flags.peerAddress && !flags.clientAddress)
+          await warn(invocation.context, 'nothing to update: pass --peer-address or --client-address')
         const members = await call.client.changeMembers([requested], options)
         return printMembers(
           call,
