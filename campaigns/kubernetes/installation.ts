@@ -26,6 +26,9 @@ interface StatefulSet {
 
 export const CHART = 'deploy/helm/balsa'
 
+/** The shortest lifetime that Kubernetes allows for a service account token. */
+export const TOKEN_SECONDS = 600
+
 /** The values of every installation. */
 export function values(tag: string): string[] {
   const shorterWaits = 'settings.drainMs=2000,minReadySeconds=2'
@@ -162,11 +165,20 @@ export class Installation {
     })
   }
 
-  /** Starts client.ts with the library of the given image. */
-  async startClient(tag: string, tls: boolean): Promise<void> {
+  /**
+   * Starts client.ts with the library of the given image.
+   * @param audience of the service account token with which it logs in
+   */
+  async startClient(tag: string, tls: boolean, audience?: string): Promise<void> {
+    const serviceAccountToken = { audience, path: 'token', expirationSeconds: TOKEN_SECONDS }
+    const volumes = [
+      ...(tls ? [{ name: 'tls', secret: { secretName: 'balsa-tls' } }] : []),
+      ...(audience ? [{ name: 'login', projected: { sources: [{ serviceAccountToken }] } }] : []),
+    ]
     const options: ClientOptions = {
       endpoints: podNames(3).map((name) => `${name}.balsa-peers.${this.namespace}.svc:7001`),
       ...(tls && { tls: { ca: '/tls/ca.crt' } }),
+      ...(audience && { login: { tokenFile: '/login/token' } }),
     }
     const program = String(await erased(join(import.meta.dirname, 'client.ts')))
     const container = {
@@ -175,7 +187,7 @@ export class Installation {
       command: ['node', '--input-type=module', '--eval', program],
       env: [{ name: 'CLIENT_OPTIONS', value: JSON.stringify(options) }],
       resources: { requests: { cpu: '100m' } },
-      volumeMounts: tls ? [{ name: 'tls', mountPath: '/tls' }] : [],
+      volumeMounts: volumes.map(({ name }) => ({ name, mountPath: `/${name}` })),
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
     }
     const spec = {
@@ -184,7 +196,7 @@ export class Installation {
       restartPolicy: 'Never',
       terminationGracePeriodSeconds: 1,
       containers: [container],
-      volumes: tls ? [{ name: 'tls', secret: { secretName: 'balsa-tls' } }] : [],
+      volumes,
       securityContext: { runAsNonRoot: true, runAsUser: 1000, seccompProfile: { type: 'RuntimeDefault' } },
     }
     const pod = {

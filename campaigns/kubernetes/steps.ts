@@ -11,8 +11,9 @@ import {
 } from 'node:fs'
 import { join, relative } from 'node:path'
 import { CHART_RELEASE, type ImageOptions, loadRelease, OLD_RELEASE } from './images.ts'
-import { CHART, type Installation, isReady, podNames, values } from './installation.ts'
+import { CHART, type Installation, isReady, podNames, values, TOKEN_SECONDS } from './installation.ts'
 import { applyRendered, interruptTask, restoreAtInstall } from './tasks.ts'
+import type { AccessControl } from '../../src/index.ts'
 
 export interface Step {
   readonly name: string
@@ -87,6 +88,12 @@ export const STEPS: readonly Step[] = [
     separate: 'apply',
     release: CHART_RELEASE,
     run: applyRendered,
+  },
+  {
+    name: 'service-account',
+    title: 'log in with a projected token, until Kubernetes has replaced it and it has expired',
+    separate: 'accounts',
+    run: serviceAccount,
   },
 ]
 
@@ -267,6 +274,48 @@ async function upgradeChart(cluster: Installation, tag: string, options: ImageOp
     await cluster.verify()
   }
   await cluster.assertImage(tag)
+  await cluster.remove()
+}
+
+async function serviceAccount(cluster: Installation, tag: string): Promise<void> {
+  const accounts = (...list: object[]) => ['--set-json', `auth.serviceAccounts=${JSON.stringify(list)}`]
+  const { namespace, lab } = cluster
+  const inClient = (...args: string[]) => cluster.kubectl('exec', 'client', '--', ...args)
+  const get = (...login: string[]) =>
+    inClient('balsa', 'get', 'fenced', '--endpoints=balsa:7001', '--tls-ca=/tls/ca.crt', ...login)
+  await cluster.reset()
+  const own = accounts({ namespace, name: 'default', role: 'app' })
+  await cluster.install(tag, '--set', 'tls.enabled=true,auth.enabled=true', ...own)
+  await cluster.settle()
+  await cluster.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '', '--prefix')
+  await cluster.startClient(tag, true, 'balsa')
+  const first = await inClient('cat', '/login/token')
+  const expiresAt = Date.now() + TOKEN_SECONDS * 1000
+  await cluster.verify()
+  const forApiServer = '--token-file=/var/run/secrets/kubernetes.io/serviceaccount/token'
+  await assert.rejects(get(forApiServer), /its audience must be "balsa"/)
+
+  lab.print('binding the whole namespace instead, and deleting the leader')
+  await cluster.change(...accounts({ namespace, role: 'app' }))
+  const { issuers } = await cluster.balsa<AccessControl>('balsa-0', 'issuer', 'ls')
+  assert.deepEqual(
+    issuers![0]!.bindings.map(({ claims }) => claims[0]!.isPrefix),
+    [true],
+  )
+  await deleteLeader(cluster)
+
+  while (Date.now() < expiresAt) {
+    lab.print(`the first token expires in ${Math.ceil((expiresAt - Date.now()) / 1000)} s`)
+    await lab.sleep(Math.min(60_000, expiresAt - Date.now()))
+  }
+  await assert.rejects(get(`--token=${first}`), /it has expired/)
+  await get('--token-file=/login/token')
+  await cluster.verify()
+
+  await cluster.change(...accounts({ namespace: 'other', role: 'app' }))
+  await assert.rejects(get('--token-file=/login/token'), /no binding gives helm#system:serviceaccount:/)
+  await cluster.change(...accounts())
+  assert.deepEqual((await cluster.balsa<AccessControl>('balsa-0', 'issuer', 'ls')).issuers, [])
   await cluster.remove()
 }
 

@@ -72,6 +72,7 @@ export const CHECKS = [
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
   check('restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
+  check('accounts', 760, 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), KUBERNETES),
   check('mutants', 740, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
 ]
 

@@ -36,6 +36,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     auth: async () => (await import('./commands/access/access-control.ts')).addAuth,
     user: async () => (await import('./commands/access/access-control.ts')).addUser,
     role: async () => (await import('./commands/access/access-control.ts')).addRole,
+    issuer: async () => (await import('./commands/access/issuer.ts')).addIssuer,
     'rate-limit': async () => (await import('./commands/access/rate-limit.ts')).addRateLimit,
   }),
 })

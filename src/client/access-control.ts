@@ -11,6 +11,7 @@ import type { IssueTokenRequest, IssueTokenResponse } from '../wire/unary/access
 import { checkOptions } from './arguments.ts'
 import type { Namespace } from './namespace.ts'
 import { keyRange, type Range } from './scan.ts'
+import { isIssuerChange, type IssuerChange, type IssuerInfo, toWireIssuer } from './issuers.ts'
 
 export { hashPassword }
 
@@ -52,6 +53,8 @@ export interface AccessControl {
   readonly enabled: boolean
   readonly users: readonly { readonly name: string; readonly roles: readonly string[] }[]
   readonly roles: readonly { readonly name: string; readonly permissions: readonly RolePermission[] }[]
+  /** Absent if there are none. */
+  readonly issuers?: readonly IssuerInfo[]
 }
 
 /**
@@ -114,7 +117,11 @@ const IGNORED: Readonly<Partial<Record<RightsChange['action'], readonly string[]
 })
 
 /** Validates a change and hashes its password. Rejects with InvalidArgumentError. */
-export async function toWireChange(change: RightsChange, { limits, prefix }: Namespace): Promise<WireChange> {
+export async function toWireChange(
+  change: RightsChange | IssuerChange,
+  { limits, prefix }: Namespace,
+): Promise<WireChange> {
+  if (isIssuerChange(change)) return { ...NO_CHANGE, action: change.action, issuer: toWireIssuer(change) }
   const { action } = change
   if (!Object.hasOwn(FIELDS, action))
     throw new InvalidArgumentError(`\`action\` must be one of ${Object.keys(FIELDS).join(', ')}`)
@@ -169,8 +176,9 @@ function permissionOf({ from, to }: KeyRange, read: boolean, write: boolean): Pe
 }
 
 /** Converts users and roles from the wire format to the public type. */
-export function toRights({ enabled, users, roles }: RightsTable): Rights {
+export function toRights({ enabled, users, roles, issuers }: RightsTable): Rights {
   return {
+    ...(issuers && { issuers }),
     enabled,
     users: users.map((user) => ({ name: user.name, roles: user.roles })),
     roles: roles.map(({ name, permissions }) => ({

@@ -1,12 +1,12 @@
 import type { LogLevelRequest, LogLevelResponse } from '../wire/log-level.ts'
 import { logLevelMethod } from '../wire/services.ts'
-import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
+import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
 import { unaryCall } from './unary-call.ts'
 
 interface LogLevelOptions {
   readonly timeoutMs: number
   readonly tls?: TlsOptions | undefined
-  readonly login?: Login | undefined
+  readonly login?: ImmediateLogin | undefined
   readonly name?: string | undefined
 }
 

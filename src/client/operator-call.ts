@@ -11,7 +11,7 @@ import {
   type UnaryMethod,
 } from '../wire/services.ts'
 import { PermissionDeniedError, UnavailableError } from '../errors.ts'
-import { clientHeaders, dialTls, type Login, type TlsOptions, withoutScheme } from './credentials.ts'
+import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
 import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 
@@ -25,7 +25,7 @@ export interface OperatorOptions {
   readonly endpoints: readonly string[]
   readonly timeoutMs: number
   readonly tls?: TlsOptions | undefined
-  readonly login?: Login | undefined
+  readonly login?: ImmediateLogin | undefined
   readonly name?: string | undefined
 }
 

@@ -6,6 +6,8 @@ import {
   INVALID_LOGIN,
   INVALID_TOKEN,
   type Identity,
+  bindingsOf,
+  nameOf,
 } from '../kv/access/identity.ts'
 import { type AccessControl, ROOT } from '../kv/access/access-control.ts'
 import type { HeldLeases } from '../kv/types.ts'
@@ -13,6 +15,7 @@ import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { hashPassword, verifyPassword } from '../wire/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS, type TokenUser, verifyToken } from '../wire/token.ts'
+import { claimedExpiry, type ExternalTokens } from './issuers/external-tokens.ts'
 
 /** The maximum number of cached results. */
 const MAX_CACHED = 10_000
@@ -66,9 +69,11 @@ export class Callers {
   /** Callbacks that resume the queued hash computations. */
   readonly #waiters: (() => void)[] = []
   readonly #maxChecks: number
+  readonly #external: ExternalTokens | undefined
 
   /** @param maxChecks the maximum number of running and queued checks */
-  constructor(source: CallersSource, maxChecks = 1000) {
+  constructor(source: CallersSource, maxChecks = 1000, external?: ExternalTokens) {
+    this.#external = external
     this.#source = source
     this.#maxChecks = maxChecks
   }
@@ -84,7 +89,7 @@ export class Callers {
     const { account } = caller
     if (account === undefined || user === account.user) return user
     const record = (name: Identity): Identity => {
-      if (typeof name === 'string' && accessControl.user(name) !== undefined) account.user = name
+      if (accessControl.knows(name)) account.user = nameOf(name)!
       return name
     }
     return user instanceof Promise ? user.then(record) : record(user)
@@ -95,12 +100,15 @@ export class Callers {
     accessControl: AccessControl,
   ): Identity | Promise<Identity> {
     if (isNode) return ROOT
-    if (authorization === undefined) return peerName
+    // A certificate's name must not pass for an external identity.
+    if (authorization === undefined) return peerName && bindingsOf(peerName) ? INVALID_LOGIN : peerName
     if (authorization !== this.#last.header)
       this.#last = { header: authorization, hash: hashOf(authorization) }
     const { hash } = this.#last
     const cached = this.#cachedUser(hash)
     if (cached !== undefined) return cached
+    const external = accessControl.table.issuers && this.#external?.identityOf(authorization, hash)
+    if (external !== undefined) return external
     const holder = this.#verifyToken(authorization)
     if (holder === 'expired') return EXPIRED_TOKEN
     if (holder === 'wrong') return INVALID_TOKEN
@@ -144,7 +152,11 @@ export class Callers {
    */
   expiryOf(caller: Caller, ifRenewed = Date.now() + RENEWABLE_TOKEN_TTL_MS): number {
     const token = this.tokenOf(caller)
-    if (token === undefined) return Infinity
+    if (token === undefined)
+      return (
+        (this.#source.accessControl.enabled ? claimedExpiry(caller.authorization ?? '') : undefined) ??
+        Infinity
+      )
     return token.lease === undefined ? token.expiresAtMs : ifRenewed
   }
 

@@ -20,6 +20,7 @@ import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
 import { type Feature, type FeatureDeps, featuresOf, type FeatureStatus } from './features.ts'
 import { NodeHealth } from './health.ts'
 import { conditionsOf, type NodeCondition } from '../replica/health/conditions.ts'
+import { ExternalTokens } from '../requests/issuers/external-tokens.ts'
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -181,7 +182,9 @@ function wireRequests(
     tracer,
     hasLease,
   })
-  const callers = new (instruments?.Callers ?? Callers)(replica)
+  const external = new ExternalTokens(replica, clock, logger)
+  events.ticked.subscribe(() => external.tick())
+  const callers = new (instruments?.Callers ?? Callers)(replica, undefined, external)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
   const router = new Router({ replica, callers, channels, observer, clock, budget })

@@ -12,6 +12,7 @@ import type { RightsChange } from '../wire/access-control.ts'
 import { keyString } from '../wire/transaction.ts'
 import { mirroringChange } from '../wire/mirroring.ts'
 import type { Replica } from '../replica/replica.ts'
+import { nameOf } from '../kv/access/identity.ts'
 
 /** The maximum number of keys per log line, and the maximum length of each string in it. */
 const MAX_LOGGED_KEYS = 20
@@ -120,7 +121,7 @@ function changesOf(
     case EntryKind.Command: {
       const { user, operation } = decodeCommand(entry.data)
       const { type } = operation
-      const line = { user, operation: type, ...keyFields(keys, others) }
+      const line = { user: nameOf(user), operation: type, ...keyFields(keys, others) }
       if (type === 'rights') return [{ ...line, rights: withoutPassword(operation) }]
       if (type === 'compact') return [{ ...line, compactedRevision: machine.compactedRevision }]
       const lease = result.lease ?? ('lease' in operation && operation.lease)
@@ -131,7 +132,9 @@ function changesOf(
       const changed = new Set(keys)
       return decodeRecovery(entry.data).flatMap(({ user, operation }) => {
         const changedKeys = fastKeys(operation)?.filter((key) => changed.has(key)) ?? []
-        return changedKeys.length === 0 ? [] : { user, operation: operation.type, ...keyFields(changedKeys) }
+        return changedKeys.length === 0
+          ? []
+          : { user: nameOf(user), operation: operation.type, ...keyFields(changedKeys) }
       })
     }
     case EntryKind.Expiry:
@@ -167,14 +170,14 @@ function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Au
   const refusal = { refused: code, reason: truncate(message) }
   if (kind === EntryKind.Session) {
     const { user, type } = decodeSessionChange(data)
-    return { user, operation: `${type}Session`, ...refusal }
+    return { user: nameOf(user), operation: `${type}Session`, ...refusal }
   }
   if (kind === EntryKind.Mirroring) return { operation: mirroringChange.decode(data).type, ...refusal }
   if (kind !== EntryKind.Command) return { operation: 'internal', ...refusal }
   const { user, operation } = decodeCommand(data)
   const keys = permissionsForWrite(operation, () => []).write.map(({ from }) => keyString(from))
   const rights = operation.type === 'rights' ? withoutPassword(operation) : undefined
-  return { user, operation: operation.type, ...keyFields(keys), rights, ...refusal }
+  return { user: nameOf(user), operation: operation.type, ...keyFields(keys), rights, ...refusal }
 }
 
 function withoutPassword({
@@ -185,12 +188,23 @@ function withoutPassword({
   quota,
   rateLimit,
   force,
+  issuer,
 }: RightsChange): Readonly<Record<string, unknown>> {
   const names = {
     action: truncate(action),
     user: truncate(user) || undefined,
     role: truncate(role) || undefined,
     force,
+  }
+  if (issuer !== undefined) {
+    const { name, url, audience, jwksUrl, bindings } = issuer
+    const binding = bindings[0] && JSON.stringify(bindings[0]).slice(0, 4096)
+    const fields = Object.entries({ issuer: name, url, audience, jwksUrl }).filter(([, text]) => text !== '')
+    return {
+      ...names,
+      ...Object.fromEntries(fields.map(([field, text]) => [field, truncate(text)])),
+      binding,
+    }
   }
   if (quota !== undefined) return { ...names, ...quota, prefix: formatKey(keyString(quota.prefix)) }
   if (rateLimit !== undefined) return { ...names, ...rateLimit, subject: truncate(rateLimit.subject) }

@@ -22,6 +22,7 @@ import {
   type RateLimit,
   rateLimit,
 } from './limits.ts'
+import { type Issuer, issuer } from './issuers.ts'
 
 const { First } = Level
 
@@ -56,6 +57,8 @@ export interface RightsTable {
   readonly changes: number
   /** Undefined if there are none, so that the table is encoded as it was below feature level `Limits`. */
   readonly limits?: Limits | undefined
+  /** Sorted by name. Absent if there are none. */
+  readonly issuers?: readonly Issuer[] | undefined
 }
 
 /** A change to users, roles or limits (message RightsChange of kv.proto). */
@@ -71,6 +74,7 @@ export interface RightsChange {
   readonly rateLimit?: RateLimit | undefined
   /** Admit the change even if no administrator could log in afterward. */
   readonly force?: boolean | undefined
+  readonly issuer?: Issuer | undefined
 }
 
 /** A change to a limit, in the form that the log and Cluster.SetLimit take. */
@@ -98,15 +102,20 @@ const role = message<Role>({ name: [1, string], permissions: [2, list(permission
 
 /** The codec for all users and roles. */
 export const rightsTable: MessageType<RightsTable> = converted(
-  message<RightsTable>({
+  message<RightsTable & { readonly issuers: readonly Issuer[] }>({
     enabled: [1, bool],
     users: [2, list(user, 'users')],
     roles: [3, list(role, 'roles')],
     changes: [4, uint],
     limits: [5, optional(limits)],
+    issuers: [6, list(issuer, 'issuers')],
   }),
-  (table: RightsTable) => table,
-  ({ limits, ...table }): RightsTable => (limits === undefined ? table : { ...table, limits }),
+  (table: RightsTable) => ({ ...table, issuers: table.issuers ?? [] }),
+  ({ limits, issuers, ...table }): RightsTable => ({
+    ...table,
+    ...(limits && { limits }),
+    ...(issuers.length > 0 && { issuers }),
+  }),
 )
 
 /** The fields of a change. */
@@ -120,6 +129,7 @@ export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
   rateLimit: [7, optional(rateLimit, 'rate limit'), Level.Limits],
   // Only the leader's admission reads this, so a node that skips it cannot diverge.
   force: [8, optional(bool), First],
+  issuer: [9, optional(issuer, 'issuer'), Level.Issuers],
 }
 
 /** The codec for a change. */

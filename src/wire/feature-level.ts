@@ -47,9 +47,11 @@ export const Level = Object.freeze({
   Encryption: 9,
   /** Increments of counters. */
   Counters: 10,
+  /** Issuers of external tokens, which are stored with the users, and the identities that they vouch for. */
+  Issuers: 11,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Counters
+export const NEWEST_LEVEL = Level.Issuers

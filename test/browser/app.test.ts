@@ -4,10 +4,11 @@ import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
-import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { type LiveNode, startLiveNode, allFeatures } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
 import { until } from '../support/until.ts'
+import { AUDIENCE, IdentityProvider } from '../support/identity-provider.ts'
 
 describe('the console layout', { skip: NO_BROWSER }, () => {
   let browser: Browser
@@ -74,6 +75,32 @@ describe('the console layout', { skip: NO_BROWSER }, () => {
     await page.keyboard.press('Enter')
     await page.getByRole('button', { name: 'Log out root' }).click()
     await page.getByRole('heading', { name: 'Log in' }).waitFor()
+  })
+
+  it("logs in with an issuer's token", async () => {
+    await using provider = await IdentityProvider.start()
+    await using node = await startLiveNode()
+    await allFeatures([node])
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    await client.changeAccessControl({
+      action: 'setIssuer',
+      issuer: 'sso',
+      url: provider.url,
+      audience: AUDIENCE,
+    })
+    const claims = [{ name: 'groups', value: 'shop' }]
+    await client.changeAccessControl({ action: 'bind', issuer: 'sso', role: 'root', claims })
+    await requireLogin(client)
+    await using tab = await openConsole(browser, node.clientAddress)
+    const { page } = tab
+    await page.getByRole('button', { name: 'Use a token' }).click()
+    await page.getByLabel('Token').fill(await provider.token('other'))
+    await page.keyboard.press('Enter')
+    await page.getByRole('alert').getByText('its audience must be').waitFor()
+    await assertAccessible(page)
+    await page.getByLabel('Token').fill(`Bearer ${await provider.token()}`)
+    await page.keyboard.press('Enter')
+    await page.getByRole('button', { name: 'Log out sso#web' }).waitFor()
   })
 
   it('does not prompt for a password over an insecure connection', async () => {

@@ -9,6 +9,9 @@ import type { LedgerChange } from '../ledger-types.ts'
 import type { NodeSetup } from '../node.ts'
 import type { World } from '../world.ts'
 import { STANDBY_SITE } from './plan.ts'
+import { externalIdentity } from '../../../src/kv/access/identity.ts'
+import { bindingId } from '../../../src/kv/access/issuers.ts'
+import { type Binding, type Issuer, NO_ISSUER } from '../../../src/wire/issuers.ts'
 
 /** The user and role of all applications. */
 const APP = 'app'
@@ -26,9 +29,29 @@ const range = (from: string, to: string, write: boolean): Permission => ({
 const GUARDED = range(GUARDED_PREFIX, 'passing!', true)
 const PERMANENT = [range('', '', false), range('a', 'p', true), range('probe', 'q', true)]
 
-/** Password hashing runs on other threads, so callers are identified by their machines, or by a bare name. */
-export const userOf: NodeSetup['userOf'] = ({ address = '', authorization }) =>
-  authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE) ? ROOT : APP
+const ISSUER: Issuer = { ...NO_ISSUER, name: 'sso', url: 'urn:sso', audience: 'balsa', jwks: '{"keys":[]}' }
+const bindingFor = (role: string): Binding => ({
+  role,
+  claims: [{ name: 'sub', value: APP, isPrefix: false }],
+})
+
+/** An application with a token has both roles. The binding of the second, which may write guarded keys, comes and goes. */
+const GUARDED_ROLE = 'guarded'
+const EXTERNAL_APP = externalIdentity(
+  ISSUER.name,
+  APP,
+  [APP, GUARDED_ROLE].map((role) => bindingId(ISSUER, bindingFor(role))),
+)
+
+/**
+ * Passwords and signatures are checked on other threads, so callers are identified by their machines, or by a bare
+ * name.
+ */
+export function identifier(hasIssuer: boolean): NodeSetup['userOf'] {
+  const app = hasIssuer ? EXTERNAL_APP : APP
+  return ({ address = '', authorization }) =>
+    authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE) ? ROOT : app
+}
 
 /** Sets up access control, then keeps turning it on and off, and granting and revoking a permission. */
 export class SimulatedAccess {
@@ -36,7 +59,10 @@ export class SimulatedAccess {
   readonly #rng: Rng
   #hasGuardedChange = false
 
-  constructor(world: World) {
+  readonly #hasIssuer: boolean
+
+  constructor(world: World, hasIssuer: boolean) {
+    this.#hasIssuer = hasIssuer
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'access')
   }
@@ -44,7 +70,7 @@ export class SimulatedAccess {
   start(): void {
     const world = this.#world
     const accessControl = world.leaderNode?.replica?.accessControl
-    const [step] = accessControl === undefined ? [] : missingSteps(accessControl)
+    const [step] = accessControl === undefined ? [] : missingSteps(accessControl, this.#hasIssuer)
     const change = step ?? (accessControl && this.#nextChange(accessControl))
     if (change !== undefined)
       world.changeRights({ user: '', role: '', password: NO_BYTES, permission: null, force: true, ...change })
@@ -56,16 +82,22 @@ export class SimulatedAccess {
   }
 
   applied({ data, index, kind }: LogEntry, { accessControl }: StateMachine): void {
-    const isForbidden = this.#hasGuardedChange && accessControl.enabled && !has(accessControl, GUARDED)
+    const isForbidden = this.#hasGuardedChange && accessControl.enabled && !this.#isGranted(accessControl)
     this.#hasGuardedChange = false
     if (isForbidden && kind === EntryKind.Command && decodeCommand(data).user !== ROOT)
       this.#world.broken('permissions', `entry ${index} changed a key that its user may not write`)
+  }
+
+  #isGranted(accessControl: AccessControl): boolean {
+    return this.#hasIssuer ? isBound(accessControl, GUARDED_ROLE) : has(accessControl, GUARDED)
   }
 
   #nextChange(accessControl: AccessControl): Change | undefined {
     if (!this.#world.isInjectingFaults) return undefined
     if (!accessControl.enabled) return { action: 'enable' }
     if (this.#rng.chance(0.15)) return { action: 'disable' }
+    if (this.#hasIssuer)
+      return bindingChange(this.#isGranted(accessControl) ? 'unbind' : 'bind', GUARDED_ROLE)
     const action = has(accessControl, GUARDED) ? 'revokePermission' : 'grantPermission'
     return { action, role: APP, permission: GUARDED }
   }
@@ -73,7 +105,7 @@ export class SimulatedAccess {
 
 type Change = Partial<RightsChange> & Pick<RightsChange, 'action'>
 
-function missingSteps(accessControl: AccessControl): Change[] {
+function missingSteps(accessControl: AccessControl, hasIssuer: boolean): Change[] {
   const steps: [isDone: boolean, Change][] = [
     [accessControl.user(APP) !== undefined, { action: 'addUser', user: APP }],
     [accessControl.user(ROOT) !== undefined, { action: 'addUser', user: ROOT }],
@@ -84,10 +116,27 @@ function missingSteps(accessControl: AccessControl): Change[] {
       { action: 'grantPermission', role: APP, permission },
     ]),
   ]
+  if (hasIssuer)
+    steps.push(
+      [accessControl.role(GUARDED_ROLE) !== undefined, { action: 'addRole', role: GUARDED_ROLE }],
+      [
+        has(accessControl, GUARDED, GUARDED_ROLE),
+        { action: 'grantPermission', role: GUARDED_ROLE, permission: GUARDED },
+      ],
+      [accessControl.table.issuers !== undefined, { action: 'setIssuer', issuer: ISSUER }],
+      [isBound(accessControl, APP), bindingChange('bind', APP)],
+    )
   return steps.flatMap(([isDone, change]) => (isDone ? [] : [change]))
 }
 
-function has({ table }: AccessControl, { from }: Permission): boolean {
-  const role = table.roles.find(({ name }) => name === APP)
-  return role?.permissions.some((each) => Buffer.compare(each.from, from) === 0) === true
+function bindingChange(action: 'bind' | 'unbind', role: string): Change {
+  return { action, issuer: { ...NO_ISSUER, name: ISSUER.name, bindings: [bindingFor(role)] } }
+}
+
+function isBound({ table }: AccessControl, role: string): boolean {
+  return table.issuers?.[0]!.bindings.some((each) => each.role === role) === true
+}
+
+function has(accessControl: AccessControl, { from }: Permission, role = APP): boolean {
+  return accessControl.role(role)?.permissions.some((each) => Buffer.compare(each.from, from) === 0) === true
 }

@@ -25,6 +25,7 @@ export const FEATURES = Object.freeze([
   'standby',
   'counters',
   'semaphores',
+  'issuers',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]
@@ -66,6 +67,8 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const replicated = options.nodes.filter((size) => size >= 3)
   const selfRepair = has('self-repair') && replicated.length > 0
   if (!selfRepair) features.delete('self-repair')
+  // Applications have their tokens from the start, which no older release accepts.
+  if (!has('access-control') || has('mixed-releases')) features.delete('issuers')
   const { troubleMs = 13_000, only } = options
   const base = planOf(seed, {
     ...options,

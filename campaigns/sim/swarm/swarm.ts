@@ -3,7 +3,7 @@ import type { LogEntry } from '../../../src/raft/types.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
 import type { World } from '../world.ts'
-import { SimulatedAccess, userOf } from './access.ts'
+import { identifier, SimulatedAccess } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
 import { SimulatedCounters } from './counters.ts'
 import { GuardChecks } from './guards.ts'
@@ -26,12 +26,16 @@ export class Swarm {
   constructor(world: World, { features, oldLevel }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
-    this.setup = { ...DEFAULT_SETUP, oldLevel, ...(hasAny('access-control') && { userOf }) }
+    this.setup = {
+      ...DEFAULT_SETUP,
+      oldLevel,
+      ...(hasAny('access-control') && { userOf: identifier(hasAny('issuers')) }),
+    }
     this.guards = new GuardChecks(world)
     this.operator = new SwarmOperator(world, this.guards)
     this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
-    this.access = hasAny('access-control') ? new SimulatedAccess(world) : undefined
+    this.access = hasAny('access-control') ? new SimulatedAccess(world, hasAny('issuers')) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
   }

@@ -48,6 +48,10 @@ auth:
   enabled: false
   # A Secret with the key `password` to use instead.
   existingSecret: ''
+  # Pods that log in with a token for this audience, such as { namespace: shop, name: web, role: web }. Without a name,
+  # all accounts of the namespace. A missing role is created without permissions.
+  serviceAccounts: []
+  audience: balsa
 
 archive:
   # s3://bucket/path, or /archive with existingClaim. Requires auth.enabled.

@@ -1,5 +1,5 @@
 import type { AccessControl } from '../../kv/access/access-control.ts'
-import { unauthenticated } from '../../kv/access/identity.ts'
+import { unauthenticated, bindingsOf } from '../../kv/access/identity.ts'
 import { grpcError } from '../../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
@@ -56,6 +56,8 @@ async function issue(
   const name = call.isNode ? undefined : await callers.userOf(call)
   if (accessControl.table.users.length === 0)
     return invalid('cannot issue a token: this cluster has no users')
+  if (typeof name === 'string' && bindingsOf(name) !== undefined)
+    return invalid('cannot issue a token: an external identity gets its tokens from its issuer')
   const stored = typeof name === 'string' ? accessControl.user(name)?.password : undefined
   if (typeof name !== 'string' || stored === undefined) return unauthenticated(name)
   if (stored.length === 0)

@@ -9,7 +9,7 @@ import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { Admission } from '../../requests/admission.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import { type Identity, bindingsOf } from '../../kv/access/identity.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
@@ -39,7 +39,7 @@ class WatchStream implements IncomingListener, WatchSink {
   #isClosed = false
   /** When the client's token expires, in milliseconds since the Unix epoch. */
   #expiresAtMs = Infinity
-  user: Identity
+  #user: Identity
 
   constructor(deps: WatchHandlerDeps, client: IncomingStream) {
     this.#deps = deps
@@ -65,7 +65,7 @@ class WatchStream implements IncomingListener, WatchSink {
     // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
     const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
     const ticket = admission.admit(this.#client, 'read', 0, keepWaiting)
-    this.user = (ticket instanceof Promise ? await ticket : ticket).user
+    this.#user = (ticket instanceof Promise ? await ticket : ticket).user
     this.#expiresAtMs = callers.expiryOf(this.#client)
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)
@@ -106,6 +106,13 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   // ---- sending to the client ----
+
+  /** An external identity follows its bindings, so that replacing one with another does not end the watch. */
+  get user(): Identity {
+    const isExternal = typeof this.#user === 'string' && bindingsOf(this.#user) !== undefined
+    const current = isExternal && this.#deps.admission.callers.userOf(this.#client)
+    return typeof current === 'string' ? current : this.#user
+  }
 
   get connection(): unknown {
     return this.#client.connection

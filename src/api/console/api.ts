@@ -41,4 +41,6 @@ export interface Session {
    */
   readonly access: 'open' | 'logged-in' | 'logged-out' | 'insecure'
   readonly user?: string | undefined
+  /** Why the request's token was not accepted. */
+  readonly refusal?: string | undefined
 }

@@ -20,9 +20,13 @@ export function sessionMethods({
       const { accessControl } = replica
       const node = { node: config.id, clusterName: description.clusterName, version: description.version }
       if (!accessControl.enabled) return { ...node, access: 'open' }
-      if (accessControl.refusalOf(user, ANY_USER) === undefined)
-        return { ...node, access: 'logged-in', user: nameOf(user) }
-      return { ...node, access: isSecure ? 'logged-out' : 'insecure' }
+      const refusal = accessControl.refusalOf(user, ANY_USER)
+      if (refusal === undefined) return { ...node, access: 'logged-in', user: nameOf(user) }
+      return {
+        ...node,
+        access: isSecure ? 'logged-out' : 'insecure',
+        ...(user !== undefined && { refusal: refusal.message }),
+      }
     },
 
     async login({ user, password }, { isSecure }) {

@@ -50,6 +50,7 @@ const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
     /the token (?:is invalid|is wrong|has expired)/,
     'Get a new token with `balsa user token --user name:password`, and pass it in BALSA_TOKEN or --token.',
   ],
+  [/no binding gives/, 'An administrator can give it one with `balsa issuer bind`.'],
   [
     /there is no user/,
     'Log in as a different user with --user or BALSA_USER, or ask an administrator to run `balsa user add`.',

@@ -6,9 +6,10 @@ import { NO_LIMITS } from '../limit-changes.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 import { partitionPoint } from '../../binary-search.ts'
-import { type Identity, nameOf, unauthenticated } from './identity.ts'
+import { type Identity, nameOf, unauthenticated, bindingsOf } from './identity.ts'
 import { KeyRangeSet } from './key-ranges.ts'
 import type { RequiredPermissions } from './permissions.ts'
+import { bindingId } from './issuers.ts'
 
 /** The name of the user, and of the role, with all permissions. */
 export const ROOT = 'root'
@@ -19,6 +20,9 @@ interface UserPermissions {
   readonly read: KeyRangeSet
   readonly write: KeyRangeSet
 }
+
+/** There is no limit on the number of external identities. */
+const MAX_CACHED = 10_000
 
 const EMPTY_TABLE: RightsTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
 
@@ -82,6 +86,21 @@ export class AccessControl {
     return this.#find(this.table.users, name)
   }
 
+  /** True for a user, and for an external identity that has a role. */
+  knows(identity: Identity): identity is string {
+    return typeof identity === 'string' && this.#permissionsOf(identity) !== undefined
+  }
+
+  /** The roles of a user or an external identity. Undefined if it is unknown. */
+  rolesOf(identity: string): readonly string[] | undefined {
+    const ids = bindingsOf(identity)
+    if (ids === undefined) return this.user(identity)?.roles
+    const roles = (this.table.issuers ?? []).flatMap((issuer) =>
+      issuer.bindings.flatMap((each) => (ids.includes(bindingId(issuer, each)) ? each.role : [])),
+    )
+    return roles.length > 0 ? [...new Set(roles)].sort() : undefined
+  }
+
   role(name: string): Role | undefined {
     return this.#find(this.table.roles, name)
   }
@@ -96,18 +115,17 @@ export class AccessControl {
    */
   refusalOf(identity: Identity, required: RequiredPermissions): ErrorDetail | undefined {
     if (!this.enabled) return undefined
-    const user = nameOf(identity)
-    const granted = user === undefined ? undefined : this.#permissionsOf(user)
+    const granted = typeof identity === 'string' ? this.#permissionsOf(identity) : undefined
     if (granted === undefined) return unauthenticated(identity)
     if (granted.isRoot) return undefined
-    if (required.adminOnly) return denied(`permission denied: ${user} needs the ${ROOT} role`)
+    if (required.adminOnly) return denied(`permission denied: ${nameOf(identity)} needs the ${ROOT} role`)
     for (const [access, ranges, permitted] of [
       ['read', required.read, granted.read],
       ['write', required.write, granted.write],
     ] as const) {
       const missing = ranges.find((range) => !permitted.covers(range))
       if (missing !== undefined)
-        return denied(`permission denied: ${user} cannot ${access} ${describeRange(missing)}`)
+        return denied(`permission denied: ${nameOf(identity)} cannot ${access} ${describeRange(missing)}`)
     }
     return undefined
   }
@@ -125,23 +143,26 @@ export class AccessControl {
 
   /** One user and their roles, without the password. */
   redactedFor(identity: Identity): RightsTable {
-    const found = typeof identity === 'string' ? this.user(identity) : undefined
-    const users = found === undefined ? [] : [{ ...found, password: NO_BYTES }]
+    const own = typeof identity === 'string' ? this.rolesOf(identity) : undefined
+    const users = own === undefined ? [] : [{ name: nameOf(identity)!, password: NO_BYTES, roles: own }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
-    return { ...this.table, users, roles, limits: undefined }
+    return { ...this.table, users, roles, limits: undefined, issuers: undefined }
   }
 
   #permissionsOf(name: string): UserPermissions | undefined {
-    if (!this.#permissionCache.has(name)) this.#permissionCache.set(name, this.#computePermissions(name))
+    if (!this.#permissionCache.has(name)) {
+      if (this.#permissionCache.size >= MAX_CACHED) this.#permissionCache.clear()
+      this.#permissionCache.set(name, this.#computePermissions(name))
+    }
     return this.#permissionCache.get(name)
   }
 
   #computePermissions(name: string): UserPermissions | undefined {
-    const user = this.user(name)
-    if (user === undefined) return undefined
-    const permissions = user.roles.flatMap((role) => this.role(role)?.permissions ?? [])
+    const roles = this.rolesOf(name)
+    if (roles === undefined) return undefined
+    const permissions = roles.flatMap((role) => this.role(role)?.permissions ?? [])
     return {
-      isRoot: user.roles.includes(ROOT),
+      isRoot: roles.includes(ROOT),
       read: new KeyRangeSet(permissions.filter(({ read }) => read)),
       write: new KeyRangeSet(permissions.filter(({ write }) => write)),
     }

@@ -12,6 +12,7 @@ import { limitsAfter, withCopiedQuotas } from '../limit-changes.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
 import type { ErrorReason } from '../../errors.ts'
 import { AccessControl, type Named, positionOf, ROOT } from './access-control.ts'
+import { ISSUER_ACTIONS, issuerOfName, issuersAfter } from './issuers.ts'
 
 /** The maximum total size of all users and roles, in bytes. Every checkpoint writes them. */
 export const MAX_ACCESS_CONTROL_BYTES = 256 * 1024
@@ -94,6 +95,13 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
     if ('code' in limits) throw new RefusedChangeError(limits.message)
     return withLimits(table, limits)
   }
+  if (featureLevel >= Level.Issuers && ISSUER_ACTIONS.has(action)) {
+    const issuers = issuersAfter(table, change)
+    if ('code' in issuers) throw new RefusedChangeError(issuers.message)
+    const bound = action === 'bind' ? change.issuer!.bindings[0]!.role : ROOT
+    if (bound !== ROOT) roleOf(accessControl, bound)
+    return { ...table, issuers: issuers.length > 0 ? issuers : undefined }
+  }
   switch (action) {
     case 'enable':
       if (accessControl.user(ROOT)?.roles.includes(ROOT) !== true)
@@ -107,6 +115,8 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
     case 'addUser':
       if (accessControl.user(user) !== undefined)
         throw new RefusedChangeError(`there is a user ${user} already`, 'USER_EXISTS')
+      if (issuerOfName(table, user) !== undefined)
+        throw new RefusedChangeError(`names that start with ${user.split('#')[0]}# belong to that issuer`)
       return withUser(accessControl, {
         name: validateName(user, featureLevel),
         password,
@@ -144,6 +154,12 @@ function tableAfter(accessControl: AccessControl, change: RightsChange, featureL
       return {
         ...table,
         roles: table.roles.filter((each) => each !== deleted),
+        ...(table.issuers && {
+          issuers: table.issuers.map((each) => ({
+            ...each,
+            bindings: each.bindings.filter((binding) => binding.role !== role),
+          })),
+        }),
         users: table.users.map((each) =>
           each.roles.includes(role) ? { ...each, roles: each.roles.filter((name) => name !== role) } : each,
         ),

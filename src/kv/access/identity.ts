@@ -1,6 +1,6 @@
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 
-/** The caller of a request: a user name, rejected credentials, or undefined if anonymous. */
+/** The caller of a request: a user name or an external identity, rejected credentials, or undefined if anonymous. */
 export type Identity = string | FailedLogin | undefined
 
 /** Credentials that were not accepted. That matters only if access control is on when the request is executed. */
@@ -13,7 +13,7 @@ export interface FailedLogin {
 function failedLogin(
   stored: string,
   message: string,
-  code: 'UNAUTHENTICATED' | 'RESOURCE_EXHAUSTED' = 'UNAUTHENTICATED',
+  code: 'UNAUTHENTICATED' | 'RESOURCE_EXHAUSTED' | 'UNAVAILABLE' = 'UNAUTHENTICATED',
 ): FailedLogin {
   return Object.freeze({ stored, refusal: refusal(code, message) })
 }
@@ -32,9 +32,39 @@ export const THROTTLED_LOGIN = failedLogin(
 
 const FAILED_LOGINS = [INVALID_LOGIN, INVALID_TOKEN, EXPIRED_TOKEN, THROTTLED_LOGIN]
 
+/** In a log entry, these precede the message of a refusal that has no constant above. */
+const REFUSED = ' !'
+const UNDECIDED = ' ?'
+
+/** @param isUndecided the token could not be checked, so the client should try again */
+export function refusedToken(message: string, isUndecided = false): FailedLogin {
+  return isUndecided
+    ? failedLogin(UNDECIDED + message, message, 'UNAVAILABLE')
+    : failedLogin(REFUSED + message, message)
+}
+
+/** No name contains this. */
+const SEPARATOR = '\x1f'
+
+/**
+ * The identity of a verified external token: its name, which is `ISSUER#SUBJECT`, and the ids of the bindings that it
+ * matched. Those give it roles only for as long as they exist.
+ */
+export function externalIdentity(issuer: string, subject: string, bindings: readonly string[]): string {
+  return `${issuer}#${subject}${SEPARATOR}${bindings.join(' ')}`
+}
+
+/** The ids of an external identity's bindings. Undefined for a user name. */
+export function bindingsOf(identity: string): string[] | undefined {
+  const at = identity.indexOf(SEPARATOR)
+  return at < 0 ? undefined : identity.slice(at + 1).split(' ')
+}
+
 /** Undefined unless the caller has logged in. */
 export function nameOf(identity: Identity): string | undefined {
-  return typeof identity === 'string' ? identity : undefined
+  if (typeof identity !== 'string') return undefined
+  const at = identity.indexOf(SEPARATOR)
+  return at < 0 ? identity : identity.slice(0, at)
 }
 
 /** The form in which a log entry has an identity. */
@@ -47,6 +77,10 @@ export function unauthenticated(identity: Identity): ErrorDetail {
   const stored = storedFormOf(identity)
   const failed = FAILED_LOGINS.find((each) => each.stored === stored)
   if (failed !== undefined) return { ...failed.refusal }
+  if (stored?.startsWith(REFUSED) || stored?.startsWith(UNDECIDED))
+    return refusedToken(stored.slice(REFUSED.length), stored.startsWith(UNDECIDED)).refusal
+  if (stored !== undefined && bindingsOf(stored) !== undefined)
+    return refusal('PERMISSION_DENIED', `permission denied: no binding gives ${nameOf(stored)} a role`)
   return refusal(
     'UNAUTHENTICATED',
     stored === undefined

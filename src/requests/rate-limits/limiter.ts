@@ -7,7 +7,7 @@ import type { Caller } from '../../rpc/message-stream.ts'
 import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
 import { Account, REFUSAL_MS } from './account.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import { type Identity, nameOf } from '../../kv/access/identity.ts'
 import { RECENT_MS } from '../../overview.ts'
 
 /** Beyond this, the least recently active subject starts over with full buckets. */
@@ -70,8 +70,8 @@ export class RateLimiter {
     if (!this.isActive || forwarded === true || address === undefined) return undefined
     this.#refresh()
     const accessControl = this.#accessControl!
-    const isUser = accessControl.enabled && typeof user === 'string' && accessControl.user(user) !== undefined
-    const subject = isUser ? user : ipOf(address)
+    const isUser = accessControl.enabled && accessControl.knows(user)
+    const subject = isUser ? nameOf(user)! : ipOf(address)
     const own = isUser || !accessControl.enabled ? this.#limits.get(subject) : undefined
     const limit = own ?? this.#limits.get(DEFAULT_SUBJECT)
     if (limit === undefined) return undefined

@@ -114,7 +114,8 @@ export function successorOf(
     applied: { ...applied, index: applied.index + INDEX_GAP },
     revision,
     lineage: new Lineage(extendAncestors(lineage, predecessors, { lastRevision, firstRevision: revision })),
-    featureLevel: Math.max(featureLevel, Level.Lineage),
+    // An archive can add issuers to a base backup from before their level.
+    featureLevel: Math.max(featureLevel, meta.accessControl.table.issuers ? Level.Issuers : Level.Lineage),
     accessControl:
       rootPassword === undefined ? meta.accessControl : withRootPassword(meta.accessControl, rootPassword),
     archiveAndStandby: {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { BalsaClient } from '../../client/client.ts'
 import { grpcConnector } from '../../client/runtime.ts'
-import { dialTls, type Login, type TlsOptions } from '../../client/credentials.ts'
+import { dialTls, type ImmediateLogin, type TlsOptions } from '../../client/credentials.ts'
 import { type Clock, systemClock } from '../../clock.ts'
 import { BalsaError, type ErrorCode } from '../../errors.ts'
 import { Rng } from './rng.ts'
@@ -43,7 +43,7 @@ export interface ChaosOptions {
   /** The certificates for connections to the nodes. Default: no TLS. */
   readonly tls?: TlsOptions | undefined
   /** A user with read and write permission on `chaos/`, if the cluster requires authentication. */
-  readonly login?: Login | undefined
+  readonly login?: ImmediateLogin | undefined
   /** Stops the schedule early. The cluster is still healed and verified. */
   readonly signal?: AbortSignal
   readonly onEvent?: (event: ChaosEvent) => void

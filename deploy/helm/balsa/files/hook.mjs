@@ -4,6 +4,7 @@
    -- Plain JavaScript that parses untyped JSON. */
 import { spawnSync } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
+import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const [task, planJson] = process.argv.slice(-2)
@@ -85,6 +86,41 @@ function enableAccessControl() {
   console.log('access control is on')
 }
 
+/** The chart owns the issuer of this name, and all its bindings. */
+const ISSUER = 'helm'
+
+function bindingFlags({ role, claims }) {
+  return [
+    `--role=${role}`,
+    ...claims.map(({ name, value, isPrefix }) => `--claim${isPrefix ? '-prefix' : ''}=${name}=${value}`),
+  ]
+}
+
+function configureIssuer() {
+  const { roles, issuers = [] } = balsa('user')
+  const existing = issuers.find(({ name }) => name === ISSUER)
+  if (plan.issuer === undefined) return existing && balsa('issuer', 'rm', ISSUER)
+  // Each Kubernetes cluster has its own URL, which this pod's token names.
+  const token = readFileSync('/var/run/secrets/kubernetes.io/serviceaccount/token', 'utf8')
+  const { iss } = JSON.parse(Buffer.from(token.split('.')[1], 'base64url').toString())
+  // After a restore, the issuer may be that of another Kubernetes cluster.
+  const isForeign = existing !== undefined && existing.url !== iss
+  if (isForeign) balsa('issuer', 'rm', ISSUER)
+  balsa('issuer', 'add', ISSUER, `--url=${iss}`, `--audience=${plan.issuer.audience}`, '--kubernetes')
+  for (const role of new Set(plan.issuer.accounts.map(({ role }) => role)))
+    if (role !== 'root' && !roles.some(({ name }) => name === role)) balsa('role', 'add', '--', role)
+  const wanted = plan.issuer.accounts.map(({ namespace, name = '', role }) =>
+    bindingFlags({
+      role,
+      claims: [{ name: 'sub', value: `system:serviceaccount:${namespace}:${name}`, isPrefix: name === '' }],
+    }),
+  )
+  // New bindings come first, so that an account whose binding is replaced never loses access.
+  for (const flags of wanted) balsa('issuer', 'bind', ISSUER, ...flags)
+  for (const flags of isForeign ? [] : (existing?.bindings.map(bindingFlags) ?? []))
+    if (!wanted.some((each) => each.join() === flags.join())) balsa('issuer', 'unbind', ISSUER, ...flags)
+}
+
 const TASKS = {
   wait: () => retry(members),
 
@@ -103,6 +139,8 @@ const TASKS = {
       )
       process.exit(1)
     }
+    // This fails until all nodes support issuers.
+    if (plan.auth) await retry(configureIssuer)
     // A removed node rejoins if it restarts before its pod is deleted.
     await retry(removeDeparting)
     const { target, keep, lag, encryptTo = [] } = plan.archive

@@ -2,7 +2,9 @@
 {{- define "balsa.plan" -}}
 {{- $name := include "balsa.name" . -}}
 {{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
-{{- dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") | toJson -}}
+{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
+{{- with .Values.auth.serviceAccounts }}{{ $_ := set $plan "issuer" (dict "accounts" . "audience" ($.Values.auth.audience | default "balsa")) }}{{ end -}}
+{{- toJson $plan -}}
 {{- end }}
 
 {{/*

@@ -1,8 +1,8 @@
 {{/* The parts that the pods of nodes and jobs have in common. */}}
 
 {{- define "balsa.pod" -}}
-# Nodes do not use the Kubernetes API.
-automountServiceAccountToken: false
+# Nodes use the Kubernetes API only to get the keys that sign service account tokens.
+automountServiceAccountToken: {{ not (empty .Values.auth.serviceAccounts) }}
 # Otherwise the `balsa` service would inject variables such as BALSA_PORT, which clash with Balsa's settings.
 enableServiceLinks: false
 {{- $context := dict }}

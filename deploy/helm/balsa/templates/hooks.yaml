@@ -1,6 +1,9 @@
 {{- if and .Values.archive.target (not .Values.auth.enabled) }}
 {{- fail "archive.target requires auth.enabled, because only root can start the archive from outside a node. Without access control, leave it empty and run `balsa archive start` in a pod" }}
 {{- end }}
+{{- if and .Values.auth.serviceAccounts (not .Values.auth.enabled) }}
+{{- fail "auth.serviceAccounts requires auth.enabled" }}
+{{- end }}
 {{- if and (hasPrefix "/" .Values.archive.target) (not .Values.archive.existingClaim) }}
 {{- fail "archive.target is a directory, which requires archive.existingClaim" }}
 {{- end }}

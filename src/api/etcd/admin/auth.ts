@@ -12,7 +12,6 @@ import type { EtcdNode } from '../node.ts'
 import { keyRangeOf } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
-import { nameOf } from '../../../kv/access/identity.ts'
 
 /** Values of the `Permission.Type` enum. */
 const READ = 0
@@ -124,8 +123,8 @@ export function authMethods(
     },
     async RoleGet({ role }: { readonly role: string }, caller) {
       // Any user may see their own roles and the permissions of those roles.
-      const ownRoles =
-        node.replica.machine.accessControl.user(nameOf(await callers.userOf(caller)) ?? '')?.roles ?? []
+      const user = await callers.userOf(caller)
+      const ownRoles = (typeof user === 'string' && node.replica.machine.accessControl.rolesOf(user)) || []
       const { roles } = ownRoles.includes(role)
         ? node.replica.machine.accessControl.table
         : await readAccessControl(caller)

@@ -6,6 +6,7 @@ import { decodeRecovery } from '../../../wire/fast-writes.ts'
 import { hasEvent } from '../../../wire/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
 import { partitionPoint } from '../../../binary-search.ts'
+import { nameOf } from '../../../kv/access/identity.ts'
 
 /** The memory limit for notes, and the estimated size of one note or lease. */
 const MAX_BYTES = 24 * 1024 * 1024
@@ -95,7 +96,7 @@ export class Journal {
       this.#deps.isLeaderIn(term) ||
       (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
     const timeMs = isLive ? now : undefined
-    const user = accessControl.table.users.length === 0 ? undefined : userOf(entry)
+    const user = accessControl.table.users.length === 0 ? undefined : nameOf(userOf(entry))
     const last = this.#unsaved.at(-1)
     if (onlyKeys && canExtend(last, this.#revision, user) && last.timeMs === timeMs) {
       last.revision = revision

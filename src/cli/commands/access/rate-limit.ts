@@ -129,5 +129,6 @@ function whyUnused(subject: string, accessControl: AccessControl | undefined): s
   if (!accessControl.enabled)
     return isAddress ? undefined : 'access control is off, so clients are limited by IP address'
   if (accessControl.users.some(({ name }) => name === subject)) return undefined
+  if (accessControl.issuers?.some(({ name }) => subject.startsWith(`${name}#`))) return undefined
   return isAddress ? 'access control is on, so clients are limited by user' : 'there is no such user'
 }

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Login, loginHeaders } from '../../../client/credentials.ts'
+import { type ImmediateLogin, loginHeaders } from '../../../client/credentials.ts'
 import { grpcConnector } from '../../../client/runtime.ts'
 import { systemClock } from '../../../clock.ts'
 import type { NodeConfig } from '../../../config/config.ts'
@@ -18,7 +18,7 @@ const MAX_DAMAGED_COPIES = 3
  */
 export async function openJoiner(
   config: NodeConfig,
-  login: Login | undefined,
+  login: ImmediateLogin | undefined,
   logger: Logger,
 ): Promise<{ readonly joiner: Joiner; close(): void }> {
   const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
