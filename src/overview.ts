@@ -190,9 +190,7 @@ export function leaderOf(reports: readonly NodeReport[], term: number): string |
   return newest.find((report) => report.leader !== '' && !ids.has(report.leader))?.leader ?? null
 }
 
-/**
- * The number of the leader's entries that a follower has not acknowledged. Undefined unless the leader reports it.
- */
+/** The number of the leader's entries that a follower has not acknowledged. Undefined unless the leader reports it. */
 export function lagOf(id: string, leader: NodeReport | undefined): number | undefined {
   const follower = leader?.peers.find((peer) => peer.id === id && peer.progress !== '')
   return leader && follower && lagBehind(leader.lastIndex, follower.matchIndex, follower.connected)

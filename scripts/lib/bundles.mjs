@@ -123,8 +123,8 @@ const require = createRequire(import.meta.url)`,
  * @param {'cjs' | 'esm'} format
  */
 export async function bundleClient(dist, file, format) {
-  // Few programs load the CommonJS copy, so it is compacted to keep `balsa-client` under 1 MB. Names are kept.
-  const compact = format === 'cjs' && { minifyWhitespace: true, lineLimit: 200 }
+  // Compacted to keep `balsa-client` under 1 MB. Names are kept.
+  const compact = { minifyWhitespace: true, lineLimit: 200 }
   await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true, ...compact })
 }
 

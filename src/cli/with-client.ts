@@ -80,9 +80,7 @@ export async function printTable(call: Call, result: unknown, table: string): Pr
   else await writeRaw(call.invocation.context.stdout, `${table}\n`)
 }
 
-/**
- * Explains a nonzero exit code on standard error. Prints nothing with `--json`, where the result already shows it.
- */
+/** Explains a nonzero exit code on standard error. Prints nothing with `--json`, where the result already shows it. */
 export async function printExitReason(call: Call, message: string): Promise<void> {
   const { stderr } = call.invocation.context
   if (!call.options.json) await write(stderr, `balsa: ${escapeField(message, stderr)}\n`)

@@ -57,9 +57,7 @@ export class Lease {
 /** A lease is renewed after this fraction of its TTL, so two renewals can fail. */
 const RENEW_FRACTION = 1 / 3
 
-/**
- * Renewals due within this fraction of the TTL are batched together. It also sets the retry delay after a failure.
- */
+/** Renewals due within this fraction of the TTL are batched together. It also sets the retry delay after a failure. */
 const BATCH_FRACTION = 1 / 12
 
 /**

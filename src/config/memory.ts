@@ -22,9 +22,7 @@ export function sizesFor(memoryBytes: number) {
   }
 }
 
-/**
- * The maximum size of each buffer that has no setting: LevelDB's buffers, and the entries in flight to a follower.
- */
+/** The maximum size of each buffer that has no setting: LevelDB's buffers, and the entries in flight to a follower. */
 export function maxBufferBytesFor(memoryBytes: number): number {
   return Math.floor(memoryBytes / 128)
 }

@@ -59,9 +59,7 @@ const CHARACTER_NAMES: ReadonlyMap<string, string> = new Map([
   ['\ufeff', 'byte order mark'],
 ])
 
-/**
- * Describes the first invisible character in a string, such as "an invisible carriage return (U+000D) at the end".
- */
+/** Describes the first invisible character in a string, such as "an invisible carriage return (U+000D) at the end". */
 export function describeInvisible(text: string): string | undefined {
   const match = INVISIBLE.exec(text)
   if (match === null) return undefined

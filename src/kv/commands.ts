@@ -101,9 +101,7 @@ export class Commands {
     return toCommandResult(response)
   }
 
-  /**
-   * Returns a refusal if the command's user lacks the required permissions, or undefined if the command is allowed.
-   */
+  /** Returns a refusal if the command's user lacks the required permissions, or undefined if the command is allowed. */
   refusalOf({ user, operation }: Command): ErrorDetail | undefined {
     if (!this.accessControl.enabled) return undefined
     // Users may always change their own password.

@@ -236,24 +236,11 @@ function assertFormat(found: number, expected: number): void {
 
 function readMeta(reader: Reader, format: number): Meta & { readonly format: number } {
   const meta = {
+    ...EMPTY_META,
     format: 0,
     applied: { index: 0, term: 0, checksum: 0 },
     revision: 0,
-    compactedRevision: 0,
-    clusterTimeMs: 0,
-    keysHash: 0n,
-    sessionsHash: 0n,
-    // Older stores have no leases, and omit this field.
-    leasesHash: 0n,
-    historyBytes: 0,
-    lastRow: 0,
-    rows: 0,
     marks: [] as RevisionMark[],
-    configuration: undefined as IndexedConfiguration | undefined,
-    featureLevel: 0,
-    accessControl: AccessControl.NONE,
-    lineage: Lineage.NONE,
-    archiveAndStandby: NO_ARCHIVE_OR_STANDBY,
   }
   let configurationIndex = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {

@@ -154,9 +154,7 @@ export class Follower implements RoleBehavior {
     this.resetElectionTimer()
   }
 
-  /**
-   * Reports to the leader that the logs match up to `matchIndex`. Sent only after those entries are on disk (§3.8).
-   */
+  /** Reports to the leader that the logs match up to `matchIndex`. Sent only after those entries are on disk (§3.8). */
   #acknowledge(to: NodeId, matchIndex: LogIndex): void {
     const { id, currentTerm } = this.#state
     // Spelled out instead of using a spread: V8 takes a microsecond for each property that follows one.

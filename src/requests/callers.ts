@@ -59,9 +59,7 @@ export class Callers {
   readonly #source: CallersSource
   /** Keyed by the hash of the authorization header. */
   readonly #cache = new Map<string, CachedResult>()
-  /**
-   * Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password.
-   */
+  /** Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password. */
   readonly #checks = new Map<string, Promise<Identity>>()
   /** Requests on a stream arrive in batches that share the same header. */
   #last = { header: '', hash: hashOf('') }

@@ -76,9 +76,7 @@ export class PeerChannels {
     return method.responseDeserialize(Buffer.from(response))
   }
 
-  /**
-   * Call when the transport loses its connection to a peer. Fails all calls to that peer; the next call reconnects.
-   */
+  /** Call when the transport loses its connection to a peer. Fails all calls to that peer; the next call reconnects. */
   lost(id: NodeId): void {
     this.#channels.get(id)?.close()
   }

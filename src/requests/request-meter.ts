@@ -32,9 +32,7 @@ export class RequestMeter {
   readonly #tallies = Object.fromEntries(
     METHODS.map((method) => [method, { count: new Float64Array(1), durations: new DurationHistogram() }]),
   ) as Readonly<Record<MethodName, Tally>>
-  /**
-   * Every code is initialized up front, because Prometheus misses the first increase of a counter that starts at 1.
-   */
+  /** Every code is initialized up front, because Prometheus misses the first increase of a counter that starts at 1. */
   readonly #failures = new Map<ErrorCode, FailureCounts>(
     CODES.map((code) => [code, { notExecuted: 0, unknown: 0 }]),
   )

@@ -57,9 +57,7 @@ export interface Responder<Result> {
    * this node does not.
    */
   readonly call?: { readonly request: Uint8Array; respond(response: Uint8Array): void }
-  /**
-   * Set if large reads must wait in the router for the node's response budget. The etcd API does its own admission.
-   */
+  /** Set if large reads must wait in the router for the node's response budget. The etcd API does its own admission. */
   readonly pacing?: Pacing<Result>
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void

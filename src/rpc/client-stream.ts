@@ -16,9 +16,7 @@ export interface CallOptions {
   readonly headers?: readonly Field[]
 }
 
-/**
- * Maps the `ErrorCode` of a stream reset to a status, when the connection stays open (gRPC over HTTP/2, "Errors").
- */
+/** Maps the `ErrorCode` of a stream reset to a status, when the connection stays open (gRPC over HTTP/2, "Errors"). */
 function statusOfReset(code: number): StreamStatus {
   const reset = (grpc: number, details: string): StreamStatus => ({ code: grpc, details, isReset: true })
   switch (code) {
@@ -51,9 +49,7 @@ export class ClientStream implements MessageStream, StreamListener, MessageRecei
   /** The call's trailers; undefined if the server sent none. */
   trailers: Headers | undefined
 
-  /**
-   * True if the server refused the stream without processing it (RFC 9113, section 8.7). The call is safe to retry.
-   */
+  /** True if the server refused the stream without processing it (RFC 9113, section 8.7). The call is safe to retry. */
   isRefused = false
 
   /**

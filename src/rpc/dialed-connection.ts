@@ -170,9 +170,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
   }
 }
 
-/**
- * Splits an address into host and port. An invalid address is treated as a host name, which then fails to resolve.
- */
+/** Splits an address into host and port. An invalid address is treated as a host name, which then fails to resolve. */
 export function splitAddress(address: string): { host: string; port: number } {
   const [, bracketed, plain, port] = /^(?:\[(.+)\]|(.+)):(\d{1,5})$/.exec(address) ?? []
   const host = bracketed ?? plain

@@ -101,9 +101,7 @@ export class Server {
     for (const [path, handler] of handlers) this.#streams.set(path, handler)
   }
 
-  /**
-   * Starts listening, and resolves to the port. Rejects with the system error, after which it may be called again.
-   */
+  /** Starts listening, and resolves to the port. Rejects with the system error, after which it may be called again. */
   listen(host: string, port: number): Promise<number> {
     return new Promise((resolve, reject) => {
       const failed = (error: Error): void => {

@@ -1,6 +1,4 @@
-/**
- * gRPC status codes (https://grpc.io/docs/guides/status-codes/). Defined here so that clients do not need grpc-js.
- */
+/** gRPC status codes (https://grpc.io/docs/guides/status-codes/). Defined here so that clients do not need grpc-js. */
 export const status = Object.freeze({
   OK: 0,
   CANCELLED: 1,

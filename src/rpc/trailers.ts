@@ -50,9 +50,7 @@ function statusFields(code: number, details: string, metadata: Metadata | undefi
   return [['grpc-status', String(code)], ...message, ...(metadata === undefined ? [] : fieldsOf(metadata))]
 }
 
-/**
- * Percent-encodes a status message. Long ones are truncated, because some clients reject headers of 8 KiB or more.
- */
+/** Percent-encodes a status message. Long ones are truncated, because some clients reject headers of 8 KiB or more. */
 function encodeMessage(details: string): string {
   // `encodeURI` throws on a lone surrogate, which truncated text may end with.
   const encoded = encodeURI(details.toWellFormed())

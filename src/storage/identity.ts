@@ -146,9 +146,7 @@ export async function writeUnfinished(disk: Disk): Promise<void> {
   await disk.replaceFile(IDENTITY_FILE, encodeChecked({ formatVersion: FORMAT_VERSION, unfinished: true }))
 }
 
-/**
- * Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written.
- */
+/** Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written. */
 export async function writeFormerIdentity(disk: Disk, former: Identity): Promise<void> {
   const content = { formatVersion: FORMAT_VERSION, former: serializeIdentity(former) }
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(content))

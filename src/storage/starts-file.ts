@@ -35,9 +35,7 @@ export interface StartStore {
    * `remember`.
    */
   forgetAll(id: NodeId): Promise<void>
-  /**
-   * Peers that may have writes this directory lacks, because it is an older copy and the cluster continued with it.
-   */
+  /** Peers that may have writes this directory lacks, because it is an older copy and the cluster continued with it. */
   readonly leftBehind: readonly NodeId[]
   /** Resolves once the list is durable. Rejects with DiskError or DiskFullError. */
   rememberLeftBehind(peers: readonly NodeId[]): Promise<void>

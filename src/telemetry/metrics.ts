@@ -196,6 +196,16 @@ export interface HistogramMetric extends MetricInfo {
   readonly read: (node: Reading) => readonly Labeled<Durations>[]
 }
 
+/** A gauge without labels. */
+export function gauge(name: string, help: string, read: NumberMetric['read']): NumberMetric {
+  return { name, type: 'gauge', help, read }
+}
+
+/** A counter without labels. */
+export function counter(name: string, help: string, read: NumberMetric['read']): NumberMetric {
+  return { name, type: 'counter', help, read }
+}
+
 const ROLES = ['leader', 'follower', 'candidate'] as const
 
 const SECONDS_PER_MS = 1 / 1000
@@ -214,12 +224,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     help: 'Always 1, labeled with the version and commit of Balsa',
     read: ({ version, buildCommit = '' }) => [[1, version, buildCommit]],
   },
-  {
-    name: 'balsa_ready',
-    type: 'gauge',
-    help: '1 if /readyz passes',
-    read: ({ isReady }) => Number(isReady),
-  },
+  gauge('balsa_ready', '1 if /readyz passes', ({ isReady }) => Number(isReady)),
   {
     name: 'balsa_condition',
     type: 'gauge',
@@ -228,12 +233,9 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     read: ({ conditions }) =>
       NODE_CONDITIONS.map((kind) => [Number(conditions.some((each) => each.kind === kind)), kind]),
   },
-  {
-    name: 'balsa_alarm',
-    type: 'gauge',
-    help: '1 if data is damaged or has diverged, or there are two clusters',
-    read: ({ alarm }) => Number(alarm !== undefined),
-  },
+  gauge('balsa_alarm', '1 if data is damaged or has diverged, or there are two clusters', ({ alarm }) =>
+    Number(alarm !== undefined),
+  ),
   // ---- Raft ----
   {
     name: 'balsa_raft_role',
@@ -245,30 +247,14 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       return ROLES.map((each) => [Number(each === role), each])
     },
   },
-  {
-    name: 'balsa_raft_term',
-    type: 'gauge',
-    help: 'Current term',
-    read: ({ view }) => view.term,
-  },
-  {
-    name: 'balsa_raft_leader_changes_total',
-    type: 'counter',
-    help: 'Leader changes seen by this node',
-    read: ({ view }) => view.leaderChanges,
-  },
-  {
-    name: 'balsa_raft_commit_index',
-    type: 'gauge',
-    help: 'Last log index known to be committed',
-    read: ({ view }) => view.commitIndex,
-  },
-  {
-    name: 'balsa_raft_applied_index',
-    type: 'gauge',
-    help: 'Last log index applied',
-    read: ({ view }) => view.lastApplied,
-  },
+  gauge('balsa_raft_term', 'Current term', ({ view }) => view.term),
+  counter(
+    'balsa_raft_leader_changes_total',
+    'Leader changes seen by this node',
+    ({ view }) => view.leaderChanges,
+  ),
+  gauge('balsa_raft_commit_index', 'Last log index known to be committed', ({ view }) => view.commitIndex),
+  gauge('balsa_raft_applied_index', 'Last log index applied', ({ view }) => view.lastApplied),
   {
     name: 'balsa_raft_follower_lag_entries',
     type: 'gauge',
@@ -321,66 +307,40 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     help: 'Time to write and sync a log batch',
     read: ({ replica }) => [[replica.logWrites.durations]],
   },
-  {
-    name: 'balsa_log_write_running_seconds',
-    type: 'gauge',
-    help: 'Age of the log write in progress, or 0',
-    read: ({ replica }) => replica.logWrites.runningMs * SECONDS_PER_MS,
-  },
-  {
-    name: 'balsa_log_bytes',
-    type: 'gauge',
-    help: 'Log size on disk',
-    read: ({ disk }) => disk?.logBytes,
-  },
-  {
-    name: 'balsa_state_bytes',
-    type: 'gauge',
-    help: 'State size on disk: keys, history and sessions',
-    read: ({ disk }) => disk?.stateBytes,
-  },
-  {
-    name: 'balsa_state_live_bytes',
-    type: 'gauge',
-    help: 'State used by current values',
-    read: ({ disk }) => disk?.stateSpace.liveBytes,
-  },
-  {
-    name: 'balsa_state_history_bytes',
-    type: 'gauge',
-    help: 'State used by history',
-    read: ({ disk }) => disk?.stateSpace.historyBytes,
-  },
-  {
-    name: 'balsa_history_used_ratio',
-    type: 'gauge',
-    help: 'Fraction of the history limit in use',
-    read: ({ replica }) => replica.historyUse.usedRatio,
-  },
-  {
-    name: 'balsa_history_next_revision',
-    type: 'gauge',
-    help: 'Revisions below this are compacted next',
-    read: ({ replica }) => replica.historyUse.nextRevision,
-  },
-  {
-    name: 'balsa_state_reclaimable_bytes',
-    type: 'gauge',
-    help: 'State waiting to be reclaimed',
-    read: ({ disk }) => disk?.stateSpace.reclaimableBytes,
-  },
-  {
-    name: 'balsa_disk_free_bytes',
-    type: 'gauge',
-    help: 'Free space on the data disk',
-    read: ({ disk }) => disk?.freeBytes,
-  },
-  {
-    name: 'balsa_disk_low',
-    type: 'gauge',
-    help: '1 if free space is below `--min-free-bytes`',
-    read: ({ disk }) => disk && Number(disk.lowOnSpace),
-  },
+  gauge(
+    'balsa_log_write_running_seconds',
+    'Age of the log write in progress, or 0',
+    ({ replica }) => replica.logWrites.runningMs * SECONDS_PER_MS,
+  ),
+  gauge('balsa_log_bytes', 'Log size on disk', ({ disk }) => disk?.logBytes),
+  gauge(
+    'balsa_state_bytes',
+    'State size on disk: keys, history and sessions',
+    ({ disk }) => disk?.stateBytes,
+  ),
+  gauge('balsa_state_live_bytes', 'State used by current values', ({ disk }) => disk?.stateSpace.liveBytes),
+  gauge('balsa_state_history_bytes', 'State used by history', ({ disk }) => disk?.stateSpace.historyBytes),
+  gauge(
+    'balsa_history_used_ratio',
+    'Fraction of the history limit in use',
+    ({ replica }) => replica.historyUse.usedRatio,
+  ),
+  gauge(
+    'balsa_history_next_revision',
+    'Revisions below this are compacted next',
+    ({ replica }) => replica.historyUse.nextRevision,
+  ),
+  gauge(
+    'balsa_state_reclaimable_bytes',
+    'State waiting to be reclaimed',
+    ({ disk }) => disk?.stateSpace.reclaimableBytes,
+  ),
+  gauge('balsa_disk_free_bytes', 'Free space on the data disk', ({ disk }) => disk?.freeBytes),
+  gauge(
+    'balsa_disk_low',
+    '1 if free space is below `--min-free-bytes`',
+    ({ disk }) => disk && Number(disk.lowOnSpace),
+  ),
   {
     name: 'balsa_memory_limit_bytes',
     type: 'gauge',
@@ -396,54 +356,26 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     help: 'Memory that grows with what clients do, as calculated',
     read: ({ memoryUse }) => memoryUse.map(({ bytes, name }) => [bytes, name]),
   },
-  {
-    name: 'balsa_memory_budget_used_ratio',
-    type: 'gauge',
-    help: "Share of the index's memory budget in use",
-    read: ({ view }) => view.memory?.usedRatio ?? 0,
-  },
-  {
-    name: 'balsa_memory_low',
-    type: 'gauge',
-    help: '1 if new keys are refused for lack of memory',
-    read: ({ view }) => Number(view.memory?.isLow === true),
-  },
-  {
-    name: 'balsa_checkpoint_age_seconds',
-    type: 'gauge',
-    help: 'Time since the last checkpoint',
-    read: ({ disk }) => disk && disk.checkpointAgeMs * SECONDS_PER_MS,
-  },
-  {
-    name: 'balsa_revision',
-    type: 'gauge',
-    help: 'Current store revision',
-    read: ({ view }) => view.revision,
-  },
-  {
-    name: 'balsa_sessions',
-    type: 'gauge',
-    help: 'Open client sessions',
-    read: ({ view }) => view.sessions,
-  },
-  {
-    name: 'balsa_leases',
-    type: 'gauge',
-    help: 'Active leases',
-    read: ({ view }) => view.leases,
-  },
-  {
-    name: 'balsa_leases_limit',
-    type: 'gauge',
-    help: 'Leases at which new expiring keys are refused',
-    read: () => KV_LIMITS.maxLeases,
-  },
-  {
-    name: 'balsa_quota_max_used_ratio',
-    type: 'gauge',
-    help: 'Usage of the fullest quota, or 0',
-    read: ({ replica }) => Math.max(0, ...replica.machine.quotas.map(usageRatio)),
-  },
+  gauge(
+    'balsa_memory_budget_used_ratio',
+    "Share of the index's memory budget in use",
+    ({ view }) => view.memory?.usedRatio ?? 0,
+  ),
+  gauge('balsa_memory_low', '1 if new keys are refused for lack of memory', ({ view }) =>
+    Number(view.memory?.isLow === true),
+  ),
+  gauge(
+    'balsa_checkpoint_age_seconds',
+    'Time since the last checkpoint',
+    ({ disk }) => disk && disk.checkpointAgeMs * SECONDS_PER_MS,
+  ),
+  gauge('balsa_revision', 'Current store revision', ({ view }) => view.revision),
+  gauge('balsa_sessions', 'Open client sessions', ({ view }) => view.sessions),
+  gauge('balsa_leases', 'Active leases', ({ view }) => view.leases),
+  gauge('balsa_leases_limit', 'Leases at which new expiring keys are refused', () => KV_LIMITS.maxLeases),
+  gauge('balsa_quota_max_used_ratio', 'Usage of the fullest quota, or 0', ({ replica }) =>
+    Math.max(0, ...replica.machine.quotas.map(usageRatio)),
+  ),
   {
     name: 'balsa_quota_used_ratio',
     type: 'gauge',
@@ -464,12 +396,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       [exceeded.log, 'logged'],
     ],
   },
-  {
-    name: 'balsa_watches',
-    type: 'gauge',
-    help: 'Open watches on this node',
-    read: ({ replica }) => replica.watches.size,
-  },
+  gauge('balsa_watches', 'Open watches on this node', ({ replica }) => replica.watches.size),
   {
     name: 'balsa_fast_writes_total',
     type: 'counter',
@@ -480,18 +407,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       [fastWrites.refused, 'refused'],
     ],
   },
-  {
-    name: 'balsa_fast_writes_pending',
-    type: 'gauge',
-    help: 'Fast writes held but not applied',
-    read: ({ view }) => view.fastWrites.pending,
-  },
-  {
-    name: 'balsa_cache_bytes',
-    type: 'gauge',
-    help: 'Memory used by the value cache',
-    read: ({ view }) => view.cache.bytes,
-  },
+  gauge(
+    'balsa_fast_writes_pending',
+    'Fast writes held but not applied',
+    ({ view }) => view.fastWrites.pending,
+  ),
+  gauge('balsa_cache_bytes', 'Memory used by the value cache', ({ view }) => view.cache.bytes),
   {
     name: 'balsa_cache_reads_total',
     type: 'counter',
@@ -532,18 +453,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       certificates.map(({ port, expiresAtMs }) => [expiresAtMs * SECONDS_PER_MS, port]),
   },
   // ---- the archive ----
-  {
-    name: 'balsa_archive_enabled',
-    type: 'gauge',
-    help: '1 if the archive is on',
-    read: ({ archive }) => Number(archive !== null),
-  },
-  {
-    name: 'balsa_archive_failing',
-    type: 'gauge',
-    help: '1 if the archive is failing or late (leader only)',
-    read: archiveMetric((archive) => Number(isArchiveFailing(archive))),
-  },
+  gauge('balsa_archive_enabled', '1 if the archive is on', ({ archive }) => Number(archive !== null)),
+  gauge(
+    'balsa_archive_failing',
+    '1 if the archive is failing or late (leader only)',
+    archiveMetric((archive) => Number(isArchiveFailing(archive))),
+  ),
   {
     name: 'balsa_archive_lag_seconds',
     type: 'gauge',
@@ -553,12 +468,11 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       baseAtMs === 0 && behindMs === 0 ? undefined : behindMs * SECONDS_PER_MS,
     ),
   },
-  {
-    name: 'balsa_archive_revision',
-    type: 'gauge',
-    help: 'Latest archived revision (leader only)',
-    read: archiveMetric(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
-  },
+  gauge(
+    'balsa_archive_revision',
+    'Latest archived revision (leader only)',
+    archiveMetric(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
+  ),
   // ---- rate limits ----
   {
     name: 'balsa_rate_limit_usage_ratio',
@@ -582,12 +496,9 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     ],
   },
   // ---- a standby ----
-  {
-    name: 'balsa_follow_failing',
-    type: 'gauge',
-    help: '1 if a standby cannot follow its source (leader only)',
-    read: ({ follow }) => (follow ? Number(isStandbyFailing(follow)) : undefined),
-  },
+  gauge('balsa_follow_failing', '1 if a standby cannot follow its source (leader only)', ({ follow }) =>
+    follow ? Number(isStandbyFailing(follow)) : undefined,
+  ),
   {
     name: 'balsa_follow_lag_seconds',
     type: 'gauge',
@@ -600,36 +511,23 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
         : undefined,
   },
   // ---- the process, using the conventional Node.js metric names ----
-  {
-    name: 'nodejs_eventloop_lag_p50_seconds',
-    type: 'gauge',
-    help: 'Median event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay?.median,
-  },
-  {
-    name: 'nodejs_eventloop_lag_p99_seconds',
-    type: 'gauge',
-    help: '99th percentile event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay?.p99,
-  },
-  {
-    name: 'nodejs_eventloop_lag_max_seconds',
-    type: 'gauge',
-    help: 'Maximum event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay?.max,
-  },
-  {
-    name: 'nodejs_heap_size_used_bytes',
-    type: 'gauge',
-    help: 'V8 heap in use',
-    read: ({ memory }) => memory.heapUsed,
-  },
-  {
-    name: 'process_resident_memory_bytes',
-    type: 'gauge',
-    help: 'Resident memory',
-    read: ({ memory }) => memory.rss,
-  },
+  gauge(
+    'nodejs_eventloop_lag_p50_seconds',
+    'Median event loop delay since the last scrape',
+    ({ eventLoopDelay }) => eventLoopDelay?.median,
+  ),
+  gauge(
+    'nodejs_eventloop_lag_p99_seconds',
+    '99th percentile event loop delay since the last scrape',
+    ({ eventLoopDelay }) => eventLoopDelay?.p99,
+  ),
+  gauge(
+    'nodejs_eventloop_lag_max_seconds',
+    'Maximum event loop delay since the last scrape',
+    ({ eventLoopDelay }) => eventLoopDelay?.max,
+  ),
+  gauge('nodejs_heap_size_used_bytes', 'V8 heap in use', ({ memory }) => memory.heapUsed),
+  gauge('process_resident_memory_bytes', 'Resident memory', ({ memory }) => memory.rss),
   {
     name: 'process_cpu_seconds_total',
     type: 'counter',
@@ -639,10 +537,9 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       return (user + system) / 1e6
     },
   },
-  {
-    name: 'process_start_time_seconds',
-    type: 'gauge',
-    help: 'Process start, in Unix time',
-    read: () => performance.timeOrigin * SECONDS_PER_MS,
-  },
+  gauge(
+    'process_start_time_seconds',
+    'Process start, in Unix time',
+    () => performance.timeOrigin * SECONDS_PER_MS,
+  ),
 ] satisfies (NumberMetric | HistogramMetric)[])

@@ -71,9 +71,7 @@ export class PeerStreams {
   readonly #streams = new Set<PeerStream>()
   /** Per-peer keepalive throttles. */
   readonly #throttles = new Map<NodeId, () => boolean>()
-  /**
-   * The reasons already reported for each disconnected peer. Each address that is tried may yield a different one.
-   */
+  /** The reasons already reported for each disconnected peer. Each address that is tried may yield a different one. */
   readonly #reported = new Map<NodeId, readonly string[]>()
   /** The last reason reported for any node outside the peer list. They share one field to keep memory bounded. */
   #lastUnknownReason = ''

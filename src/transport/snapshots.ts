@@ -351,9 +351,7 @@ class SnapshotAcceptor implements IncomingListener {
     }
   }
 
-  /**
-   * A chunk can take a long time over a slow link. Resending the progress shows the sender that this side is alive.
-   */
+  /** A chunk can take a long time over a slow link. Resending the progress shows the sender that this side is alive. */
   arriving(): void {
     if (this.#stage !== 'taking' || !this.#isKeepaliveDue()) return
     this.#options.handler.alive(this.#from)

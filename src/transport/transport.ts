@@ -1,6 +1,6 @@
 import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
-import type { KnownMembers, Start, Verdict } from '../wire/hello.ts'
+import type { Verdict, Hello } from '../wire/hello.ts'
 import type { SnapshotOffer } from '../wire/snapshot-frame.ts'
 
 /** The identity of a peer, from its Hello. */
@@ -13,33 +13,12 @@ export interface PeerIdentity {
 }
 
 /** A node's current state, as reported to every peer in its Hello. */
-export interface Greeting {
-  /** The data directory's most recent starts, ending with the current one; empty if the node does not record them. */
-  readonly starts: readonly Start[]
-  /** True if the node knows a leader and is connected to a majority. */
-  readonly inMajority: boolean
-  /** True if the node has never taken part in the cluster. */
-  readonly isNew: boolean
+export interface Greeting
+  extends
+    Pick<Hello, 'starts' | 'inMajority' | 'isNew' | 'featureLevel' | 'diskBytes' | 'memoryBytes'>,
+    Pick<Hello, 'joined' | 'recordedAt' | 'leaderPriority' | 'members' | 'lineage' | 'admittedAt'> {
   /** Its advertised peer address. Default: the one in the other node's settings. */
   readonly peerAddress?: string
-  /** The highest feature level that it supports, which determines the log entries it can apply. */
-  readonly featureLevel: number
-  /** Its disk size in bytes. Undefined or 0 if unknown. */
-  readonly diskBytes?: number | undefined
-  /** Its memory limit in bytes. Undefined if unknown. */
-  readonly memoryBytes?: number | undefined
-  /** True if its data directory was created to join a running cluster. */
-  readonly joined?: boolean | undefined
-  /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
-  readonly recordedAt?: number | undefined
-  /** Its `--leader-priority`. Undefined for the default, 1. */
-  readonly leaderPriority?: number | undefined
-  /** Its view of the membership. Undefined while the cluster still has its initial members. */
-  readonly members?: KnownMembers | undefined
-  /** The identity and ancestors in its state, as `Lineage.encoded`. Undefined if it predates this field. */
-  readonly lineage?: Uint8Array | undefined
-  /** The configuration index at which a peer accepted its empty data directory. Undefined for the initial one. */
-  readonly admittedAt?: number | undefined
 }
 
 /** Another node, as described by its Hello. */

@@ -27,9 +27,7 @@ export interface PassMember {
   readonly format: EventFormat<unknown>
 }
 
-/**
- * Sends messages to a watcher. They contain the changes starting at `from`, and are complete up to revision `upTo`.
- */
+/** Sends messages to a watcher. They contain the changes starting at `from`, and are complete up to revision `upTo`. */
 export type Deliver<Watcher> = (
   watcher: Watcher,
   messages: readonly unknown[],

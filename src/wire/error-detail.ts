@@ -40,9 +40,7 @@ import { reasonFromMessage } from './legacy-reasons.ts'
  */
 export interface ErrorDetail {
   readonly code: ErrorCode
-  /**
-   * Distinguishes errors with the same code. Undefined if the code is sufficient. INVALID_ARGUMENT always has one.
-   */
+  /** Distinguishes errors with the same code. Undefined if the code is sufficient. INVALID_ARGUMENT always has one. */
   readonly reason?: ErrorReason
   readonly message: string
   /** The request was not executed and will not be. Implies nothing about earlier attempts at the same write. */

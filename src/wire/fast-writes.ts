@@ -5,9 +5,7 @@ import { decodeCommand } from './command.ts'
 import { bytes, list, message, type MessageType, ownBytes, packed, uint } from './codec.ts'
 import { type Reader, varintSize, type Writer } from './protobuf.ts'
 
-/**
- * The maximum size of a fast write. Votes carry every write that a node holds, so larger ones take the normal path.
- */
+/** The maximum size of a fast write. Votes carry every write that a node holds, so larger ones take the normal path. */
 export const MAX_FAST_BYTES = 64 * 1024
 
 /**

@@ -29,9 +29,7 @@ export interface FollowStatus {
   readonly revision: number
   /** The source's revision in its last response; 0 if it has not responded to this leader. */
   readonly sourceRevision: number
-  /**
-   * The age of the latest fully received state of the source. Never more than the time since the leader's election.
-   */
+  /** The age of the latest fully received state of the source. Never more than the time since the leader's election. */
   readonly lagMs: number
   /** Why the standby is not making progress; empty if it is. */
   readonly error: string

@@ -41,9 +41,7 @@ export interface ArchiveSettings {
   readonly keyChanges?: number | undefined
 }
 
-/**
- * Names the directory of a new archive. The random suffix separates clusters that were founded with the same name.
- */
+/** Names the directory of a new archive. The random suffix separates clusters that were founded with the same name. */
 export function newArchiveDirName(clusterName: string, nowMs: number, random: Uint8Array): string {
   const day = new Date(nowMs).toISOString().slice(0, 10)
   return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${Buffer.from(random).toString('hex')}`

@@ -40,9 +40,7 @@ import type { KeyEntry } from './types.ts'
 /** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */
 export type Consistency = 'linearizable' | 'stale' | 'lease'
 
-/**
- * A read of several keys, a range, or leases. ReadRequest and GetManyRequest of kv.proto share their first fields.
- */
+/** A read of several keys, a range, or leases. ReadRequest and GetManyRequest of kv.proto share their first fields. */
 export interface ReadRequest {
   readonly keys: readonly Uint8Array[]
   /** Mutually exclusive with `keys`. */

@@ -60,9 +60,7 @@ function leaseOf(token: string, passwordHash: Uint8Array): bigint {
   return (LEASE_PREFIX << LEASE_BITS) | BigInt.asUintN(Number(LEASE_BITS), secret)
 }
 
-/**
- * True if a lease keeps a token alive. Such leases are not listed, because anyone who knows the id can revoke one.
- */
+/** True if a lease keeps a token alive. Such leases are not listed, because anyone who knows the id can revoke one. */
 export function isTokenLease(lease: bigint): boolean {
   return lease >> LEASE_BITS === LEASE_PREFIX
 }

@@ -24,9 +24,7 @@ type Call = ServerWritableStream<object, BackupResponse> & Caller
 /** The maximum number of concurrent backups. Each one reads the entire state. */
 export const MAX_CONCURRENT_BACKUPS = 2
 
-/**
- * A backup fails if its client reads nothing for this many milliseconds. An open backup blocks freeing space.
- */
+/** A backup fails if its client reads nothing for this many milliseconds. An open backup blocks freeing space. */
 export const STALL_TIMEOUT_MS = 5 * 60_000
 
 /** The timeout for requesting the leader's revision, in milliseconds. */

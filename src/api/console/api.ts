@@ -36,9 +36,7 @@ export interface Session {
   readonly node: string
   readonly clusterName: string
   readonly version: string
-  /**
-   * `open` if access control is off. `insecure` if a login is required but the password would be sent unencrypted.
-   */
+  /** `open` if access control is off. `insecure` if a login is required but the password would be sent unencrypted. */
   readonly access: 'open' | 'logged-in' | 'logged-out' | 'insecure'
   readonly user?: string | undefined
   /** Why the request's token was not accepted. */

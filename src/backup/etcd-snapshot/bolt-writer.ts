@@ -102,9 +102,7 @@ export class BoltWriter {
   }
 }
 
-/**
- * Builds a B+ tree bottom-up. Each instance holds the last page of one level, and a `Tree` for the levels above it.
- */
+/** Builds a B+ tree bottom-up. Each instance holds the last page of one level, and a `Tree` for the levels above it. */
 class Tree {
   readonly #writePage: (elements: readonly Element[]) => number
   #elements: Element[] = []

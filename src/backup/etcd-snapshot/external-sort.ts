@@ -6,9 +6,7 @@ import { partitionPoint } from '../../binary-search.ts'
 export type Entry = readonly [key: Buffer, value: Uint8Array]
 
 export interface SortLimits {
-  /**
-   * The maximum number of entries and bytes to sort in memory. Sorting blocks the event loop, so it must be brief.
-   */
+  /** The maximum number of entries and bytes to sort in memory. Sorting blocks the event loop, so it must be brief. */
   readonly runEntries: number
   readonly runBytes: number
   /** The maximum number of runs in one merge. One block of each is held in memory. */

@@ -45,9 +45,7 @@ export interface EtcdSnapshot extends History {
 
 interface History {
   readonly revision: number
-  /**
-   * The end of the last range of revisions that have no changes, which a restore leaves behind; 0 if there is none.
-   */
+  /** The end of the last range of revisions that have no changes, which a restore leaves behind; 0 if there is none. */
   readonly sparseUpTo: number
   /** The number of existing keys. */
   readonly keys: number

@@ -6,9 +6,7 @@ import { writeFailure } from '../../storage/disk-failure.ts'
 import { SpaceProbe } from '../../storage/disk-space.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 
-/**
- * Files are synced after this many bytes, because a large backlog would delay the syncs of a log on the same disk.
- */
+/** Files are synced after this many bytes, because a large backlog would delay the syncs of a log on the same disk. */
 const SYNC_BYTES = 16 * 1024 * 1024
 
 export interface ScratchOptions {

@@ -183,9 +183,7 @@ export class CertificateDirectory {
     return { kind: isClient ? 'client' : 'node', name, hosts, ...files, until: expiryOf(found) }
   }
 
-  /**
-   * Reads the CA key only when there is something to sign, so that it can be stored elsewhere the rest of the time.
-   */
+  /** Reads the CA key only when there is something to sign, so that it can be stored elsewhere the rest of the time. */
   #getSigner(): Promise<Authority> {
     return (this.#signer ??= this.#readSigner())
   }

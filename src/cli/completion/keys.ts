@@ -11,9 +11,7 @@ import { globalOptions } from '../global-options.ts'
 const DEFAULT_TIMEOUT_MS = 500
 const MAX_KEYS = 500
 
-/**
- * Lists the keys with a prefix, each truncated after the next `/`. Uses the cluster and user from the command line.
- */
+/** Lists the keys with a prefix, each truncated after the next `/`. Uses the cluster and user from the command line. */
 export async function keysFor(
   prefix: string,
   words: readonly string[],

@@ -21,9 +21,7 @@ export function escapeText(text: string, { isTTY }: Destination): string {
   return text.replace(CONTROLS, (match) => (match === '\n' || match === '\t' ? match : escapeOf(match)))
 }
 
-/**
- * Like `escapeText`, but for a field within a line, where newlines and tabs would look like extra rows and columns.
- */
+/** Like `escapeText`, but for a field within a line, where newlines and tabs would look like extra rows and columns. */
 export function escapeField(text: string, { isTTY }: Destination): string {
   return isTTY === true ? text.replace(CONTROLS, escapeOf) : text
 }

@@ -89,9 +89,7 @@ export class Tally {
   #quorum = 0
   #isInvalid = false
 
-  /**
-   * Called when the write moves to a new session. The copies belong to the old session and would never be applied.
-   */
+  /** Called when the write moves to a new session. The copies belong to the old session and would never be applied. */
   invalidate(): void {
     this.#isInvalid = true
   }

@@ -110,9 +110,7 @@ export class AccessControl {
     return found?.name === name ? found : undefined
   }
 
-  /**
-   * Returns a refusal if the user lacks the required permissions, or undefined if the request is allowed.
-   */
+  /** Returns a refusal if the user lacks the required permissions, or undefined if the request is allowed. */
   refusalOf(identity: Identity, required: RequiredPermissions): ErrorDetail | undefined {
     if (!this.enabled) return undefined
     const granted = typeof identity === 'string' ? this.#permissionsOf(identity) : undefined

@@ -42,9 +42,7 @@ export class KeyOrder {
     this.#cells = cells
   }
 
-  /**
-   * Bulk-loads cells, given in any order. There must be none yet. Yields periodically, so that other work can run.
-   */
+  /** Bulk-loads cells, given in any order. There must be none yet. Yields periodically, so that other work can run. */
   *fill(list: Uint32Array): Generator<void> {
     // Once the list is sorted, reading a cell misses the CPU's caches. So its state is noted beforehand.
     const deleted = new BitSet()

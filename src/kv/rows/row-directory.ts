@@ -239,9 +239,7 @@ export class RowDirectory {
     this.#chunks[slot >>> CHUNK_BITS]!.tombstones[slot & SLOT_MASK] = 0
   }
 
-  /**
-   * Marks everything in a row as no longer needed. The row stays until `remove`, because it is still in the store.
-   */
+  /** Marks everything in a row as no longer needed. The row stays until `remove`, because it is still in the store. */
   retire(slot: number): void {
     this.dropTombstones(slot)
     this.#releaseAll(slot, this.#chunks[slot >>> CHUNK_BITS]!.needed[slot & SLOT_MASK]!)

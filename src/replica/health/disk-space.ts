@@ -19,9 +19,7 @@ const MAX_CHECK_MS = 1000
 
 const MEMORY_CHECK_MS = 100
 
-/**
- * Writes resume once free space reaches this multiple of the limit. This keeps a disk near the limit from flapping.
- */
+/** Writes resume once free space reaches this multiple of the limit. This keeps a disk near the limit from flapping. */
 const RESUME_FACTOR = 1.25
 
 export interface SpaceGuardDeps {

@@ -9,9 +9,7 @@ import { lowMemory, tooSmall } from '../refusals.ts'
 /** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
 
-/**
- * A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap.
- */
+/** A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap. */
 const RESUME_RATIO = 0.95
 
 export interface MemoryGaugeDeps {

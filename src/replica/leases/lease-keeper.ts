@@ -109,9 +109,7 @@ export class LeaseKeeper {
     this.#notLeader = notLeader
   }
 
-  /**
-   * Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself.
-   */
+  /** Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself. */
   due(): readonly PendingWrite[] {
     const { clock, state } = this.#deps
     const time = clock.now()

@@ -44,9 +44,7 @@ export interface ReplicaDeps {
   readonly seed: number
   /** The source of unique identifiers. Default: `randomBytes` from `node:crypto`. */
   readonly randomBytes?: (count: number) => Uint8Array
-  /**
-   * The highest feature level that the node supports. Tests use it to simulate older nodes. Default: NEWEST_LEVEL.
-   */
+  /** The highest feature level that the node supports. Tests use it to simulate older nodes. Default: NEWEST_LEVEL. */
   readonly featureLevel?: number | undefined
   /** This node's client address. */
   readonly clientAddress: string

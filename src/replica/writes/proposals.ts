@@ -210,9 +210,7 @@ export class Proposals {
     if (weight !== undefined) this.#weight = --this.#weighted === 0 ? 0 : this.#weight - weight
   }
 
-  /**
-   * Call when the writes returned by `next` have been appended to the log, starting at index `first`. Returns them.
-   */
+  /** Call when the writes returned by `next` have been appended to the log, starting at index `first`. Returns them. */
   placed(first: LogIndex): readonly PendingWrite[] {
     const batch = this.#batch
     this.#batch = []
@@ -254,9 +252,7 @@ export class Proposals {
     this.#dropCompleted()
   }
 
-  /**
-   * Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be.
-   */
+  /** Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be. */
   failAll(notExecuted: ErrorDetail, outcomeUnknown: ErrorDetail): void {
     this.failInLog(outcomeUnknown)
     this.failQueued(notExecuted)

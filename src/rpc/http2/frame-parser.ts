@@ -296,9 +296,7 @@ function lengthOf(head: Buffer, at: number): number {
   throw new ConnectionError(ErrorCode.FrameSizeError, `a frame of ${length} bytes is too long`)
 }
 
-/**
- * Extra bytes counted per header block fragment, for its memory overhead. This also bounds the number of fragments.
- */
+/** Extra bytes counted per header block fragment, for its memory overhead. This also bounds the number of fragments. */
 const FRAGMENT_OVERHEAD = 256
 
 /** Maximum size of a cached header block, in bytes. */

@@ -5,9 +5,7 @@ import { ConnectionError, ErrorCode } from './frames.ts'
 export interface ConnectionLimits {
   /** Maximum number of open streams. */
   readonly streams: number
-  /**
-   * Maximum size of a request's headers, in bytes, counting 32 extra bytes per field. Larger requests are rejected.
-   */
+  /** Maximum size of a request's headers, in bytes, counting 32 extra bytes per field. Larger requests are rejected. */
   readonly headerBytes: number
   /**
    * Maximum size of headers on the wire, in bytes. Even a rejected request's headers must be decoded, because later

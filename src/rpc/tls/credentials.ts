@@ -294,9 +294,7 @@ function hasExpired({ expiresAt, lists }: Loaded): boolean {
   return Math.min(expiresAt, ...lists.map((list) => list.expiresAt)) < Date.now()
 }
 
-/**
- * A certificate expires no later than its authority. While an authority is being rotated, the latest expiry counts.
- */
+/** A certificate expires no later than its authority. While an authority is being rotated, the latest expiry counts. */
 function expiryOf(leaf: X509Certificate, authorities: readonly X509Certificate[]): number {
   const issuers = authorities.filter((authority) => leaf.checkIssued(authority))
   const expiries = issuers.map(({ validTo }) => Date.parse(validTo))

@@ -71,9 +71,7 @@ export async function readRecordLog(location: string, keep: number, pace: Pace):
   })
 }
 
-/**
- * Opens a file and passes it to `use`. Throws CorruptFileError if the file is missing or `use` throws FormatError.
- */
+/** Opens a file and passes it to `use`. Throws CorruptFileError if the file is missing or `use` throws FormatError. */
 export async function withFile<T>(
   location: string,
   use: (file: FileHandle, size: number) => Promise<T>,

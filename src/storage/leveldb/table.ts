@@ -19,9 +19,7 @@ interface BlockHandle {
   readonly size: number
 }
 
-/**
- * Reads a range of the file. The bytes are valid until the next call. Throws FormatError if the file is too short.
- */
+/** Reads a range of the file. The bytes are valid until the next call. Throws FormatError if the file is too short. */
 export type ReadRange = (offset: number, length: number) => Promise<Buffer>
 
 /**

@@ -159,9 +159,7 @@ class DatabaseVerifier {
     return path.join(this.#directory, `${String(number).padStart(6, '0')}.ldb`)
   }
 
-  /**
-   * Retries `read` while it finds corruption, until it fails the same way twice in a row or reaches `MAX_ATTEMPTS`.
-   */
+  /** Retries `read` while it finds corruption, until it fails the same way twice in a row or reaches `MAX_ATTEMPTS`. */
   async #retryUntilStable<T>(read: () => Promise<T>): Promise<T> {
     let previousMessage: string | undefined
     for (let attempt = 1; ; attempt++) {

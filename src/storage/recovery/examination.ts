@@ -27,9 +27,7 @@ export interface Examination {
   readonly identity: Identity | undefined
   /** Undefined if nothing is damaged. */
   readonly damage: { readonly part: DamagedPart; readonly error: DamagedDataError } | undefined
-  /**
-   * Nodes that may have writes this directory lacks, because it is an older copy and the cluster continued with it.
-   */
+  /** Nodes that may have writes this directory lacks, because it is an older copy and the cluster continued with it. */
   readonly leftBehind: readonly NodeId[]
   /**
    * Why no node may run on this directory even though it is intact: it is an older copy, or the cluster has continued

@@ -25,10 +25,7 @@ import { decodeMeta, META_KEY, Prefix } from '../../kv/layout.ts'
 import { StateHasher } from '../../kv/state-hash.ts'
 import { damaged } from '../disk-failure.ts'
 
-/**
- * The approximate size of a batch of rows. The next batch is collected while the previous one is being
- * written.
- */
+/** The approximate size of a batch of rows. The next batch is collected while the previous one is being written. */
 const BATCH_BYTES = 512 * 1024
 
 /** Where a state is built. */

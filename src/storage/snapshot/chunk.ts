@@ -176,28 +176,17 @@ function decodeFragment(reader: Reader): RowFragment {
  */
 export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): SnapshotMeta {
   const meta = decodeMeta(encoded, format)
-  const {
-    applied: position,
-    configuration,
-    revision,
-    compactedRevision,
-    clusterTimeMs,
-    featureLevel,
-    accessControl,
-    lineage,
-  } = meta
-  const stateHash = combinedHash(meta, meta)
   return {
-    position,
-    configuration,
-    revision,
-    compactedRevision,
-    clusterTimeMs,
-    featureLevel,
-    accessControl,
-    lineage,
+    position: meta.applied,
+    configuration: meta.configuration,
+    revision: meta.revision,
+    compactedRevision: meta.compactedRevision,
+    clusterTimeMs: meta.clusterTimeMs,
+    featureLevel: meta.featureLevel,
+    accessControl: meta.accessControl,
+    lineage: meta.lineage,
     archiveAndStandby: meta.archiveAndStandby,
-    stateHash,
+    stateHash: combinedHash(meta, meta),
     encoded,
   }
 }

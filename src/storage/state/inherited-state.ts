@@ -35,9 +35,7 @@ export interface InheritOptions {
   readonly firstRevision?: number | undefined
   /** The highest revision that the old cluster is known to have reached after this state. */
   readonly reached?: number | undefined
-  /**
-   * A new directory for the archive to continue in, if the state has an archive. Default: archiving is turned off.
-   */
+  /** A new directory for the archive to continue in, if the state has an archive. Default: archiving is turned off. */
   readonly archiveFolder?: string
   /** The hash of a new password for root. Default: the users do not change. */
   readonly rootPassword?: Uint8Array | undefined

@@ -341,9 +341,7 @@ class ComposeLinks {
     this.#project = project
   }
 
-  /**
-   * Checks whether rules can be installed in a node's network namespace, and whether the kernel can delay packets.
-   */
+  /** Checks whether rules can be installed in a node's network namespace, and whether the kernel can delay packets. */
   async probe(pid: number): Promise<{ cut: boolean; slow: boolean }> {
     const works = async (program: string, args: readonly string[]) => {
       try {

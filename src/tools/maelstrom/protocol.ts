@@ -61,9 +61,7 @@ export function errorBody(code: MaelstromError, text: string): Body {
   return { type: 'error', code, text }
 }
 
-/**
- * Converts a Balsa error to a Maelstrom error, which is definite only if the operation did not and will not happen.
- */
+/** Converts a Balsa error to a Maelstrom error, which is definite only if the operation did not and will not happen. */
 export function errorOf({ code, message, notExecuted }: ErrorDetail): Body {
   if (!notExecuted) {
     return errorBody(code === 'TIMEOUT' ? MaelstromError.Timeout : MaelstromError.Crash, message)

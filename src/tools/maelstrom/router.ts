@@ -190,9 +190,7 @@ export class Router {
   }
 }
 
-/**
- * True if the request was definitely not executed because the node is not the leader, so another node can be tried.
- */
+/** True if the request was definitely not executed because the node is not the leader, so another node can be tried. */
 function isNotLeaderError({ code, notExecuted }: ErrorDetail): boolean {
   return notExecuted && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
 }

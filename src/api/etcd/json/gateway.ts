@@ -79,9 +79,7 @@ export function jsonGateway(
   const responses = new JsonResponses(codec)
   const pool: BodyPool = { scheduler: node.replica.scheduler, waitingBytes: 0 }
 
-  /**
-   * Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError.
-   */
+  /** Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError. */
   async function parseRequests(text: string, route: Route, { account }: Caller): Promise<Uint8Array[]> {
     const { method, requestType } = route
     if (!method.requestStream) return [method.requestSerialize(codec.read(requestType, text))]

@@ -121,9 +121,7 @@ function isNegative(text: string): boolean {
   return text.startsWith('-')
 }
 
-/**
- * Parses a 64-bit number for which only positive values matter, clamping it between 0 and the largest safe integer.
- */
+/** Parses a 64-bit number for which only positive values matter, clamping it between 0 and the largest safe integer. */
 export function uint(text: string): number {
   return Math.min(Math.max(0, Number(text)), Number.MAX_SAFE_INTEGER)
 }

@@ -8,7 +8,13 @@ import type { PeerChannels } from '../../../requests/peer-channels.ts'
 import { encodePeerFrame, sizeHint } from '../../../wire/message.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
 import { Buckets, EtcdCallMeter } from './call-meter.ts'
-import type { HistogramMetric, NumberMetric, Reading } from '../../../telemetry/metrics.ts'
+import {
+  type HistogramMetric,
+  type NumberMetric,
+  type Reading,
+  counter,
+  gauge,
+} from '../../../telemetry/metrics.ts'
 
 const doubling = (first: number, count: number): number[] =>
   Array.from({ length: count }, (_, i) => first * 2 ** i)
@@ -82,24 +88,17 @@ export class EtcdMetrics {
       () =>
         [...this.#peers.values()].map((peer) => [read(peer), peer.label] as const)
     return [
-      {
-        name: 'etcd_server_has_leader',
-        type: 'gauge',
-        help: '1 if this node knows a leader',
-        read: ({ view }) => Number(view.leader !== undefined),
-      },
-      {
-        name: 'etcd_server_is_leader',
-        type: 'gauge',
-        help: '1 if this node is the leader',
-        read: ({ view }) => Number(view.role === 'leader'),
-      },
-      {
-        name: 'etcd_server_leader_changes_seen_total',
-        type: 'counter',
-        help: 'Leader changes seen by this node',
-        read: ({ view }) => view.leaderChanges,
-      },
+      gauge('etcd_server_has_leader', '1 if this node knows a leader', ({ view }) =>
+        Number(view.leader !== undefined),
+      ),
+      gauge('etcd_server_is_leader', '1 if this node is the leader', ({ view }) =>
+        Number(view.role === 'leader'),
+      ),
+      counter(
+        'etcd_server_leader_changes_seen_total',
+        'Leader changes seen by this node',
+        ({ view }) => view.leaderChanges,
+      ),
       {
         name: 'etcd_disk_wal_fsync_duration_seconds',
         type: 'histogram',
@@ -114,24 +113,17 @@ export class EtcdMetrics {
         help: 'Time to write a batch of a checkpoint, averaged per checkpoint',
         read: () => [[this.#stateWrites]],
       },
-      {
-        name: 'etcd_mvcc_db_total_size_in_bytes',
-        type: 'gauge',
-        help: 'State size on disk',
-        read: ({ disk }) => disk?.stateBytes,
-      },
-      {
-        name: 'etcd_mvcc_db_total_size_in_use_in_bytes',
-        type: 'gauge',
-        help: 'State size on disk, without what is waiting to be reclaimed',
-        read: ({ disk }) => disk && Math.max(0, disk.stateBytes - disk.stateSpace.reclaimableBytes),
-      },
-      {
-        name: 'etcd_server_quota_backend_bytes',
-        type: 'gauge',
-        help: 'State size at which writes would be refused for lack of disk space or memory',
-        read: (reading) => quotaOf(reading, this.#deps.minFreeBytes),
-      },
+      gauge('etcd_mvcc_db_total_size_in_bytes', 'State size on disk', ({ disk }) => disk?.stateBytes),
+      gauge(
+        'etcd_mvcc_db_total_size_in_use_in_bytes',
+        'State size on disk, without what is waiting to be reclaimed',
+        ({ disk }) => disk && Math.max(0, disk.stateBytes - disk.stateSpace.reclaimableBytes),
+      ),
+      gauge(
+        'etcd_server_quota_backend_bytes',
+        'State size at which writes would be refused for lack of disk space or memory',
+        (reading) => quotaOf(reading, this.#deps.minFreeBytes),
+      ),
       {
         name: 'etcd_network_peer_sent_bytes_total',
         type: 'counter',

@@ -71,9 +71,7 @@ export function openRestorePoint(
   }
 }
 
-/**
- * Rebuilds the state in a temporary directory, since it may not fit in memory, and removes it after `use` finishes.
- */
+/** Rebuilds the state in a temporary directory, since it may not fit in memory, and removes it after `use` finishes. */
 export async function withState(
   { name, source, changes }: RestoreInput,
   clock: Clock,

@@ -139,9 +139,7 @@ function normalize(text: string): string {
     .replace(/^[ \t]+(aws_\w+ =)/gm, '$1')
 }
 
-/**
- * Skips a byte order mark and supports UTF-16. Invalid UTF-8 is tolerated, because it can only appear in comments.
- */
+/** Skips a byte order mark and supports UTF-16. Invalid UTF-8 is tolerated, because it can only appear in comments. */
 function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes) === 'utf-16le' ? 'utf-16le' : 'utf-8').decode(bytes)
 }

@@ -5,9 +5,7 @@ import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-b
 import { listAll, type Listing, type Page } from './s3-listing.ts'
 import { MIB } from '../../../units.ts'
 
-/**
- * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
- */
+/** Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops. */
 const PART_BYTES = 8 * MIB
 /** S3's limit for one object. */
 const MAX_PARTS = 10_000

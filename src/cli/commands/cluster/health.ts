@@ -13,9 +13,7 @@ interface NodeHealth {
   readonly why?: string
 }
 
-/**
- * `balsa health`: for probes and scripts. Exits with 0 if every node in `--endpoints` is serving, otherwise with 3.
- */
+/** `balsa health`: for probes and scripts. Exits with 0 if every node in `--endpoints` is serving, otherwise with 3. */
 export function addHealth(program: Command, invocation: Invocation): void {
   const command = program
     .command('health')

@@ -70,9 +70,7 @@ export class LocalTarget implements ChaosTarget {
     return target
   }
 
-  /**
-   * True if the node is running. `cluster.json` may be stale, in which case its PIDs may belong to other programs.
-   */
+  /** True if the node is running. `cluster.json` may be stale, in which case its PIDs may belong to other programs. */
   async #isRunning(id: string): Promise<boolean> {
     const { pid } = this.#node(id)
     if ((await this.#queryPid(id)) !== undefined) return true

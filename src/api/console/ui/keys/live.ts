@@ -26,9 +26,7 @@ interface Live<Shown> {
   readonly error?: Error | undefined
 }
 
-/**
- * Reads once and passes the result to `show`. May resolve to an extra delay before the next poll, in milliseconds.
- */
+/** Reads once and passes the result to `show`. May resolve to an extra delay before the next poll, in milliseconds. */
 type Poll<Shown> = (
   show: (shown: Shown) => void,
   signal: AbortSignal,

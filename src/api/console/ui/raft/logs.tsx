@@ -14,9 +14,7 @@ const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
 /** The number of colors that terms cycle through. */
 const TERM_COLORS = 5
 
-/**
- * Shows the tails of all logs stacked as in Figure 6 of the Raft paper, and the progress of one entry through them.
- */
+/** Shows the tails of all logs stacked as in Figure 6 of the Raft paper, and the progress of one entry through them. */
 export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
   // The selection keeps a copy of the nodes, so the entry stays readable after it scrolls out of view.
   const [selected, setSelected] = useState<{ index: number; nodes: readonly ShownNode[] }>()

@@ -1,0 +1,95 @@
+import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
+import { type CallOptions, checkOptions, checkTimeout, signalOf } from './arguments.ts'
+import { promiseOf } from './promise.ts'
+import { type AccessControl, type AccessControlChange, toWireChange, toRights } from './access-control.ts'
+import { type ChangeOptions, changeRequest, type Member, type MemberChange } from './members.ts'
+import type { IssuerChange } from './issuers.ts'
+import type { ClientDeps } from './deps.ts'
+
+const RIGHTS_OPTIONS = new Set(['own', 'timeoutMs', 'signal'])
+
+/** A dummy key for reads whose only purpose is to find the leader. */
+const PROBE_KEY = Buffer.from('\0')
+
+export function writeAccessControl(
+  deps: ClientDeps,
+  method: string,
+  change: AccessControlChange | IssuerChange,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const { namespace, requests } = deps
+  return promiseOf(method, undefined, (resolve, reject) => {
+    toWireChange(change, namespace)
+      .then((wireChange) => {
+        requests.write({ type: 'rights', ...wireChange }, options, () => resolve(), reject)
+      })
+      .catch(reject)
+  })
+}
+
+export function readAccessControl(
+  deps: ClientDeps,
+  method: string,
+  options: (CallOptions & { readonly own?: boolean | undefined }) | undefined,
+): Promise<AccessControl> {
+  const { requests, timeoutMs: defaultMs } = deps
+  return promiseOf(method, undefined, (resolve, reject) => {
+    const { own, timeoutMs } = checkOptions(options, RIGHTS_OPTIONS) ?? {}
+    requests.queryRights(
+      own,
+      checkTimeout(timeoutMs ?? defaultMs),
+      (table) => resolve(toRights(table)),
+      reject,
+      signalOf(options),
+    )
+  })
+}
+
+export function callMembers(
+  deps: ClientDeps,
+  name: string,
+  changes: readonly MemberChange[],
+  options: ChangeOptions | undefined,
+  knownOptions: ReadonlySet<string>,
+): Promise<readonly Member[]> {
+  return promiseOf(name, undefined, (resolve, reject) => {
+    const { force = false } = checkOptions(options, knownOptions) ?? {}
+    const request = changeRequest(changes, force)
+    const { connector } = deps.runtime
+    callLeader(deps, name, options, (leader, remainingMs) =>
+      connector.askMembers(leader, request, remainingMs, options?.signal),
+    ).then(({ members }) => resolve(members), reject)
+  })
+}
+
+/**
+ * Finds the leader with a dummy read, then calls `send`. `remainingMs` is the rest of the timeout, and `refusal` is
+ * the read's error, if any.
+ */
+export function callLeader<Result>(
+  deps: ClientDeps,
+  name: string,
+  options: CallOptions | undefined,
+  send: (leader: string, remainingMs: number, refusal: BalsaError | undefined) => Promise<Result>,
+): Promise<Result> {
+  const { clock } = deps.runtime
+  const { timeoutMs = deps.timeoutMs } = options ?? {}
+  const signal = signalOf(options)
+  const deadline = clock.now() + checkTimeout(timeoutMs)
+  const observation = deps.dispatcher.observe(name)
+  const response = new Promise<Result>((resolve, reject) => {
+    const found = (refusal?: BalsaError): void => {
+      const leader = deps.dispatcher.leaderEndpoint ?? deps.addresses.configured[0]!
+      observation?.sent(leader)
+      send(leader, Math.max(1, deadline - clock.now()), refusal).then(resolve, reject)
+    }
+    // An authentication or permission error also means that the leader was found.
+    const onReadError = (error: BalsaError): void => {
+      if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) found(error)
+      else reject(error)
+    }
+    deps.requests.read(undefined, [PROBE_KEY], undefined, { timeoutMs, signal }, () => found(), onReadError)
+  })
+  observation?.endWith(response)
+  return response
+}
