@@ -62,6 +62,7 @@ export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   readonly ids: readonly NodeId[]
   readonly invariants?: Invariants
   readonly stored?: StoredStates
+  readonly observer?: { started(id: NodeId, replica: Replica, loaded: LoadedReplica): void } | undefined
   /** Called whenever any node applies an entry. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */
@@ -371,6 +372,7 @@ export class SimulatedNode {
     const node = this.#assemble(process, loaded)
     const { replica } = node
     this.assembled?.(node, process)
+    if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [portOf(node.forClients, false), portOf(node.forPeers, true)]
     if (this.isOld) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))

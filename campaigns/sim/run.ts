@@ -9,7 +9,7 @@ import { makeMistake } from './self-repair/mistakes.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
-import { World } from './world.ts'
+import { type Observer, World } from './world.ts'
 import type { RecordedOp } from './workload/client.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 
@@ -81,8 +81,8 @@ const RETRY_MS = 250
 const MAX_RUN_MS = 240_000
 
 /** Runs a plan to completion or to the first violation. */
-export function run(plan: Plan, write?: (line: TraceLine) => void): Promise<RunResult> {
-  return outsidePromises(() => new Run(new World(plan, write)).execute())
+export function run(plan: Plan, write?: (line: TraceLine) => void, observer?: Observer): Promise<RunResult> {
+  return outsidePromises(() => new Run(new World(plan, write, observer)).execute())
 }
 
 class Run {

@@ -26,10 +26,20 @@ import { SimulatedWatcher } from './workload/watcher.ts'
 import { ROOT } from '../../src/kv/access/access-control.ts'
 import type { RightsChange } from '../../src/wire/access-control.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
+import type { Replica } from '../../src/replica/replica.ts'
+import type { LoadedReplica } from '../../src/replica/loading.ts'
+
+/** Watches a run from the outside. */
+export interface Observer {
+  /** A node's process is about to take its first step. */
+  started(id: NodeId, replica: Replica, loaded: LoadedReplica): void
+  ended(recorded: RecordedOp): void
+}
 
 /** A whole cluster with its clients, network, disks and checkers. */
 export class World extends Stage implements FaultTarget, NodeHost {
   readonly plan: Plan
+  readonly observer: Observer | undefined
   readonly network: Network
   readonly invariants: Invariants
   readonly ledger: Ledger
@@ -64,8 +74,9 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly lostDisks = new Set<SimulatedNode>()
   readonly #awaitingWrite: ((key: string) => void)[] = []
 
-  constructor(plan: Plan, write?: (line: TraceLine) => void) {
+  constructor(plan: Plan, write?: (line: TraceLine) => void, observer?: Observer) {
     super(write)
+    this.observer = observer
     this.plan = plan
     this.voterIds = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
     const readReplica = plan.swarm?.readReplica
@@ -193,6 +204,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
     const { request, outcome } = recorded
     this.history.push(recorded)
     this.trace.ended(recorded)
+    this.observer?.ended(recorded)
     if (outcome.type === 'ok') {
       this.responseCount++
       if (isFast(request)) this.ledger.fastWriteAcknowledged(request, before)

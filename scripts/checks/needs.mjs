@@ -23,6 +23,7 @@ const PACKAGES = {
   nginx: { program: 'nginx', debian: 'nginx' },
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },
   prometheus: { program: 'prometheus', debian: 'prometheus' },
+  spin: { program: 'spin', debian: 'spin' },
   strace: { program: 'strace', debian: 'strace' },
   xfsprogs: { program: 'mkfs.xfs', debian: 'xfsprogs' },
 }

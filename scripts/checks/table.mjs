@@ -41,6 +41,7 @@ export const CHECKS = [
   check('leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
   check('recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
   check('successors', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
+  check('spec', 300, 'flaws in the protocol, and code that departs from it', campaign('spec --seed SEED'), { needs: ['spin'], usesOwnNode: true }),
   check('clusters', 540, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
   check('soak', 90, 'lost or duplicated writes under kill -9', campaign('soak --seed SEED --kills 100')),
   check('members', 40, 'the same while nodes are replaced', campaign('soak --seed SEED --kills 12 --replace')),

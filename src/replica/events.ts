@@ -2,6 +2,7 @@ import type { Input, Output, RoleStatus } from '../raft/boundary.ts'
 import type { LogEntry } from '../raft/types.ts'
 import type { StopError } from '../errors.ts'
 import type { ApplyResult } from '../kv/types.ts'
+import type { Holding } from '../wire/fast-writes.ts'
 
 /**
  * An event that optional features subscribe to while they are enabled. Publishers iterate over `listeners` directly.
@@ -52,6 +53,8 @@ export class ReplicaEvents {
   readonly readiness = new Topic<() => void>()
   /** A synced log write finished, with its duration. */
   readonly synced = new Topic<(milliseconds: number) => void>()
+  /** This node has taken the copy of a fast write or, as the leader, has its entry on disk. */
+  readonly held = new Topic<(command: Uint8Array, holding: Holding) => void>()
   /** A checkpoint was written, in about this many batches. */
   readonly checkpointed = new Topic<(milliseconds: number, batches: number) => void>()
   /** Periodic work is due, `lateMs` after the driver's timer was due (negative if early). */

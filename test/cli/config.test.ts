@@ -350,7 +350,7 @@ describe('node configuration', () => {
     for (const [name, setting] of Object.entries({
       ...{ BALSA_NODE_ID: 'BALSA_ID', BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' },
       ...{ BALSA_DATA_DIR: 'BALSA_DATA', BALSA_PEER_LISTEN_ADDRESS: 'BALSA_PEER_LISTEN' },
-      ...{ BALSA_TOKEN_FILE: 'BALSA_TOKEN', BALSA_CONFIG_FILE: 'BALSA_CONFIG' },
+      ...{ BALSA_USER_NAME: 'BALSA_USER', BALSA_CONFIG_FILE: 'BALSA_CONFIG' },
     })) {
       assert.deepEqual(meant(name), [`${setting}?`])
     }

@@ -1,5 +1,7 @@
 import { tests, type Mutant } from '../mutant.ts'
 
+const COUNTEREXAMPLES = tests('campaigns/sim/counterexamples.slow')
+
 /** Bugs in fast writes, which complete before they have a position in the log. */
 export const FAST_WRITES: readonly Mutant[] = [
   {
@@ -13,7 +15,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `  return Math.max(majorityOf(voters), 0 * recoveryThreshold(voters))\n`,
       },
     ],
-    caughtBy: tests('replica/writes/nilext/quorums'),
+    caughtBy: COUNTEREXAMPLES,
   },
   {
     name: 'recovery-threshold-too-high',
@@ -25,7 +27,7 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `  const threshold = recoveryThreshold(voters) + 1\n`,
       },
     ],
-    caughtBy: tests('replica/writes/nilext/recovery'),
+    caughtBy: COUNTEREXAMPLES,
   },
   {
     name: 'held-writes-dropped-early',
@@ -42,7 +44,55 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: ``,
       },
     ],
-    caughtBy: tests('replica/writes/nilext/held-writes'),
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'fast-write-without-the-leader',
+    mistake: 'A fast write completes once enough followers hold it, although the leader knows nothing of it',
+    edits: [
+      {
+        file: 'src/client/dispatch/fast-writes.ts',
+        find: `return this.#quorum > 0 && this.#holders >= this.#quorum`,
+        replace: `return this.#holders >= (this.#quorum || 4)`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'fast-write-held-before-the-sync',
+    mistake: 'A leader holds a write whose entry is not on its disk yet',
+    edits: [
+      {
+        file: 'src/replica/writes/fast-writes.ts',
+        find: `      raft.view().persistedIndex,\n`,
+        replace: `      raft.view().lastIndex,\n`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'two-held-writes-to-one-key',
+    mistake: 'A follower holds two writes to one key, whose order a new leader cannot know',
+    edits: [
+      {
+        file: 'src/replica/writes/nilext/held-writes.ts',
+        find: `keys.some((key) => this.#byKey.has(key))`,
+        replace: `keys.length === 0`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'holders-of-different-terms',
+    mistake: 'A client adds up the nodes that hold its write in different terms',
+    edits: [
+      {
+        file: 'src/client/dispatch/fast-writes.ts',
+        find: `const isNewer = term > this.#term || `,
+        replace: `const isNewer = this.#term === 0 || `,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
   },
   {
     name: 'reads-before-the-recovery',

@@ -25,7 +25,6 @@ export const FEATURES = Object.freeze([
   'standby',
   'counters',
   'semaphores',
-  'issuers',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]
@@ -51,6 +50,8 @@ export interface SwarmPlan {
   /** A node that joins as a learner, in addition to `Plan.nodes`. */
   readonly readReplica: NodeId | undefined
   readonly standbyNodes: number
+  /** With access control, applications log in with an issuer's tokens. */
+  readonly hasIssuer: boolean
   /** In bytes. A node that is not listed has no limit. */
   readonly memory: ReadonlyMap<NodeId, number>
   /** Each byte of the index counts as this many, so that a few dozen keys fill a node. */
@@ -67,8 +68,6 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const replicated = options.nodes.filter((size) => size >= 3)
   const selfRepair = has('self-repair') && replicated.length > 0
   if (!selfRepair) features.delete('self-repair')
-  // Applications have their tokens from the start, which no older release accepts.
-  if (!has('access-control') || has('mixed-releases')) features.delete('issuers')
   const { troubleMs = 13_000, only } = options
   const base = planOf(seed, {
     ...options,
@@ -112,6 +111,8 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
           : Level.First,
       readReplica,
       standbyNodes,
+      // They have their tokens from the start, which no older release accepts.
+      hasIssuer: !has('mixed-releases') && Rng.of(seed, 'issuer').chance(0.5),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),
       // A lease takes as much memory as five keys.
       indexScale: Math.round(rng.between(6000, 14_000) / (hasLeases ? 2 : 1)),

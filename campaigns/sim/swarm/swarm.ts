@@ -23,19 +23,19 @@ export class Swarm {
   readonly bulkWriter: BulkWriter | undefined
   readonly counters: SimulatedCounters | undefined
 
-  constructor(world: World, { features, oldLevel }: SwarmPlan) {
+  constructor(world: World, { features, oldLevel, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
     this.setup = {
       ...DEFAULT_SETUP,
       oldLevel,
-      ...(hasAny('access-control') && { userOf: identifier(hasAny('issuers')) }),
+      ...(hasAny('access-control') && { userOf: identifier(hasIssuer) }),
     }
     this.guards = new GuardChecks(world)
     this.operator = new SwarmOperator(world, this.guards)
     this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
-    this.access = hasAny('access-control') ? new SimulatedAccess(world, hasAny('issuers')) : undefined
+    this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
   }

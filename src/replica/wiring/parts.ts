@@ -72,9 +72,11 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   const { directory, initial, members, recovered } = loaded
   const { clock } = deps
   const state = { machine: loaded.machine }
+  const events = new ReplicaEvents()
   const fastWrites = new FastWrites({
     id: config.id,
     state,
+    events,
     records: recovered.held,
     clock,
     overdueMs: config.electionMs,
@@ -94,7 +96,6 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   const { configurations } = raft.view()
   fastWrites.reconfigured(configurations)
   members.changed(configurations)
-  const events = new ReplicaEvents()
   events.reconfigured.subscribe((changed) => members.changed(changed))
   return {
     ...deps,

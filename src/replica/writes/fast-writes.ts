@@ -15,10 +15,12 @@ import type { ReadRequest } from '../../wire/reads.ts'
 import type { PendingWrite } from '../pending.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import { type Identity, storedFormOf } from '../../kv/access/identity.ts'
+import type { ReplicaEvents } from '../events.ts'
 
 export interface FastWritesDeps {
   readonly id: NodeId
   readonly state: CurrentState
+  readonly events: Pick<ReplicaEvents, 'held'>
   /** The held writes recovered from disk. */
   readonly records: readonly HeldRecord[]
   readonly clock: Clock
@@ -117,9 +119,10 @@ export class FastWrites implements CoreHeldWrites {
   hold(write: FastWrite, user: Identity, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
     const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
-    if (holding !== undefined && this.#followerWrites.take(write, holding.term, this.#deps.clock.now()))
+    if (holding !== undefined && this.#followerWrites.take(write, holding.term, this.#deps.clock.now())) {
       this.#nextWaiters.push({ done, holding })
-    else {
+      for (const listener of this.#deps.events.held.listeners) listener(write.data, holding)
+    } else {
       this.#refusedCount++
       done(undefined)
     }
@@ -178,8 +181,9 @@ export class FastWrites implements CoreHeldWrites {
         holding !== undefined &&
         machine.isSafeSession(fast!.session, storedFormOf(request?.user)) &&
         this.#mayWrite(request?.user, fast!),
-      ({ request }) => {
+      ({ fast, request }) => {
         this.#heldCount++
+        for (const listener of this.#deps.events.held.listeners) listener(fast!.data, holding!)
         request?.held?.(holding!)
       },
     )

@@ -74,7 +74,7 @@ describe('balsa quota', () => {
       await site.run('quota set team/ --bytes 1KiB --keys 1'),
       '0 Set the quota on "team/": 100% used.',
     )
-    assert.match(await site.run('quota ls'), /team\/ . 10 B of 1(\.00)? KiB . 1 of 1 . 100% . enforce/)
+    assert.match(await site.run('quota ls'), /team\/ 10 B of 1(\.00)? KiB 1 of 1 100% enforce/)
     assert.doesNotMatch(await site.run('status'), /quota/)
     await assert.rejects(site.client.put('team/2', 'x'), OVER_QUOTA)
     assert.match(await site.run('status'), /^0 .*A quota is rejecting writes/)

@@ -75,7 +75,7 @@ describe('balsa top', () => {
     world.stdout.isTTY = true
     const exitCode = world.run('top', '--by', 'client', '--endpoints', node.clientAddress)
     await world.stdout.waitFor(/hammer .* reads flags\/beta/)
-    const views = { k: /\[Kflags\/beta .* hammer/, p: /\[Kflags\/\* .* hammer/, n: /n1 +leader/ }
+    const views = { k: /\[Kflags\/beta .* hammer/, p: /\[Kflags\/ .* hammer/, n: /n1 +leader/ }
     for (const [key, expected] of Object.entries(views)) {
       assert.doesNotMatch(world.stdout.text, expected)
       stdin.write(key)

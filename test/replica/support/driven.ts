@@ -195,6 +195,7 @@ export class DriverFixture {
     this.machine = machine
     const state = { machine }
     this.fastWrites = new FastWrites({
+      events: this.events,
       ...{ id: 'n1', state, records: [], clock: this.clock, overdueMs: 1000 },
       allowed: () => true,
     })

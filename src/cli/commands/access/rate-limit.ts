@@ -118,9 +118,9 @@ function scopeOf(subject: string): string {
   return ` It applies while access control is ${isIP(subject) === 0 ? 'on' : 'off'}.`
 }
 
-/** Only used for a hint, so a failure must not fail the command. */
-function accessControlOf({ client, options: { timeoutMs } }: Call): Promise<AccessControl | undefined> {
-  return client.accessControl({ timeoutMs }).catch(() => undefined)
+/** Only used for a hint, so it must neither fail the command nor wait for a limit. */
+function accessControlOf({ client }: Call): Promise<AccessControl | undefined> {
+  return client.accessControl({ signal: AbortSignal.timeout(1000) }).catch(() => undefined)
 }
 
 function whyUnused(subject: string, accessControl: AccessControl | undefined): string | undefined {
