@@ -13,7 +13,8 @@ export const SMALL: Readonly<Record<string, Instance>> = {
   'four voters': FOUR,
   'five voters': { ...THREE, nodes: 5 },
   'remove a voter': { ...THREE, slots: 3, changes: ['01'] },
-  'replace a disk': { ...FOUR, founders: 3, slots: 3, changes: ['013'] },
+  'add a voter': { ...THREE, founders: 2, slots: 3, changes: ['012'] },
+  'replace a disk': { ...THREE, founders: 2, slots: 4, changes: ['02'] },
 }
 
 /** Searched at random. */
@@ -32,7 +33,7 @@ export const VARIANTS: Readonly<Record<string, Instance>> = {
   LEADER_HOLDS: { ...FOUR, terms: 1, with: ['read'] },
   LEADER_DISK: THREE,
   LIVE_SESSION: { ...THREE, with: ['endSession'] },
-  SAME_TERM: THREE,
+  SAME_TERM: READS,
   SAME_CONFIGURATION: {
     ...FOUR,
     slots: 3,

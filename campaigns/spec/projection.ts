@@ -43,12 +43,12 @@ export class Projection {
       old: configuration && this.#setOf(configuration, 'outgoing'),
     }
     let { name } = step
-    if (name === 'expectLog') return lineOf(name, values.n, values.e)
+    if (name === 'expectLog') return lineOf(name, values.n!, values.e!)
     if (name === 'expectRecovered') return lineOf(name, set)
     if (name === 'expectComplete')
       return set === 0 || ids.length < writes!.length ? undefined : lineOf(name, set)
     if (writes !== undefined && set === 0)
-      return name === 'append' ? lineOf('appendOther', values.t) : undefined
+      return name === 'append' ? lineOf('appendOther', values.t!) : undefined
     if (step.holding !== undefined && roundOf(step) > this.#lastRounds.get(writes![0]!)!) {
       if (name === 'promise') return undefined
       name = 'keep'

@@ -1,6 +1,6 @@
 import type { Input, Output } from '../../src/raft/boundary.ts'
 import type { Configuration } from '../../src/raft/configuration.ts'
-import type { Message } from '../../src/raft/messages.ts'
+import type { Message, RequestVoteReply } from '../../src/raft/messages.ts'
 import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
 import { majorityOf } from '../../src/raft/voting/quorum.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
@@ -284,6 +284,6 @@ export class Recorder implements Observer {
   }
 }
 
-function voteKey({ term, from, to, held = [] }: Extract<Message, { type: 'voteReply' }>): string {
+function voteKey({ term, from, to, held = [] }: RequestVoteReply): string {
   return [term, from, to, ...held.map((data) => Buffer.from(data).toString('base64'))].join(' ')
 }

@@ -146,9 +146,8 @@ function metaOf(head: BackupFileHead, name: string, format: number | undefined):
   if (texts.some((text) => typeof text !== 'string')) throw damagedBackup(name, 'its header is damaged')
   const meta = decodeHeadMeta(head, name, format)
   const { revision, position } = meta
-  if (head.revision !== revision || head.index !== position.index || head.term !== position.term) {
+  if (head.revision !== revision || head.index !== position.index || head.term !== position.term)
     throw damagedBackup(name, 'its header is inconsistent')
-  }
   return meta
 }
 

@@ -122,6 +122,12 @@ export const SETTINGS = Object.freeze({
     'Leadership moves to the healthy voter with the highest priority. 0 marks a tie-breaker.',
     0,
   ),
+  maxFeatureLevel: count(
+    0,
+    1000,
+    'Hold the feature level here, so that an upgrade can be undone. 0: no limit.',
+    0,
+  ),
   clusterName: {
     ...text(
       'name',
@@ -377,9 +383,8 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
     }
   }
   if (problems.length > 0) throw new SettingProblem(problems.join('; '))
-  if (members.size === 0) {
+  if (members.size === 0)
     throw new SettingProblem('must not be empty; list all nodes, including this one, or omit the setting')
-  }
   return members
 }
 

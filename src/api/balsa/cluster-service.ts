@@ -149,6 +149,7 @@ function statusOf(
     rivals: view.rivals,
     compactedRevision: view.compactedRevision,
     featureLevel: view.featureLevel,
+    ...(config.maxFeatureLevel > 0 && { maxFeatureLevel: config.maxFeatureLevel }),
     disk: disk ?? null,
     cache: view.cache,
     archive: description.archive(),

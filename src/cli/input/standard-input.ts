@@ -20,9 +20,7 @@ const MAX_INPUT_BYTES = 256 * 1024 * 1024
 /** Reads all of standard input. Throws UsageError if it is unavailable or too large. */
 export async function readStandardInput(context: CliContext): Promise<Buffer> {
   const stdin = standardInput(context)
-  if (stdin.isTTY === true) {
-    await write(context.stderr, 'Type the value, then press Ctrl-D on a new line.\n')
-  }
+  if (stdin.isTTY === true) await write(context.stderr, 'Type the value, then press Ctrl-D on a new line.\n')
   const chunks: Buffer[] = []
   let length = 0
   for await (const chunk of stdin) {

@@ -108,9 +108,8 @@ export async function decodeValues(
   notation: Notation,
   context: CliContext,
 ): Promise<Uint8Array[]> {
-  if (texts.filter((text) => text === '-').length > 1) {
+  if (texts.filter((text) => text === '-').length > 1)
     throw new UsageError('only one value can be "-", because standard input can be read only once')
-  }
   const values: Uint8Array[] = []
   for (const text of texts) {
     if (text !== '-') {

@@ -136,12 +136,14 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
     initial,
     memory,
   })
+  // A level cannot be held below the one that the state has reached.
+  const heldLevel = Math.max(config.maxFeatureLevel || Infinity, parts.state.machine.featureLevel)
   const peers: Peers = new Peers(members, config.electionMs, {
     ...parts,
     servingGuard,
     diskBytes: () => spaceGuard.diskBytes,
     memoryBytes: memory && config.memory,
-    featureLevel: parts.featureLevel ?? NEWEST_LEVEL,
+    featureLevel: Math.min(parts.featureLevel ?? NEWEST_LEVEL, heldLevel),
     leaderPriority: config.leaderPriority === 1 ? undefined : config.leaderPriority,
     hasNoEntries: () => raft.view().lastIndex === 0,
     founders: config.peers,

@@ -54,9 +54,8 @@ export function parseScenario(text: string): Scenario {
   const { name, about = '', nodes = 1, steps } = (content ?? {}) as Fields
   if (typeof name !== 'string' || name === '') throw new FaultsError('"name" must be a non-empty string')
   if (typeof about !== 'string') throw new FaultsError('"about" must be a string')
-  if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1) {
+  if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1)
     throw new FaultsError('"nodes" must be a positive integer: the minimum number of nodes required')
-  }
   if (!Array.isArray(steps) || steps.length === 0) throw new FaultsError('"steps" must be a non-empty array')
   const names = new Set<string>()
   const parsedSteps = steps.map((step, index) => {
@@ -102,9 +101,8 @@ function checkFields(step: Fields, fields: readonly string[]): void {
 }
 
 function parseAction(step: Fields): Action {
-  if ('direction' in step && !['in', 'out', 'both'].includes(String(step.direction))) {
+  if ('direction' in step && !['in', 'out', 'both'].includes(String(step.direction)))
     throw new FaultsError('"direction" must be "in", "out" or "both"')
-  }
   if (
     'nodes' in step &&
     !(Array.isArray(step.nodes) && step.nodes.every((each) => typeof each === 'string'))
@@ -116,9 +114,8 @@ function parseAction(step: Fields): Action {
 }
 
 function parseExpectation({ within, for: forDuration, ...rest }: Fields, names: Set<string>): Expectation {
-  if ('role' in rest && rest.role !== 'leader' && rest.role !== 'follower') {
+  if ('role' in rest && rest.role !== 'leader' && rest.role !== 'follower')
     throw new FaultsError('"role" must be "leader" or "follower"')
-  }
   if (typeof rest.termOf === 'string' && !names.has(rest.termOf)) {
     throw new FaultsError(`no earlier step defines "${rest.termOf}" with "as"`)
   }

@@ -88,9 +88,8 @@ export function parseHistory(text: string): HistoryEvent[] {
     }
     if (typeof event !== 'object' || event === null) throw problem('expected a JSON object')
     if (!TYPES.includes(event.type)) throw problem('"type" must be invoke, ok, fail or info')
-    if (!['number', 'string'].includes(typeof event.process)) {
+    if (!['number', 'string'].includes(typeof event.process))
       throw problem('"process" must be a number or a string')
-    }
     events.push(event)
   }
   return events

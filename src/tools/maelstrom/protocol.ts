@@ -63,9 +63,8 @@ export function errorBody(code: MaelstromError, text: string): Body {
 
 /** Converts a Balsa error to a Maelstrom error, which is definite only if the operation did not and will not happen. */
 export function errorOf({ code, message, notExecuted }: ErrorDetail): Body {
-  if (!notExecuted) {
+  if (!notExecuted)
     return errorBody(code === 'TIMEOUT' ? MaelstromError.Timeout : MaelstromError.Crash, message)
-  }
   if (code === 'INVALID_ARGUMENT') return errorBody(MaelstromError.MalformedRequest, message)
   if (code === 'ABORTED') return errorBody(MaelstromError.Abort, message)
   return errorBody(MaelstromError.TemporarilyUnavailable, message)

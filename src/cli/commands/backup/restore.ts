@@ -423,9 +423,8 @@ async function executePlan(
  * started early.
  */
 async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<Plan> {
-  if (flags.dir === undefined) {
+  if (flags.dir === undefined)
     throw new UsageError('specify --dir DIR for a local cluster, or --node ID --data DIR for a single node')
-  }
   if (flags.data !== undefined || flags.members !== undefined)
     throw new UsageError('--data and --members require --node')
   readClusterFile(resolve(flags.dir)) // throws if a restore into it is running or was killed

@@ -36,7 +36,10 @@ the data, 70 internal error. The last line of the log explains what to do.`
 /** The headings of the help, each with the settings under it. A setting belongs to the first that matches. */
 const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
   ['Options:', /^(id|data|memory|cors)$|listen$|advertise$/i],
-  ['Cluster:', /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$/],
+  [
+    'Cluster:',
+    /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$|Feature/,
+  ],
   ['TLS:', /^(tls|peerTls)/],
   ['Standby:', /^follow/],
   ['History:', /history|autoCompaction/i],

@@ -194,11 +194,16 @@ function versionsOf({ nodes }: ClusterStatus): string[] {
   return [...new Set(nodes.flatMap((node) => versionOf(node) ?? []))]
 }
 
-/** A line about the upgrade in progress, if the nodes run different versions. */
+/** A line about the upgrade in progress, if it is held or the nodes run different versions. */
 function upgradeLines(status: ClusterStatus): string[] {
   const versions = versionsOf(status)
-  if (versions.length < 2) return []
   const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
+  const holding = status.nodes.filter(({ maxFeatureLevel }) => maxFeatureLevel).map(({ id }) => id)
+  if (holding.length > 0)
+    return [
+      `The feature level is ${level}, held by ${holding.join(', ')}. To finish the upgrade, remove --max-feature-level.`,
+    ]
+  if (versions.length < 2) return []
   return [
     `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` +
       'new features stay disabled until all nodes are upgraded.',

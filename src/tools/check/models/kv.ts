@@ -82,9 +82,7 @@ export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
       case 'put':
         return write(state, input.value, output?.revision)
       case 'delete':
-        if (output?.deleted === false) {
-          return advanceTo(observe(state, null), output.revision)
-        }
+        if (output?.deleted === false) return advanceTo(observe(state, null), output.revision)
         // The response does not say whether the key existed.
         if (output !== undefined && output.deleted === undefined && state.record === undefined) return state
         return state.record === undefined ? undefined : change(state, undefined, output?.revision)
