@@ -67,6 +67,9 @@ async function main(argv) {
     await import(url.pathToFileURL(cli).href)
   } else if (command === 'package') {
     if (!(await packages.writePackages(root))) process.exit(1)
+  } else if (command === 'release') {
+    const release = await import('./release/main.mjs')
+    if (!(await release.writeRelease())) process.exit(1)
   } else if (command === 'test') {
     const test = await import('./test.mjs')
     await test.main(root, flags)

@@ -56,10 +56,14 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
  * @param {string} dist
  */
 export async function bundleProgram(dist) {
-  for (const file of INLINED) if (existsSync(join(dist, file))) await inlinePackages(dist, file)
+  const inlined = []
+  for (const file of INLINED)
+    if (existsSync(join(dist, file))) inlined.push(...(await inlinePackages(dist, file)))
   await bundleStoreCommands(dist)
   await bundleServe(dist)
-  await bundleConsole(dist)
+  inlined.push(...(await bundleConsole(dist)))
+  // For the release's bill of materials.
+  writeFileSync(join(dist, 'inlined.json'), JSON.stringify([...new Set(inlined)].sort()))
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
 }
 
@@ -98,12 +102,11 @@ const require = createRequire(import.meta.url)`,
     ],
   })
   rmSync(join(dist, `${file}.map`), { force: true })
-  const inputs = Object.keys(metafile?.inputs ?? {})
-  const packages = new Set(inputs.flatMap((path) => /.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []))
+  const packages = packagesIn(metafile)
   /** @type {Map<string, string[]>} */
   const licenses = new Map()
-  for (const directory of [...packages].sort()) {
-    const path = join(dist, directory)
+  for (const directory of packages) {
+    const path = join(dist, '..', directory)
     const { name, version, license } = JSON.parse(readFileSync(join(path, 'package.json'), 'utf8'))
     const own = readdirSync(path).find((it) => /^licen[sc]e/i.test(it))
     const text = own ? readFileSync(join(path, own), 'utf8') : `License: ${license}\n`
@@ -112,6 +115,19 @@ const require = createRequire(import.meta.url)`,
   const notices = Array.from(licenses, ([text, names]) => `${names.join('\n')}\n\n${text}`)
   const heading = `${basename(file)} includes these packages. Copyright their authors.`
   writeFileSync(join(dist, licenseFile), [heading, ...notices].join('\n\n'))
+  return packages
+}
+
+/**
+ * The directories of the packages in a bundle, relative to the clone.
+ *
+ * @param {import('esbuild').Metafile | undefined} metafile
+ */
+function packagesIn(metafile) {
+  const inputs = Object.keys(metafile?.inputs ?? {})
+  return [
+    ...new Set(inputs.flatMap((path) => /(?:node_modules\/(?:@[^/]+\/)?[^/]+\/)+/.exec(path) ?? [])),
+  ].sort()
 }
 
 /**
@@ -265,7 +281,8 @@ function saveBytecode(file) {
  */
 async function bundleConsole(dist) {
   const esbuild = await import('esbuild')
-  await esbuild.build({
+  const { metafile } = await esbuild.build({
+    metafile: true,
     absWorkingDir: join(dist, '..', 'src', 'api', 'console', 'ui'),
     entryPoints: ['main.tsx', 'index.html', 'icon.svg'],
     loader: { '.html': 'copy', '.svg': 'copy' },
@@ -276,6 +293,7 @@ async function bundleConsole(dist) {
     logLevel: 'error',
   })
   await esbuild.stop()
+  return packagesIn(metafile)
 }
 
 /**

@@ -1,0 +1,215 @@
+// The program behind `npm run release`.
+import { execFileSync, spawnSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { gzipSync } from 'node:zlib'
+import { writePackages } from '../lib/packages.mjs'
+import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
+
+const ROOT = fileURLToPath(new URL('../../', import.meta.url))
+
+/** Exact, so that a commit always gives the same files. */
+const NODE_VERSION = '24.24.0'
+const POSTJECT = 'postject@1.0.0-alpha.6'
+
+/** Node's names of the architectures, and Debian's. */
+const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
+
+const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
+const SEMI_SPACE = '--max-semi-space-size=8'
+
+const { version, description } = readJson(join(ROOT, 'package.json'))
+
+/**
+ * Writes the directory `release`.
+ *
+ * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
+ */
+export async function writeRelease() {
+  const problem = obstacle()
+  if (problem !== undefined) {
+    console.error(`balsa: cannot build a release: ${problem}`)
+    return false
+  }
+  if (!(await writePackages(ROOT))) return false
+  const work = mkdtempSync(join(tmpdir(), 'balsa-release-'))
+  mkdirSync(join(ROOT, '.cache'), { recursive: true })
+  const out = mkdtempSync(join(ROOT, '.cache', 'release-'))
+  try {
+    process.umask(0o022)
+    writeArtifacts(work, out)
+    chmodSync(out, 0o755)
+    rmSync(join(ROOT, 'release'), { recursive: true, force: true })
+    renameSync(out, join(ROOT, 'release'))
+  } finally {
+    for (const directory of [work, out]) rmSync(directory, { recursive: true, force: true })
+  }
+  console.log(`Wrote release/:\n${readFileSync(join(ROOT, 'release', 'SHA256SUMS'), 'utf8')}`)
+  return true
+}
+
+function obstacle() {
+  if (process.platform !== 'linux' || !(process.arch in ARCHITECTURES))
+    return 'it needs Linux on x64 or arm64'
+  const missing = ['git', 'tar', 'dpkg-deb'].find((program) => spawnSync(program, ['--version']).status !== 0)
+  if (missing !== undefined) return `install ${missing}`
+  const { status, stdout } = spawnSync('git', ['status', '--porcelain'], { cwd: ROOT })
+  return status === 0 && stdout.length === 0 ? undefined : 'it needs a Git clone with no uncommitted changes'
+}
+
+/** @param {string} work @param {string} out */
+function writeArtifacts(work, out) {
+  const epoch = run('git', ['log', '-1', '--format=%ct']).toString().trim()
+  for (const name of ['balsa', 'balsa-client'])
+    copyFileSync(join(ROOT, 'packages', `${name}-${version}.tgz`), join(out, `${name}-${version}.tgz`))
+  const fixed = [
+    '--sort=name',
+    `--mtime=@${epoch}`,
+    '--owner=0',
+    '--group=0',
+    '--numeric-owner',
+    '--mode=u=rwX,go=rX',
+  ]
+  const chart = run('tar', [...fixed, '-cf', '-', '-C', 'deploy/helm', 'balsa'])
+  writeFileSync(join(out, `balsa-chart-${version}.tgz`), gzipSync(chart))
+  const components = componentsOf(ROOT, nodePackage(process.arch))
+  const notices = noticesOf(components)
+  writeFileSync(join(out, 'NOTICES.txt'), notices)
+  writeFileSync(join(out, 'sbom.cdx.json'), sbomOf(components, version))
+  for (const [arch, debianArch] of Object.entries(ARCHITECTURES)) {
+    const files = new Map(programFiles(ROOT, arch).map((path) => [path, readFileSync(join(ROOT, path))]))
+    files.set('NOTICES.txt', Buffer.from(notices))
+    console.log(`balsa: the executable for ${arch} …`)
+    writeExecutable(files, arch, work, join(out, `balsa-${version}-linux-${arch}`))
+    console.log(`balsa: the Debian package for ${arch} …`)
+    const tree = debianTree(files, arch, debianArch, join(work, arch))
+    const deb = join(out, `balsa_${version}_${debianArch}.deb`)
+    run('dpkg-deb', ['--root-owner-group', '-Zgzip', '-z3', '--build', tree, deb], ROOT, {
+      SOURCE_DATE_EPOCH: epoch,
+    })
+  }
+  const sums = readdirSync(out)
+    .sort()
+    .map((name) => `${sha256(readFileSync(join(out, name)))}  ${name}\n`)
+  writeFileSync(join(out, 'SHA256SUMS'), sums.join(''))
+}
+
+/** @param {ReadonlyMap<string, Buffer>} program @param {string} arch @param {string} work @param {string} target */
+function writeExecutable(program, arch, work, target) {
+  // Only a file can import ES modules.
+  const files = new Map(program).set('start.cjs', Buffer.from("import('./dist/cli/main.js')\n"))
+  const content = gzipSync(Buffer.concat([...files.values()]))
+  const list = JSON.stringify(Array.from(files, ([path, { length }]) => [path, length]))
+  const assets = {
+    content,
+    files: list,
+    id: `${version}-${sha256(Buffer.concat([content, Buffer.from(list)])).slice(0, 16)}`,
+  }
+  for (const [name, bytes] of Object.entries(assets)) writeFileSync(join(work, name), bytes)
+  copyFileSync(new URL('launcher.cjs', import.meta.url), join(work, 'balsa.cjs'))
+  const config = {
+    ...{ main: 'balsa.cjs', output: 'blob', disableExperimentalSEAWarning: true, execArgv: [SEMI_SPACE] },
+    assets: Object.fromEntries(Object.keys(assets).map((name) => [name, name])),
+  }
+  writeFileSync(join(work, 'sea.json'), JSON.stringify(config))
+  run(join(nodePackage(process.arch), 'bin', 'node'), ['--experimental-sea-config', 'sea.json'], work)
+  copyFileSync(join(nodePackage(arch), 'bin', 'node'), target)
+  chmodSync(target, 0o755)
+  const postject = join(tool(POSTJECT), 'dist', 'cli.js')
+  run(process.execPath, [postject, target, 'NODE_SEA_BLOB', join(work, 'blob'), '--sentinel-fuse', SEA_FUSE])
+}
+
+/**
+ * The service may write only to its state, so this package has the program unpacked.
+ *
+ * @param {ReadonlyMap<string, Buffer>} program @param {string} arch @param {string} debianArch @param {string} tree
+ */
+function debianTree(program, arch, debianArch, tree) {
+  /** @param {string} path @param {string | Buffer} content */
+  const write = (path, content, mode = 0o644) => {
+    mkdirSync(dirname(join(tree, path)), { recursive: true })
+    writeFileSync(join(tree, path), content, { mode })
+  }
+  const read = (/** @type {string} */ path) => readFileSync(join(ROOT, path), 'utf8')
+  for (const [path, content] of program) write(`usr/lib/balsa/${path}`, content)
+  write('usr/lib/balsa/node', readFileSync(join(nodePackage(arch), 'bin', 'node')), 0o755)
+  const start = `exec "$home/node" ${SEMI_SPACE} "$home/dist/cli/main.js" "$@"`
+  write(
+    'usr/bin/balsa',
+    `#!/bin/sh\nhome=\${0%/*}/../lib/balsa\nexport MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"\n${start}\n`,
+    0o755,
+  )
+  const unit = read('deploy/systemd/balsa.service').replace(
+    /^ExecStart=.* serve/m,
+    'ExecStart=/usr/bin/balsa serve',
+  )
+  write('usr/lib/systemd/system/balsa.service', unit)
+  write('usr/share/doc/balsa/node.json', read('deploy/systemd/node.json'))
+  write('usr/share/doc/balsa/copyright', read('LICENSE'))
+  const control = {
+    ...{ Package: 'balsa', Version: version, Architecture: debianArch, Maintainer: 'The Balsa authors' },
+    ...{
+      Section: 'database',
+      Priority: 'optional',
+      Depends: 'libc6 (>= 2.28), libstdc++6',
+      Description: description,
+    },
+  }
+  write(
+    'DEBIAN/control',
+    Object.entries(control)
+      .map(([field, value]) => `${field}: ${value}\n`)
+      .join(''),
+  )
+  return tree
+}
+
+/** @param {string} arch */
+function nodePackage(arch) {
+  return tool(`node-linux-${arch}@${NODE_VERSION}`)
+}
+
+/**
+ * Installs a package that only releases need, and returns its directory.
+ *
+ * @param {string} specifier
+ */
+function tool(specifier) {
+  const prefix = join(ROOT, '.cache', 'tools', specifier)
+  const directory = join(prefix, 'node_modules', specifier.replace(/@.*/, ''))
+  if (existsSync(directory)) return directory
+  console.log(`balsa: installing ${specifier} …`)
+  mkdirSync(prefix, { recursive: true })
+  // --force accepts a package for another architecture.
+  run('npm', ['install', '--force', '--prefix', prefix, '--no-save', '--no-audit', '--no-fund', specifier])
+  return directory
+}
+
+/** @param {Buffer} bytes */
+function sha256(bytes) {
+  return createHash('sha256').update(bytes).digest('hex')
+}
+
+/** @param {string} program @param {string[]} args */
+function run(program, args, cwd = ROOT, env = {}) {
+  return execFileSync(program, args, {
+    cwd,
+    env: { ...process.env, ...env },
+    stdio: 'pipe',
+    maxBuffer: 2 ** 28,
+  })
+}
