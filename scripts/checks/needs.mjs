@@ -23,6 +23,7 @@ const PACKAGES = {
   nginx: { program: 'nginx', debian: 'nginx' },
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },
   prometheus: { program: 'prometheus', debian: 'prometheus' },
+  qemu: { program: 'qemu-aarch64-static', debian: 'qemu-user-static libstdc++6-arm64-cross' },
   spin: { program: 'spin', debian: 'spin' },
   strace: { program: 'strace', debian: 'strace' },
   xfsprogs: { program: 'mkfs.xfs', debian: 'xfsprogs' },
@@ -56,7 +57,8 @@ function providePackage(need, env) {
   if (isOnPath(program, withPrefix)) return withPrefix
   console.log(`installing ${need}`)
   if (debian !== undefined && process.getuid?.() === 0) {
-    const install = () => run('apt-get', ['install', '--yes', '--no-install-recommends', debian], env)
+    const install = () =>
+      run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env)
     if (!install() && run('apt-get', ['update'], env)) install()
   } else if (conda !== undefined)
     run('micromamba', ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', conda], env)

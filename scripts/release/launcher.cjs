@@ -37,10 +37,8 @@ function installIn(base) {
   if (!stats.isDirectory() || stats.uid !== process.getuid?.() || (stats.mode & 0o077) !== 0)
     throw new Error(`${own} must be a directory that only you can access`)
   const target = join(own, getAsset('id', 'utf8'))
-  if (!isIntact(target)) {
-    fs.rmSync(target, { recursive: true, force: true })
-    unpack(target)
-  }
+  if (fs.existsSync(target) && !isIntact(target)) fs.rmSync(target, { recursive: true, force: true })
+  if (!fs.existsSync(target)) unpack(target)
   try {
     fs.accessSync(join(target, START), fs.constants.X_OK)
   } catch {
