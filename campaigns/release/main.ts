@@ -100,14 +100,18 @@ async function useNode(name: string, program: Program, settings: NodeJS.ProcessE
 }
 
 async function useCluster(): Promise<void> {
-  // Its ports are consecutive, and the peers' are 1000 higher.
-  const [base] = await reservePorts(1)
-  const env = { ...BARE, BALSA_ENDPOINTS: [0, 1, 2].map((i) => `127.0.0.1:${base! + i}`).join(',') }
-  const balsa = (...args: string[]) => run([executable('x64'), ...args], env)
   await using _cluster = new Background(
-    [executable('x64'), 'cluster', 'start', '--dir', 'cluster', '--base-port', `${base}`],
-    env,
+    [executable('x64'), 'cluster', 'start', '--dir', 'cluster', '--base-port', '0'],
+    BARE,
   )
+  const file = join(work, 'cluster', 'cluster.json')
+  const addresses = await until(
+    'its addresses',
+    () =>
+      (existsSync(file) && readFileSync(file, 'utf8').match(/(?<="clientAddress": ?")[^"]+/g)) || undefined,
+  )
+  const balsa = (...args: string[]) =>
+    run([executable('x64'), ...args], { ...BARE, BALSA_ENDPOINTS: addresses.join(',') })
   const { leader, nodes } = await statusWhen(balsa, ({ nodes }) => nodes.length === 3)
   await balsa('put', 'config/color', 'blue')
   process.kill(nodes.find(({ id }) => id === leader)!.pid!, 'SIGKILL')

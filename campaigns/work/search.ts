@@ -142,7 +142,7 @@ function groupOf(
   switch (kind) {
     case 'puts': {
       const increment = count % 2 === 1 && ({ value: bytes('1'), increment: 'int64' } as const)
-      const steps = times(count, (i) => ({ ...put(`${keyOf(prefix, i)}/${number}`), ...increment }) as Step)
+      const steps = times(count, (i) => ({ ...put(`${keyOf(prefix, i)}/${number}`), ...increment }))
       return { name: `${increment ? 'increments' : 'puts'} by ${where}`, steps }
     }
     case 'deletes':

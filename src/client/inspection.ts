@@ -10,6 +10,8 @@ import { clientHeaders, dialTls, withoutScheme } from './credentials.ts'
 import type { OperatorOptions } from './operator-call.ts'
 import { unaryCall } from './unary-call.ts'
 
+export { permitsIn } from '../wire/lock-queue.ts'
+
 export { type QuotaUsage, usageRatio } from '../wire/limits.ts'
 export { type Contender, type LockStatus, MAX_LISTED } from '../wire/locks.ts'
 export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../wire/usage.ts'

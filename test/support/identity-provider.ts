@@ -40,7 +40,7 @@ export class IdentityProvider implements AsyncDisposable {
   /** The public half of its current key. */
   get publicKey(): JWK {
     const { kty, n, e, kid } = this.#keys[0]!
-    return { kty, n, e, kid } as JWK
+    return { kty, n, e, kid }
   }
 
   /** Signs with a new key from now on. */

@@ -144,8 +144,8 @@ describe('an external identity', () => {
     let count = 0
     await until('two renewals', async () => {
       await client.increment('shop/count', 1)
-      const { value: change } = await changes.next()
-      assert.equal((change as { entry: { text(): string } }).entry.text(), `${++count}`)
+      const change = (await changes.next()).value as { entry: { text(): string } }
+      assert.equal(change.entry.text(), `${++count}`)
       return tokens > 2 && Date.now() > expiredAt + 500
     })
     assert.equal(lock.signal.aborted, false)

@@ -1,11 +1,10 @@
-import { type Contender, InspectionClient, type LockStatus } from '../../../client/inspection.ts'
+import { type Contender, InspectionClient, type LockStatus, permitsIn } from '../../../client/inspection.ts'
 import { formatCount } from '../../../overview.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { ExitCode } from '../../failure.ts'
 import { createColors } from '../../output/terminal.ts'
 import { display, formatRoundedDuration, formatTimeLeft, jsonKey } from '../../input/values.ts'
 import { type Call, printExitReason, printTable } from '../../with-client.ts'
-import { permitsIn } from '../../../wire/lock-queue.ts'
 
 export interface LockListFlags {
   readonly limit: number
