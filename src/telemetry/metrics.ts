@@ -528,15 +528,10 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   ),
   gauge('nodejs_heap_size_used_bytes', 'V8 heap in use', ({ memory }) => memory.heapUsed),
   gauge('process_resident_memory_bytes', 'Resident memory', ({ memory }) => memory.rss),
-  {
-    name: 'process_cpu_seconds_total',
-    type: 'counter',
-    help: 'CPU time used',
-    read() {
-      const { user, system } = process.cpuUsage()
-      return (user + system) / 1e6
-    },
-  },
+  counter('process_cpu_seconds_total', 'CPU time used', () => {
+    const { user, system } = process.cpuUsage()
+    return (user + system) / 1e6
+  }),
   gauge(
     'process_start_time_seconds',
     'Process start, in Unix time',
