@@ -16,7 +16,12 @@ const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 
 await new Command('npm run campaign -- mutants')
   .description('Injects known bugs into copies of the source, and checks that each one is caught.')
-  .option('--only <name…>', 'run only mutants whose name contains one of these', split, [])
+  .option(
+    '--only <names>',
+    'run only mutants whose name contains one of these, separated by commas',
+    split,
+    [],
+  )
   .option('--jobs <n>', 'number of mutants to run in parallel', wholeNumber, availableParallelism())
   .option('--list', 'list the mutants')
   .action(main)
