@@ -17,8 +17,8 @@ class Script {
   readonly followers: readonly string[]
   readonly #clients
 
-  constructor(nodes: number) {
-    const calm = (this.calm = new CalmCluster(1, nodes))
+  constructor(seed: number, nodes: number) {
+    const calm = (this.calm = new CalmCluster(seed, nodes))
     calm.advance(4000)
     this.leader = calm.world.leader!
     this.followers = calm.world.ids.filter((id) => id !== this.leader)
@@ -61,8 +61,10 @@ class Script {
   }
 }
 
-function stage(rule: string, nodes: number, play: (script: Script) => void): void {
-  it(rule, () => outsidePromises(() => play(new Script(nodes))))
+function stage(rule: string, nodes: number, play: (script: Script) => void, seeds = [1]): void {
+  it(rule, async () => {
+    for (const seed of seeds) await outsidePromises(() => play(new Script(seed, nodes)))
+  })
 }
 
 describe('the counterexample for', () => {
@@ -99,20 +101,28 @@ describe('the counterexample for', () => {
     script.expectVisible(script.put('new'), 'new')
   })
 
-  stage('LEADER_DISK', 3, (script) => {
-    const { world } = script.calm
-    const { behavior } = world.node(script.leader).disk
-    behavior.hangs = true
-    const reconnect = script.block(script.leader, ...script.followers)
-    const put = script.put('new')
-    script.cutPower(script.leader)
-    script.cutPower(script.followers[0]!)
-    behavior.hangs = false
-    world.node(script.leader).start()
-    script.block('late', ...world.ids)
-    reconnect()
-    script.expectVisible(put, 'new')
-  })
+  // The seed decides whether the power cut loses the write in progress.
+  stage(
+    'LEADER_DISK',
+    3,
+    (script) => {
+      const { world } = script.calm
+      const { behavior } = world.node(script.leader).disk
+      behavior.hangs = true
+      const reconnect = script.block(script.leader, ...script.followers)
+      const put = script.put('new')
+      script.block('late', ...world.ids)
+      script.cutPower(script.leader)
+      script.cutPower(script.followers[0]!)
+      behavior.hangs = false
+      // The other follower would pass its copy on to another leader, so it gets a head start.
+      script.calm.advance(2000)
+      world.node(script.leader).start()
+      reconnect()
+      script.expectVisible(put, 'new')
+    },
+    [1, 2, 3, 4],
+  )
 
   stage('ONE_WRITE_PER_KEY', 3, (script) => {
     script.block(script.leader, ...script.followers)
@@ -120,8 +130,8 @@ describe('the counterexample for', () => {
     assert.ok(first.settled)
     const second = script.put('second', 'early')
     script.cutPower(script.leader)
-    if (second.settled) script.expectVisible(second, 'second')
-    else script.expectVisible(first, 'first')
+    while (!second.settled) script.calm.advance(MOMENT_MS)
+    script.expectVisible(second, 'second')
   })
 
   stage('SAME_TERM', 5, (script) => {
