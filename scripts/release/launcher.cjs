@@ -1,6 +1,7 @@
 // The entry point of the single executable. LevelDB's addons must be files, so it unpacks the program into a private
 // directory on first use. Everything then runs exactly as it does from the npm package.
-/* eslint-disable no-console, @typescript-eslint/no-require-imports -- It must be CommonJS, and has no logger yet. */
+/* eslint-disable @typescript-eslint/no-require-imports, @typescript-eslint/unbound-method,
+   @typescript-eslint/no-unsafe-assignment -- It must be plain CommonJS. */
 const fs = require('node:fs')
 const { createRequire } = require('node:module')
 const { tmpdir } = require('node:os')
