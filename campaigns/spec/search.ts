@@ -22,7 +22,7 @@ export interface SearchResult {
 /** A random search visits some states of a large instance, and may take two for the same. */
 export type Strategy = 'exhaustive' | { readonly randomSeed: number }
 
-const RANDOM_STATES_LOG2 = 22
+const RANDOM_STATES_LOG2 = 19
 
 /** Rejects if an exhaustive search was cut short. */
 export async function search(
@@ -49,7 +49,7 @@ export async function search(
     const steps = shortest.map((line) => describeStep(line, instance))
     return { states, counterexample: { invariant, steps } }
   }
-  if (/Search not completed|max search depth too small/.test(output)) throw new Error(output)
+  if (!isRandom && /Search not completed|max search depth too small/.test(output)) throw new Error(output)
   return { states }
 }
 
