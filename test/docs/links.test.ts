@@ -12,6 +12,13 @@ function isRedirect(text: string): boolean {
   return text.split('\n').every((line) => /^(#.*|\[[^\]]*\]\([^)]*\))?$/.test(line))
 }
 
+/** Pages that the messages, alerts and deployment files of earlier releases name. */
+const NAMED_BY_RELEASES = [
+  ...['backup', 'chaos', 'checking', 'client', 'client-monitoring', 'configuration', 'deploy', 'docker'],
+  ...['errors', 'etcd', 'leases', 'leases-and-locks', 'members', 'metrics', 'recipes', 'recovery'],
+  ...['security', 'several-hosts', 'test-clusters', 'users'],
+]
+
 describe('the documentation', () => {
   const listed = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard', '*.md'], {
     cwd: ROOT,
@@ -28,6 +35,26 @@ describe('the documentation', () => {
       assert.deepEqual(deadLinks(ROOT, page), [])
     })
   }
+
+  it('keeps the pages that earlier releases name', () => {
+    assert.deepEqual(
+      NAMED_BY_RELEASES.filter((name) => !pages.includes(`docs/${name}.md`)),
+      [],
+    )
+  })
+
+  it('has every page and heading that the source and the deployment files name', () => {
+    const pattern = '\\bdocs/[a-z-]+\\.md(#[a-z-]+)?'
+    const named = execFileSync('git', ['grep', '-ohE', pattern, '--', 'src', 'deploy', 'docker', 'protos'], {
+      cwd: ROOT,
+      encoding: 'utf8',
+    })
+    for (const link of new Set(named.trim().split('\n'))) {
+      const [page = '', anchor] = link.split('#')
+      assert.ok(pages.includes(page) && !isRedirect(textOf(page)), link)
+      assert.ok(anchor === undefined || anchorsOf(textOf(page)).includes(anchor), link)
+    }
+  })
 
   it('links from packaged pages only to packaged files', () => {
     const { files } = JSON.parse(textOf('package.json')) as { files: string[] }

@@ -2,7 +2,7 @@ import type { Cluster, Step } from '../cluster.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
 
-/** The TTL that docs/follow.md promises for a lease whose real TTL is unknown. */
+/** The TTL that docs/standby.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
 
 /** The tracked state of one standby. */
