@@ -32,6 +32,18 @@ export interface Result {
   readonly failure?: string | undefined
 }
 
+/** A line of `--json`. */
+export interface Summary {
+  readonly name: string
+  readonly title: string
+  /** The worst of the well-behaved clients. Undefined if the scenario did not finish. */
+  readonly p99Ms?: number | undefined
+  readonly peakMiB: number
+  /** Whether the memory limit was enforced. */
+  readonly cgroup: boolean
+  readonly problems: readonly string[]
+}
+
 const MAX_P99_MS = 100
 const API_NAMES = Object.freeze({ balsa: 'library', etcd: 'etcd API' })
 
@@ -55,6 +67,16 @@ export function problemsOf(result: Result, limitMiB: number, checksLatency = tru
     if (checksLatency && worstP99(client, result.holdsLog) >= MAX_P99_MS) problems.push(`${name} too slow`)
   }
   return problems
+}
+
+export function summaryOf(
+  { name, title }: Pick<Summary, 'name' | 'title'>,
+  { clients, peakMiB }: Result,
+  problems: readonly string[],
+  cgroup: boolean,
+): Summary {
+  const p99Ms = clients.length > 0 ? Math.max(...clients.map((client) => worstP99(client))) : undefined
+  return { name, title, p99Ms, peakMiB, cgroup, problems }
 }
 
 /** A Markdown table with one row per scenario. */
