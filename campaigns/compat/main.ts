@@ -1,3 +1,25 @@
+// Other software is installed at pinned versions, and a suite whose requirements are missing is reported as skipped.
+// Intentional differences from etcd are recorded in each suite, which fails if one disappears.
+//
+//   gateway                          JSON gateway requests, compared with etcd's responses
+//   etcd3, follower                  npm's etcd3 client, directly and through a follower
+//   etcd3gw, tooz                    the test suites of these OpenStack libraries
+//   patroni                          a PostgreSQL switchover and failover
+//   nginx, haproxy, caddy, traefik   the proxy configurations in docs/deploy.md
+//   prometheus                       Balsa's alerts and dashboard queries
+//   etcd-alerts                      etcd's alerts and dashboard
+//   minio, seaweedfs                 the archive, under load and crashes
+//   etcdctl                          a session, compared with real etcd
+//   etcd                             etcd's own API tests
+//   kubernetes                       the Kubernetes custom resource tests
+//
+// To skip building etcd, set ETCD to a 3.7.4 binary with etcdctl and etcdutl next to it. Two of etcd's member removal
+// tests have short startup timeouts, and fail on a busy machine.
+//
+// minio and seaweedfs hold the server to the object store's contract. They then archive a cluster under load, kill the
+// leader, a follower and the server, and compare restores of random moments with the cluster's history. Each does so
+// without encryption, and with encryption and a key rotation; only MinIO runs with Object Lock. One of the two runs
+// uses credentials that last six seconds. No suite contacts a cloud.
 import { Command } from 'commander'
 import { minio, seaweedfs } from './archive/suites.ts'
 import { etcd3, etcd3AtFollower } from './etcd3.ts'

@@ -1,3 +1,5 @@
+// With --large, the store starts without verifying its values (docs/recovery.md#data-is-damaged). No read may be wrong,
+// and the scrubber or a later start must find the damage.
 import { Command, InvalidArgumentError } from 'commander'
 import { runCampaign, type Outcome } from './campaign.ts'
 import { lastLine, table } from './report.ts'

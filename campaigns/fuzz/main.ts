@@ -1,3 +1,13 @@
+// Runs Jazzer.js against the parsers for HTTP/2, HPACK, protobuf, JSON, bbolt, backups, the archive and LevelDB's
+// files. The seeds are the tests' own inputs, and the targets repair checksums so that mutations reach the code behind
+// them.
+//
+// An input fails if it causes an undocumented error, takes 3 s of CPU, never finishes, or leaves more than 32 MiB plus
+// 200 times its size allocated. It is then saved in .cache/fuzz/findings. Inputs have at most 80 KiB, so the campaign
+// can miss costs that only show in larger ones.
+//
+// The first run installs Jazzer.js into .cache/fuzz. On Linux it needs glibc 2.38; on an older x64 system, the campaign
+// installs a private copy with micromamba. If neither is available, the campaign is skipped with a notice.
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { readFileSync } from 'node:fs'
 import { install } from './install.ts'

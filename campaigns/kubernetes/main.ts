@@ -1,3 +1,27 @@
+// The lab (./lab) is Kubernetes 1.34 with five workers, each with its own kubelet, containerd and namespaces, and no
+// route to the outside. It runs only on x86-64; where it cannot run, the campaign is skipped with a notice. It installs
+// Debian packages such as containerd, and keeps its other downloads in $TOOLS (default: kube-lab-tools in the temporary
+// directory).
+//
+// The client is a pod that writes numbered keys and holds a lock, with the library's default timeouts. A step fails if
+// a call fails, a write or the lock is lost, or the voters are wrong. The steps that interrupt a restore or a recovery
+// fail if pods of two clusters are ready at once, or if any pod lacks a write. To save time, the campaign lowers
+// drainMs and minReadySeconds to two seconds.
+//
+// The lab differs from a real cluster:
+// - Images cannot be pulled. They are packed from dist on a stand-in for the Node.js image, which --dockerfile also
+//   uses.
+// - Volumes are local directories without size limits, twenty per worker, each usable once.
+// - Network policies are accepted but not enforced, and there are no load balancers or zones.
+//
+// To work on a step, keep the lab running:
+//
+//   lab=$(mktemp -d)
+//   npm run campaign -- kubernetes --lab "$lab" --only install,scale
+//   npm run campaign -- kubernetes --lab "$lab" --only drain   # continues with that installation
+//   "$lab"/bin/kubectl -n chart get pods                       # helm is there too
+//   campaigns/kubernetes/lab/machine.sh "$lab" node2 off       # a power cut; also: on, run COMMAND
+//   campaigns/kubernetes/lab/down.sh "$lab"
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'

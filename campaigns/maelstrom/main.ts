@@ -1,3 +1,6 @@
+// This is a stand-in for Maelstrom's lin-kv and txn-list-append workloads, because Maelstrom itself needs a JVM. Its
+// checkers are our own. The nodes keep their data in memory, so it tests replication but not storage, and kills no
+// node. docs/testing.md#maelstrom says how to run the original.
 import { writeFile } from 'node:fs/promises'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { LATENCIES, type LatencyDistribution } from './network.ts'

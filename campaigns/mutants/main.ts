@@ -1,3 +1,8 @@
+// A mutant that does not compile, or whose tests fail on the unchanged source, counts as not caught.
+//
+// To add one, describe the bug, its edits and the test that catches it in ./table. The code to replace must occur
+// exactly once; `npm test` reports mutants that no longer match. Focus on subtle bugs in Raft, the state machine, fast
+// writes and storage, and prefer a targeted test to a many-seed simulation.
 import { availableParallelism } from 'node:os'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'

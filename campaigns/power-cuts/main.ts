@@ -1,3 +1,13 @@
+// Each node has a file system image on a loop device. To cut the power, the campaign kills nodes with `kill -9`, copies
+// their images before unmounting them, and starts the nodes from the copies.
+//
+// strace aims each cut at a sync, rename or removal, and a cut takes one node or all. Afterward, no acknowledged write
+// may be lost, every node must start by itself, and a file that was reported as written must be whole. Every run ends
+// with a control, in which syncs do nothing and writes must be lost.
+//
+// The loop device completes every write that it is given, in order. So this does not cover torn sectors, a drive's
+// volatile cache, or a drive that reports syncs too early. The simulator loses unsynced writes in any order, and the
+// damage campaign corrupts files.
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { injectionObstacle } from '../../test/cluster/support/injection.ts'
 import { Rng } from '../sim/engine/rng.ts'

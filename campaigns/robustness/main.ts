@@ -1,3 +1,17 @@
+// The traffic is that of etcd 3.7.4's robustness tests, sent through etcd's Go client: Kubernetes' lists, updates and
+// watches, or puts, deletes, transactions and leases. Meanwhile, the history is compacted. In each round, the leader is
+// killed, paused, isolated, and wiped and replaced; random, overlapping faults follow. etcd's validators then check
+// linearizability, reads of older revisions, and the watch guarantees: no event is lost, repeated, reordered or split
+// from its revision, and no progress notification is early.
+//
+// A round also fails if it did too little or a validator times out, and then keeps its history and logs. Every run ends
+// with a control, in which the validators must reject the build that drops an event. Go must be 1.26 or later.
+//
+// The validators are unmodified, but part of their input is ours. They need the order of writes, which etcd reads from
+// its own log. Here, a separate client reads the whole store at every revision, and etcd's model must explain each one
+// with a recorded request. That also settles which failed writes took effect.
+//
+// Lease expiry, access control and power cuts are not covered.
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Command, InvalidArgumentError, Option } from 'commander'

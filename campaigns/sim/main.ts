@@ -1,3 +1,76 @@
+// Nodes are assembled as in production, and the client library is real; time, network and disks are simulated from one
+// seed. Runs are deterministic because events happen one at a time in virtual time, pending promises settle between
+// events, and each component has its own random generator.
+//
+// Each run injects at least three kinds of fault: partitions, lost and reordered messages, crashes and power cuts at
+// any I/O step, pauses, clock skew, disk failures or membership changes. As in LevelDB, a power cut can lose any
+// unsynced batch. Once the faults end, the cluster must recover and the history must be linearizable. To add a fault,
+// write an object with a name and `apply(world)` in ./faults, and list it in index.ts there.
+//
+// After every step, invariants.ts checks Raft's five guarantees, durability before acknowledgment, equal state hashes,
+// exactly-once writes and watch events, and that a linearizable read sees everything committed or acknowledged before
+// it began.
+//
+// Two kinds of client share the same keys and history. Library clients follow the leader, and half of their writes are
+// fast writes. Unary clients stay on one node and have no session, so followers and learners serve their reads and
+// forward their writes. Some runs start with nodes of an older release, which forces the fallback to unary calls. The
+// summary's `requests` line counts each path. Passwords and gRPC deadlines are not simulated.
+//
+// ---- The swarm (the default) ----
+//
+// Each seed turns on a random subset of the features in swarm/plan.ts, with limits so small that the guards trip often:
+// a few dozen keys fill a node's memory. The summary shows how often each pair of features was on together, and in how
+// many seeds each guard tripped. Besides the checks above and those of --recovery:
+// - Liveness. Once the faults end, an operator reads the nodes' conditions and does as little as their remedies allow.
+//   A minority of low disks stays low until every client has written. Then archives and standbys must reach the
+//   present, and every condition must clear.
+// - Honesty. A node that keeps refusing requests must report the matching condition.
+// - Guards. No write is refused because of a read replica, a standby never refuses a change that only deletes, and
+//   compaction leaves no gap in an archive whose target has always worked.
+// - Quotas match a model after every entry. No write may take a prefix over a quota that was in force when it was sent,
+//   and none may be refused without exceeding one.
+// - Permissions come and go, and no entry may change a key that its user cannot write.
+// - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
+//
+// Low disks do not fill up, and nodes do not run out of memory: only the guards' view of both is simulated.
+//
+// ---- --core ----
+//
+// `--rate 8` is its cheapest useful load. With --lease-holders or --lock-takers, a lease counts as long from two
+// seconds on. No key may expire early, and a last one must expire although the leader keeps crashing.
+//
+// ---- --self-repair ----
+//
+// Disks are also wiped, damaged and unmounted, from the moment of founding. Every node must regain its vote. In a third
+// of the runs, disks are lost regardless of the majority; the cluster may then stop, but must not lose a write or found
+// itself again. After the faults, an operator may put back replaced disks on a majority, mount a volume of an earlier
+// installation, or recover one node and leave the others running. No old data may be admitted, and at most one cluster
+// may be ready.
+//
+// ---- --recovery ----
+//
+// Clusters at three sites run under the same faults, with an archive target that is sometimes unreachable, slow or
+// loses acknowledgments. Applications write keys, leases, locks, users and roles. An operator (recovery/operator.ts)
+// adds standbys, promotes them, fails back, restores backups and archives, forces new clusters, and wipes or rewinds
+// sources. Some seeds start at feature level 6, and in some the source proves no identity, like etcd. `--faults
+// lagging-successor` aims at one rare case: a member that caught up by snapshot takes over while the target is
+// unreachable.
+//
+// A model records every state that each cluster had, and recovery/checks compares with it:
+// - An archive rebuilds to a state that its cluster had, with users and leases. It has no gap unless something was
+//   dropped before it was archived, and it reaches the present once the faults end. A restored cluster starts with that
+//   state.
+// - Encryption starts, rotates and ends only on request, in 40% of the seeds. Nothing written while it is on reaches
+//   the target in plaintext, and no node decrypts. A base for the current key restores without older ones, which no
+//   object needs after --keep. A missing key is not reported as damage, and retention never relies on a damaged base
+//   (the target damages some objects in these seeds).
+// - A standby has a prefix of its source's history, with the TTLs of its leases. It catches up, or stops for a valid
+//   reason.
+// - Within a lineage, revisions never go back, lease and session ids never repeat, and a client never writes to a
+//   cluster that does not continue its previous one.
+//
+// This mode does not simulate S3, compression, age, etcd's protocol, membership changes, restores by time or differing
+// wall clocks.
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'
