@@ -55,6 +55,9 @@ export function tests(...files: string[]): Catcher {
   return { kind: 'tests', files: files.map((file) => `test/${file}.test.ts`) }
 }
 
+/** Caught by the specification's counterexamples, staged in the simulator. */
+export const COUNTEREXAMPLES = tests('campaigns/sim/counterexamples.slow')
+
 /** Caught within `seeds` random runs of a model network with this many servers. */
 export function model(servers: number, seeds = 2000): Catcher {
   return { kind: 'model', servers, spares: 0, leases: false, seeds }

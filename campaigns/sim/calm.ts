@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import type { ReadFrom } from '../../src/client/arguments.ts'
 import type { BalsaClient } from '../../src/client/client.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { Outcome } from '../../test/support/manual-clock.ts'
@@ -30,8 +31,9 @@ export class CalmCluster {
   }
 
   /** Creates a library client on its own machine. */
-  client(name: string): BalsaClient {
-    return createClient(new Process(name, this.world.events), this.world, this.world.ids, Rng.of(1, name))
+  client(name: string, readFrom?: ReadFrom): BalsaClient {
+    const { events, ids } = this.world
+    return createClient(new Process(name, events), this.world, ids, Rng.of(1, name), undefined, readFrom)
   }
 
   /** Advances virtual time. */

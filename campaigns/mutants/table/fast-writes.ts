@@ -1,6 +1,4 @@
-import { tests, type Mutant } from '../mutant.ts'
-
-const COUNTEREXAMPLES = tests('campaigns/sim/counterexamples.slow')
+import { COUNTEREXAMPLES, tests, type Mutant } from '../mutant.ts'
 
 /** Bugs in fast writes, which complete before they have a position in the log. */
 export const FAST_WRITES: readonly Mutant[] = [
@@ -130,6 +128,108 @@ export const FAST_WRITES: readonly Mutant[] = [
         replace: `if (index <= applied || (lastAccessChange < 0 && !isSafe(caller))) continue`,
       },
     ],
-    caughtBy: tests('replica/writes/fast-writes'),
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'recovery-threshold-too-low',
+    mistake: 'A new leader recovers writes that too few of its voters hold, even two to one key',
+    edits: [
+      {
+        file: 'src/replica/writes/nilext/recovery.ts',
+        find: `count >= threshold)`,
+        replace: `count >= threshold - 1)`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'recovery-from-more-than-a-majority',
+    mistake: 'A candidate waits for the vote of a fourth node, and recovers from all its voters',
+    edits: [
+      {
+        file: 'src/raft/voting/votes.ts',
+        find: `held.slice(0, majorityOf(voters.length))`,
+        replace: `held.slice(0, majorityOf(voters.length) + 1)`,
+      },
+      {
+        file: 'src/raft/candidate.ts',
+        find: `return votes === this.#preVotes ? 'candidate' : 'leader'`,
+        replace: `if (this.#state.votes.held.size === 2 && this.#state.peers.length === 4) return
+        return votes === this.#preVotes ? 'candidate' : 'leader'`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'holders-of-different-configurations',
+    mistake: 'A client counts a removed node toward the quorum of the new configuration',
+    edits: [
+      {
+        file: 'src/client/dispatch/fast-writes.ts',
+        find: `add({ term, configuration, rights, quorum }: Holding): boolean {`,
+        replace: `add({ term, rights, quorum }: Holding, configuration = 0): boolean {`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'fast-write-in-a-membership-change',
+    mistake: 'Nodes hold writes in a joint configuration, whose new leader recovers none',
+    edits: [
+      {
+        file: 'src/replica/writes/fast-writes.ts',
+        find: `this.#configurations.length === 1 && outgoing.length === 0`,
+        replace: `outgoing.length >= 0`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'copy-accepted-after-the-vote',
+    mistake: 'A follower still holds writes for the old term after it has voted in a new one',
+    edits: [
+      {
+        file: 'src/replica/writes/fast-writes.ts',
+        find: `    this.#status = status\n    this.#holding = undefined\n`,
+        replace: `    this.#status = status\n`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'fast-write-before-the-recovery',
+    mistake: 'A new leader holds writes before its first entry has committed',
+    edits: [
+      {
+        file: 'src/replica/writes/fast-writes.ts',
+        find: `this.#deps.state.machine.applied.term === term`,
+        replace: `term !== undefined`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'leader-read-misses-fast-write',
+    mistake: 'A leader serves a read without waiting for the fast writes that it holds',
+    edits: [
+      {
+        file: 'src/replica/writes/fast-writes.ts',
+        find: `this.#leaderWrites.size === 0 || revision !== 0`,
+        replace: `this.#leaderWrites.size === 0 || revision >= 0`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'empty-disk-admitted-as-the-member',
+    mistake: 'A node that lost its disk votes in the place of the old one',
+    edits: [
+      {
+        file: 'src/replica/peers/peers.ts',
+        find: `(this.#isMembersDisk(id, incarnation, peer.recordedAt) && !this.#posesAsFounder(peer))`,
+        replace: `!this.#posesAsFounder(peer)`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
   },
 ]

@@ -1,4 +1,4 @@
-import { type Mutant, simulation, tests } from '../mutant.ts'
+import { COUNTEREXAMPLES, type Mutant, simulation, tests } from '../mutant.ts'
 
 /** Bugs in follower and learner reads (§6.4), and in forwarded writes. */
 export const READING: readonly Mutant[] = [
@@ -60,7 +60,7 @@ export const READING: readonly Mutant[] = [
         replace: `if (isMajority) return`,
       },
     ],
-    caughtBy: simulation(3, 50, ['transfer', 'crash', 'slow-disk']),
+    caughtBy: COUNTEREXAMPLES,
   },
   {
     name: 'replica-read-takes-any-reply',

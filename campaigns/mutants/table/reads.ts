@@ -1,4 +1,4 @@
-import { model, tests, type Mutant } from '../mutant.ts'
+import { COUNTEREXAMPLES, model, tests, type Mutant } from '../mutant.ts'
 
 /** Bugs in linearizable reads (§6.4). */
 export const READS: readonly Mutant[] = [
@@ -39,7 +39,7 @@ export const READS: readonly Mutant[] = [
 `,
       },
     ],
-    caughtBy: model(3),
+    caughtBy: COUNTEREXAMPLES,
   },
   {
     name: 'read-confirmed-by-earlier-replies',

@@ -157,7 +157,7 @@ export class End implements IncomingStream {
     const { network } = this.#connection
     const link = this.#link
     this.unsentBytes += frame.length
-    if (mayDisorder && network.rng.chance(link.loss)) {
+    if (mayDisorder && (network.rng.chance(link.loss) || link.loses?.(frame))) {
       this.unsentBytes -= frame.length
       network.watcher.lost(this.host, this.#to, frame)
       return

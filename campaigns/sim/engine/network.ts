@@ -14,6 +14,8 @@ export class Link {
   reordering = 0
   /** Extra latency per frame, in milliseconds: usually slightly more than this, occasionally much more. */
   slowMs = 0
+  /** Picks Raft frames to lose. */
+  loses: ((frame: Uint8Array) => boolean) | undefined
 }
 
 /** Receives the network's events. */

@@ -1,3 +1,4 @@
+import type { ReadFrom } from '../../../src/client/arguments.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
@@ -20,10 +21,11 @@ export function createClient(
   known: readonly NodeId[],
   rng: Rng,
   onWatchProgress?: () => void,
+  readFrom?: ReadFrom,
 ): BalsaClient {
   const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   return new BalsaClient(
-    { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs },
+    { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs, readFrom },
     {
       connector: {
         connect: (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener),
