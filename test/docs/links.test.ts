@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { dirname, join, sep } from 'node:path'
+import { basename, dirname, join, sep } from 'node:path'
 import { describe, it } from 'node:test'
 import { anchorsOf, deadLinks, linksOf } from './links.ts'
 
@@ -69,11 +69,11 @@ describe('the documentation', () => {
     assert.deepEqual(outside, [], 'name these files in backticks instead of linking them')
   })
 
-  it('lists every docs page in the README', () => {
-    const index = linksOf(textOf('README.md')).map(({ path }) => path)
+  it('lists every docs page in docs/README.md', () => {
+    const index = ['README.md', ...linksOf(textOf('docs/README.md')).map(({ path }) => path)]
     const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page) && !isRedirect(textOf(page)))
     assert.deepEqual(
-      inDocs.filter((page) => !index.includes(page)),
+      inDocs.filter((page) => !index.includes(basename(page))),
       [],
     )
   })
