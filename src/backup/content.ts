@@ -15,6 +15,7 @@ import {
   type BackupTally,
 } from './format.ts'
 import { DamagedDataError } from '../errors.ts'
+import { isNewer } from '../kv/feature-level.ts'
 import { FORMAT_WITH_PACKS, decodeMeta, META_KEY, type Meta } from '../kv/layout.ts'
 import { SnapshotError, type SnapshotMeta } from '../storage/snapshot/snapshot.ts'
 import type { StateChange } from '../kv/types.ts'
@@ -24,7 +25,7 @@ export interface WriteBackupOptions {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
   readonly createdAt: Date
-  /** If set, the state is also built here. */
+  /** If set, the state is also built here. That rules out a newer feature level. */
   readonly destination?: Destination
   /** Appends bytes to the file. */
   write(bytes: Uint8Array): Promise<void>
@@ -54,8 +55,8 @@ export async function writeBackup(options: WriteBackupOptions): Promise<BackupSu
 export async function* encodeBackup(
   options: Omit<WriteBackupOptions, 'write'>,
 ): AsyncGenerator<Uint8Array, BackupSummary> {
-  const { head: sourceHead, chunks, createdAt } = options
-  const meta = decodeSnapshotMeta(sourceHead.meta)
+  const { head: sourceHead, chunks, createdAt, destination } = options
+  const meta = decodeSnapshotMeta(sourceHead.meta, undefined, destination === undefined)
   const head: BackupFileHead = {
     clusterName: sourceHead.clusterName,
     clusterId: Buffer.from(sourceHead.clusterId).toString('hex'),
@@ -66,9 +67,10 @@ export async function* encodeBackup(
     index: meta.position.index,
     term: meta.position.term,
     meta: Buffer.from(sourceHead.meta).toString('base64'),
+    ...(isNewer(meta) && { uncounted: true }),
   }
   const encoder = new BackupEncoder()
-  const builder = new StateBuilder(meta, options.destination ?? nullDestination())
+  const builder = builderOf(meta, destination)
   yield encoder.begin(head)
   for await (const chunk of chunks) {
     await builder.add(chunk)
@@ -91,8 +93,8 @@ export interface BackupSummary {
 export interface ReadBackupOptions {
   /** The file name, for error messages. */
   readonly name: string
-  /** Where to build the state. To only verify a backup, use `nullDestination`. */
-  readonly destination: Destination
+  /** Where to build the state. Omit it to only verify the backup, which may then have a newer feature level. */
+  readonly destination?: Destination
   /** Called as soon as the head has been read. */
   readonly onHead?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
 }
@@ -113,9 +115,9 @@ export async function readBackup(
     for await (const part of readParts(source, name)) {
       if (part.type === 'head') {
         const isLegacy = part.format === BACKUP_WITH_PACKS
-        const meta = metaOf(part.head, name, isLegacy ? FORMAT_WITH_PACKS : undefined)
+        const meta = metaOf(part.head, name, isLegacy ? FORMAT_WITH_PACKS : undefined, !destination)
         const rows = isLegacy ? new LegacyRowChecker(meta.encoded) : undefined
-        reading = { head: part.head, meta, builder: new StateBuilder(meta, destination, rows) }
+        reading = { head: part.head, meta, builder: builderOf(meta, destination, rows) }
         onHead?.(part.head, part.format, meta)
       } else if (part.type === 'chunk') {
         await reading!.builder.add(part.chunk)
@@ -126,7 +128,8 @@ export async function readBackup(
     const { head, meta, builder } = reading!
     await builder.finish()
     const counted = tallyOf(builder)
-    if (!sameTally(counted, tally!))
+    const counts = head.uncounted || isNewer(meta) ? STRUCTURE : ([...STRUCTURE, 'keys', 'sessions'] as const)
+    if (counts.some((count) => counted[count] !== tally![count]))
       throw damagedBackup(name, 'the counts in its trailer do not match its contents')
     return { head, meta, tally: counted }
   } catch (error) {
@@ -135,33 +138,34 @@ export async function readBackup(
   }
 }
 
+const STRUCTURE = ['chunks', 'rows'] as const
+
+/** For the rows of a newer feature level, which this version cannot interpret. The checksums still cover them. */
+const OPAQUE_ROWS: RowChecker = { keys: 0, sessions: 0, add: () => [], finish: () => [] }
+
+function builderOf(meta: SnapshotMeta, destination = nullDestination(), rows?: RowChecker): StateBuilder {
+  return new StateBuilder(meta, destination, isNewer(meta) ? OPAQUE_ROWS : rows)
+}
+
 /** Counts what has been added to a builder. */
 function tallyOf(builder: StateBuilder): BackupTally {
   const { chunks, rows } = builder.cursor ?? { chunks: 0, rows: 0 }
   return { chunks, rows, keys: builder.keys, sessions: builder.sessions }
 }
 
-function metaOf(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
+function metaOf(head: BackupFileHead, name: string, format?: number, acceptsNewer?: boolean): SnapshotMeta {
   const texts: unknown[] = [head.clusterName, head.clusterId, head.nodeId, head.version, head.createdAt]
   if (texts.some((text) => typeof text !== 'string')) throw damagedBackup(name, 'its header is damaged')
-  const meta = decodeHeadMeta(head, name, format)
+  let meta: SnapshotMeta
+  try {
+    meta = decodeSnapshotMeta(Buffer.from(head.meta, 'base64'), format, acceptsNewer)
+  } catch (error) {
+    throw error instanceof DamagedDataError ? damagedBackup(name, 'its header is damaged', error) : error
+  }
   const { revision, position } = meta
   if (head.revision !== revision || head.index !== position.index || head.term !== position.term)
     throw damagedBackup(name, 'its header is inconsistent')
   return meta
-}
-
-function decodeHeadMeta(head: BackupFileHead, name: string, format: number | undefined): SnapshotMeta {
-  try {
-    return decodeSnapshotMeta(Buffer.from(head.meta, 'base64'), format)
-  } catch (error) {
-    if (error instanceof DamagedDataError) throw damagedBackup(name, 'its header is damaged', error)
-    throw error
-  }
-}
-
-function sameTally(a: BackupTally, b: BackupTally): boolean {
-  return a.chunks === b.chunks && a.rows === b.rows && a.keys === b.keys && a.sessions === b.sessions
 }
 
 /**

@@ -20,6 +20,8 @@ export interface BackupFileHead {
   readonly term: number
   /** `SnapshotMeta.encoded`, in base64. */
   readonly meta: string
+  /** Set if the writer was older than the cluster. The trailer then counts no keys or sessions. */
+  readonly uncounted?: true
 }
 
 /** The counts that a backup records in its trailer. */

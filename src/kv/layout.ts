@@ -4,7 +4,7 @@ import type { IndexedConfiguration } from '../raft/configuration.ts'
 import { LOG_START, type LogPosition } from '../raft/types.ts'
 import { configurationCodec } from '../wire/configuration.ts'
 import { Reader, WireError, Writer } from '../wire/protobuf.ts'
-import { assertKnownLevel } from './feature-level.ts'
+import { assertKnownLevel, isNewer } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
 import { AccessControl } from './access/access-control.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
@@ -216,11 +216,12 @@ export function encodeMeta(meta: Meta): Uint8Array {
  * format version or a feature level that this version of Balsa does not support.
  *
  * @param format the expected format version
+ * @param acceptsNewer accept a newer feature level, in order to copy the state without interpreting it
  */
-export function decodeMeta(record: Uint8Array, format: number = FORMAT): Meta {
+export function decodeMeta(record: Uint8Array, format: number = FORMAT, acceptsNewer = false): Meta {
   const meta = readRecord(META_KEY, record, (reader) => readMeta(reader, format))
   assertFormat(meta.format, format)
-  assertKnownLevel(meta.featureLevel)
+  if (!acceptsNewer) assertKnownLevel(meta.featureLevel)
   return meta
 }
 
@@ -267,6 +268,8 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
         configuration: configurationCodec.decode(reader.bytes()),
       }
     else if (tag === 0x90) meta.featureLevel = reader.uint()
+    // A newer level may have added kinds of users or limits.
+    else if (tag === 0x9a && isNewer(meta)) reader.skip(tag)
     else if (tag === 0x9a) meta.accessControl = AccessControl.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
     else if (tag === 0xaa) meta.archiveAndStandby = mirroringState.decode(reader.bytes())

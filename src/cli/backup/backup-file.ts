@@ -4,6 +4,7 @@ import { type FileHandle, open, stat, unlink, writeFile } from 'node:fs/promises
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BackupSummary } from '../../backup/content.ts'
+import { isNewer } from '../../kv/feature-level.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
@@ -148,9 +149,7 @@ export function summaryJson({ head, meta, tally }: BackupSummary): Record<string
     index: position.index,
     term: position.term,
     clusterTimeMs,
-    stateHash,
-    keys: tally.keys,
-    sessions: tally.sessions,
+    ...(isNewer(meta) ? { checksumsOnly: true } : { stateHash, keys: tally.keys, sessions: tally.sessions }),
     rows: tally.rows,
   }
 }
@@ -159,10 +158,8 @@ export function summaryJson({ head, meta, tally }: BackupSummary): Record<string
 export function formatSummary({ head, meta, tally }: BackupSummary): string {
   const keys = `${tally.keys.toLocaleString('en')} ${tally.keys === 1 ? 'key' : 'keys'}`
   const sessions = `${tally.sessions} ${tally.sessions === 1 ? 'session' : 'sessions'}`
-  return (
-    `cluster "${head.clusterName}" at revision ${meta.revision}: ${keys}, ${sessions}, ` +
-    `created by ${head.nodeId} on ${head.createdAt}`
-  )
+  const contents = isNewer(meta) ? '' : `: ${keys}, ${sessions}`
+  return `cluster "${head.clusterName}" at revision ${meta.revision}${contents}, created by ${head.nodeId} on ${head.createdAt}`
 }
 
 function unreadableError(path: string, error: unknown): UsageError {

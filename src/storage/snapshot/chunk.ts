@@ -168,14 +168,9 @@ function decodeFragment(reader: Reader): RowFragment {
   return { key, value, missing, liveMask }
 }
 
-/**
- * Decodes a snapshot's metadata, which is the sealed meta record of its state store. Throws DamagedDataError if it is
- * corrupt, and WrongDirectoryError if it has a different format version.
- *
- * @param format the required format version. Default: the current one.
- */
-export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): SnapshotMeta {
-  const meta = decodeMeta(encoded, format)
+/** Decodes a snapshot's metadata, which is the sealed meta record of its state store. See `decodeMeta`. */
+export function decodeSnapshotMeta(encoded: Uint8Array, format?: number, acceptsNewer = false): SnapshotMeta {
+  const meta = decodeMeta(encoded, format, acceptsNewer)
   return {
     position: meta.applied,
     configuration: meta.configuration,

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander'
 import type { BackupStream } from '../../../client/backup.ts'
 import { systemClock } from '../../../clock.ts'
 import { DamagedError } from '../../../errors.ts'
+import { isNewer } from '../../../kv/feature-level.ts'
 import type { BackupSummary } from '../../../backup/content.ts'
 import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../../backup/backup-file.ts'
@@ -138,13 +139,16 @@ async function backUp(
       : `Backed up ${formatSummary(summary)}${isEncrypted ? `\n${formatRecipients(recipients)}` : ''}`
     if (!target.isStandardOutput) await write(context.stdout, `${text}\n`)
     else if (!options.json) await write(context.stderr, `${text}\n`)
-    await warnIfIncomplete(summary, context)
+    await printWarnings(summary, context)
   })
 }
 
-async function warnIfIncomplete({ meta }: BackupSummary, { stderr }: CliContext): Promise<void> {
+async function printWarnings({ head, meta }: BackupSummary, { stderr }: CliContext): Promise<void> {
   const warning = incompleteWarning(meta.archiveAndStandby, 'the backup')
   if (warning !== undefined) await write(stderr, `balsa: ${warning}\n`)
+  const unverified = `the backup's checksums were verified, but not its contents, because the cluster is newer than this command`
+  if (isNewer(meta))
+    await write(stderr, `balsa: ${unverified}. Use Balsa ${head.version} to verify or restore it\n`)
 }
 
 async function copy(
@@ -153,16 +157,14 @@ async function copy(
   context: CliContext,
 ): Promise<BackupSummary> {
   const { writeBackup } = await import('../../../backup/content.ts')
-  {
-    using progress = showProgress(context.stderr, `Backup from ${head.nodeId}`, head.estimatedBytes)
-    return await writeBackup({
-      head,
-      chunks,
-      createdAt: new Date(),
-      write: (bytes) => target.write(bytes),
-      progress: (bytes, keys) => progress.update(bytes, keys),
-    })
-  }
+  using progress = showProgress(context.stderr, `Backup from ${head.nodeId}`, head.estimatedBytes)
+  return await writeBackup({
+    head,
+    chunks,
+    createdAt: new Date(),
+    write: (bytes) => target.write(bytes),
+    progress: (bytes, keys) => progress.update(bytes, keys),
+  })
 }
 
 /** Backs up the data directory of a stopped node. */
@@ -198,7 +200,6 @@ async function backUpStoppedNode(
 
 async function verifyFile(file: string, command: Command, invocation: Invocation): Promise<void> {
   const { readBackup } = await import('../../../backup/content.ts')
-  const { nullDestination } = await import('../../../storage/snapshot/builder.ts')
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
   const flags = command.optsWithGlobals<BackupFlags>()
@@ -209,10 +210,10 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
   {
     using progress = showProgress(context.stderr, 'Verifying', size)
     const source = withByteCount(bytes, (count) => progress.update(count))
-    summary = await readBackup(source, { name, destination: nullDestination() })
+    summary = await readBackup(source, { name })
   }
   checkComplete(summary.meta.archiveAndStandby, name, flags)
   const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`
   await write(context.stdout, `${text}\n`)
-  await warnIfIncomplete(summary, context)
+  await printWarnings(summary, context)
 }
