@@ -130,6 +130,8 @@ export class SimulatedNode {
   stopReason: Error | undefined
   /** The highest feature level that its release supports. */
   #supportedLevel: number
+  /** True while it runs the newest release, but with --max-feature-level at the level of its old one. */
+  #isHeld = false
 
   constructor(
     world: NodeHost,
@@ -215,7 +217,7 @@ export class SimulatedNode {
     return true
   }
 
-  /** True if its release does not support the newest feature level. */
+  /** True if it does not support the newest feature level, because of its release or because it holds the level. */
   get isOld(): boolean {
     return this.#supportedLevel < NEWEST_LEVEL
   }
@@ -225,7 +227,30 @@ export class SimulatedNode {
     if (!this.isOld) return
     this.#world.trace.note(this.id, () => 'is upgraded')
     this.#supportedLevel = NEWEST_LEVEL
+    this.#restart(false)
+  }
+
+  /** Upgrades it with the feature level held. Returns the rollback, or undefined if there is no level to hold. */
+  upgradeHeld(): (() => void) | undefined {
+    if (!this.#runsOldRelease || this.#supportedLevel === Level.First) return undefined
+    this.#world.trace.note(this.id, () => 'is upgraded with the feature level held')
+    this.#restart(true)
+    return () => {
+      if (!this.#isHeld) return
+      this.#world.trace.note(this.id, () => 'is rolled back')
+      this.#world.countRequest?.('upgrades rolled back')
+      this.#restart(false)
+    }
+  }
+
+  #restart(isHeld: boolean): void {
+    this.#isHeld = isHeld
+    this.#config = Object.freeze({ ...this.#config, maxFeatureLevel: isHeld ? this.#supportedLevel : 0 })
     if (this.crash(false)) this.start()
+  }
+
+  get #runsOldRelease(): boolean {
+    return this.isOld && !this.#isHeld
   }
 
   /** Crashes the node after this many I/O steps. */
@@ -375,7 +400,7 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [portOf(node.forClients, false), portOf(node.forPeers, true)]
-    if (this.isOld) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
+    if (this.#runsOldRelease) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
       const send = client.send.bind(client)
@@ -446,7 +471,7 @@ export class SimulatedNode {
         ...this.storesOf?.(process),
         seed: this.#rng.below(2 ** 32),
         randomBytes: (count) => this.#idRng.bytes(count),
-        featureLevel: this.#supportedLevel,
+        featureLevel: this.#isHeld ? NEWEST_LEVEL : this.#supportedLevel,
         instruments: this.#instrumentsOf(process),
       },
     )
@@ -462,7 +487,7 @@ export class SimulatedNode {
   #instrumentsOf(process: Process): Instruments {
     const { id, requests } = this
     const [world, userOf] = [this.#world, this.#userOf]
-    const features = this.isOld ? OLD_FEATURES : FEATURES
+    const features = this.#runsOldRelease ? OLD_FEATURES : FEATURES
     const served = (request: Request): void => world.served?.(this, request)
     const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
     if (world.plan.swarm?.features.has('rate-limits'))
@@ -479,7 +504,7 @@ export class SimulatedNode {
             if (!this.onOlderCopy) world.invariants?.sent(message)
           },
           received: ({ type }) => {
-            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply'))
+            if (this.#runsOldRelease && (type === 'readIndex' || type === 'readIndexReply'))
               this.#reportUnsupported(type)
           },
         }),

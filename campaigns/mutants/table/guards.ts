@@ -3,6 +3,18 @@ import { type Mutant, swarm } from '../mutant.ts'
 /** Bugs that lie between two features. No scenario is written for them: the swarm has to come across each. */
 export const GUARDS: readonly Mutant[] = [
   {
+    name: 'held-feature-level-rises',
+    mistake: 'A node ignores --max-feature-level, so the old release cannot read its data after a rollback',
+    edits: [
+      {
+        file: 'src/replica/wiring/parts.ts',
+        find: 'config.maxFeatureLevel || Infinity',
+        replace: 'config.maxFeatureLevel + Infinity',
+      },
+    ],
+    caughtBy: swarm('mixed-releases'),
+  },
+  {
     name: 'guard-compaction-overtakes-healthy-archive',
     mistake: 'History that exceeds twice its limit is compacted without waiting for a working archive',
     edits: [

@@ -39,6 +39,19 @@ const atStandby: Fault<World> = {
   },
 }
 
+/** Some or all nodes try the new release with --max-feature-level, and go back unless their upgrade is finished. */
+const heldUpgrade: Fault<World> = {
+  name: 'held-upgrade',
+  weight: 1,
+  minNodes: 1,
+  durationMs: 4000,
+  apply(world, rng) {
+    const share = rng.pick([0.5, 1])
+    const rollbacks = world.nodes.filter(() => rng.chance(share)).map((node) => node.upgradeHeld())
+    return () => rollbacks.forEach((rollBack) => rollBack?.())
+  },
+}
+
 const atTarget = TARGET_FAULTS.map((fault): Fault<World> => ({
   ...fault,
   apply: (world, rng) => fault.apply(world.swarm!.sites!.primary, rng),
@@ -49,6 +62,7 @@ const BY_FEATURE: readonly (readonly [Feature, readonly Fault<World>[], counts: 
   ['low-disk', [lowDisk], [1, 2, 3, 5]],
   ['standby', [atStandby], [0, 2, 5]],
   ['archive', atTarget, [0, 0, 1, 3]],
+  ['mixed-releases', [heldUpgrade], [0, 1, 2]],
 ]
 
 export const SWARM_FAULTS: readonly string[] = BY_FEATURE.flatMap(([, faults]) =>
