@@ -121,7 +121,7 @@ function changesOf(
     case EntryKind.Command: {
       const { user, operation } = decodeCommand(entry.data)
       const { type } = operation
-      const line = { user: nameOf(user), operation: type, ...keyFields(keys, others) }
+      const line = { user: userOf(user), operation: type, ...keyFields(keys, others) }
       if (type === 'rights') return [{ ...line, rights: withoutPassword(operation) }]
       if (type === 'compact') return [{ ...line, compactedRevision: machine.compactedRevision }]
       const lease = result.lease ?? ('lease' in operation && operation.lease)
@@ -134,7 +134,7 @@ function changesOf(
         const changedKeys = fastKeys(operation)?.filter((key) => changed.has(key)) ?? []
         return changedKeys.length === 0
           ? []
-          : { user: nameOf(user), operation: operation.type, ...keyFields(changedKeys) }
+          : { user: userOf(user), operation: operation.type, ...keyFields(changedKeys) }
       })
     }
     case EntryKind.Expiry:
@@ -170,14 +170,19 @@ function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Au
   const refusal = { refused: code, reason: truncate(message) }
   if (kind === EntryKind.Session) {
     const { user, type } = decodeSessionChange(data)
-    return { user: nameOf(user), operation: `${type}Session`, ...refusal }
+    return { user: userOf(user), operation: `${type}Session`, ...refusal }
   }
   if (kind === EntryKind.Mirroring) return { operation: mirroringChange.decode(data).type, ...refusal }
   if (kind !== EntryKind.Command) return { operation: 'internal', ...refusal }
   const { user, operation } = decodeCommand(data)
   const keys = permissionsForWrite(operation, () => []).write.map(({ from }) => keyString(from))
   const rights = operation.type === 'rights' ? withoutPassword(operation) : undefined
-  return { user: nameOf(user), operation: operation.type, ...keyFields(keys), rights, ...refusal }
+  return { user: userOf(user), operation: operation.type, ...keyFields(keys), rights, ...refusal }
+}
+
+/** For rejected credentials, an entry has a placeholder that starts with a space. */
+function userOf(stored: string | undefined): string | undefined {
+  return stored?.startsWith(' ') ? undefined : nameOf(stored)
 }
 
 function withoutPassword({

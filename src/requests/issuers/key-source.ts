@@ -12,7 +12,7 @@ const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 
 /** Resolves to an issuer's key set, as JSON. Follows no redirects. Rejects with a message for the operator. */
 export async function fetchKeySet(
-  { url, jwksUrl, jwks, ca, kubernetes }: Issuer,
+  { url, jwksUrl, jwks, ca, kubernetes }: Omit<Issuer, 'audience' | 'bindings' | 'name'>,
   clock: Clock,
 ): Promise<string> {
   if (jwks !== '') return jwks

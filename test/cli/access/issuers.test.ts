@@ -107,6 +107,7 @@ describe('an external identity', () => {
     await Promise.allSettled(reads)
 
     assert.match(site.log, /"user":"sso#web","operation":"putMany"/)
+    assert.doesNotMatch(site.log, /"user":" /)
     assert.match(site.log, /loaded the keys of an issuer/)
     for (const secret of [token, wrong]) assert.ok(!site.log.includes(secret.split('.')[2]!))
   })
@@ -191,6 +192,8 @@ describe('an issuer', () => {
       assert.match(output, /^[1-9]/)
       assert.match(output, message)
     }
+    assert.match(await site.run(add('typo', `${site.provider.url}/typo`)), /^0 OK .*cannot fetch the keys/)
+    assert.equal(await site.run(add('sso', site.provider.url)), '0 OK ')
     await site.succeed(['role', 'delete', 'shop'])
     assert.match(await site.run(['issuer', 'ls']), /No bindings/)
   })

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { IssuerBinding, IssuerChange, IssuerInfo } from '../../../client/issuers.ts'
+import { systemClock } from '../../../clock.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { readText } from '../../input/text-input.ts'
@@ -67,6 +68,15 @@ export function addIssuer(program: Command, invocation: Invocation): void {
     if (jwks === '' || ca === '') throw new UsageError(`${jwks === '' ? flags.jwks : flags.ca} is empty`)
     const kubernetes = flags.kubernetes ?? (IN_CLUSTER.test(url) && (jwksUrl ?? jwks ?? ca) === undefined)
     await change(add, { action: 'setIssuer', issuer, url, audience, jwksUrl, jwks, ca, kubernetes })
+    if (kubernetes || jwks !== undefined) return
+    const { fetchKeySet } = await import('../../../requests/issuers/key-source.ts')
+    const source = { url, jwksUrl: jwksUrl ?? '', jwks: '', ca: ca ?? '', kubernetes }
+    await fetchKeySet(source, systemClock({ keepAlive: true })).catch(({ message }: Error) =>
+      warn(
+        context,
+        `this machine cannot fetch the keys: ${message}. Nodes that cannot will refuse the issuer's tokens`,
+      ),
+    )
   })
 
   const rm = parent
