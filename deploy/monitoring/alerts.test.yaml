@@ -248,7 +248,7 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1 }
             exp_annotations:
               summary: n1 keeps refusing requests
-              description: It is overloaded or low on disk space. Check the client errors to see which.
+              description: It is overloaded, low on disk space or memory, or a quota is full. Check the client errors to see which.
 
   - name: a certificate is about to expire
     interval: 1m

@@ -102,7 +102,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} keeps refusing requests'
-          description: It is overloaded or low on disk space. Check the client errors to see which.
+          description: It is overloaded, low on disk space or memory, or a quota is full. Check the client errors to see which.
 
       - alert: BalsaCertificateExpires
         expr: balsa_certificate_expiry_timestamp_seconds - time() < 14 * 86400
