@@ -6,7 +6,6 @@ import { examplesOf, fullNameOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
 
-/** Adds a command to the program. */
 export type AddCommand = (program: Command, invocation: Invocation) => void
 
 /** Command loaders by name. Each module is loaded lazily, so that `balsa get` starts quickly. */

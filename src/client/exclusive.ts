@@ -29,7 +29,7 @@ export type LeaderTask = (term: Pick<Leadership, 'key' | 'token' | 'signal'>) =>
 export type LockTask<Result> = ((lock: Lock) => Result) & { readonly permits?: undefined }
 
 export interface OnceOptions extends Omit<LockOptions, 'permits'> {
-  /** How long to remember that the task has finished, in milliseconds. Default: one day. */
+  /** The retention of the record that the task has finished, in milliseconds. Default: one day. */
   readonly rememberMs?: number | undefined
 }
 

@@ -66,7 +66,6 @@ export class SetHash {
   }
 }
 
-/** Kinds of elements. */
 export const ElementKind = {
   Key: 1,
   Session: 2,

@@ -113,7 +113,6 @@ export interface IncomingStream extends MessageStream, Caller {
   fail(status: StreamStatus): void
 }
 
-/** Handles a stream. */
 export type StreamHandler = (stream: IncomingStream) => void
 
 /**

@@ -118,7 +118,6 @@ export const rightsTable: MessageType<RightsTable> = converted(
   }),
 )
 
-/** The fields of a change. */
 export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
   action: [1, string, First],
   user: [2, string, First],

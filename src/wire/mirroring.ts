@@ -63,7 +63,6 @@ export interface FollowSettings {
   readonly mayRecopy?: boolean
 }
 
-/** The state of a standby. */
 export interface StandbyState extends FollowSettings {
   /** Set while a copy is incomplete: the store has every key whose last change was at or before this revision. */
   readonly copyingAfter: number | undefined

@@ -92,7 +92,6 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   return end
 }
 
-/** The fields of a RangeQuery. */
 export const RANGE_QUERY: Fields<RangeQuery> = Object.freeze({
   from: [1, bytes],
   to: [2, optional(bytes)],

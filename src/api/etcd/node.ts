@@ -17,7 +17,7 @@ import type { Header } from './messages.ts'
 import type { Admission } from '../../requests/admission.ts'
 import type { NodeCondition } from '../../replica/health/conditions.ts'
 
-/** How long a request waits for this node to receive the cluster's data, and the polling interval, in milliseconds. */
+/** The timeout for this node to receive the cluster's data, and the polling interval, in milliseconds. */
 const SERVING_WAIT_MS = 3000
 const SERVING_POLL_MS = 25
 

@@ -30,7 +30,6 @@ export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'
   readonly tls: { readonly clients: boolean; readonly nodes: boolean }
 }
 
-/** The etcd API services. */
 export interface EtcdServices extends Api<EtcdStream> {
   readonly protos: PackageDefinition
   readonly node: EtcdNode

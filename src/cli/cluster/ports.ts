@@ -30,7 +30,6 @@ export function portsOfNodes(
   )
 }
 
-/** Returns the ports that are in use. */
 export async function portsInUse(ports: readonly number[]): Promise<number[]> {
   const free = await Promise.all(ports.map(isFree))
   return ports.filter((_, index) => !free[index])

@@ -46,7 +46,6 @@ export function decode(text: string, notation: Notation): Uint8Array {
   return Buffer.from(compact, notation)
 }
 
-/** Encodes bytes in a notation. */
 export function encode(bytes: Uint8Array, notation: Notation): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString(notation)
 }

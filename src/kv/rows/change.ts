@@ -5,7 +5,6 @@ import type { KeyEntry } from '../../wire/types.ts'
 import type { KeySlice } from '../index/key-cells.ts'
 import { SEAL_SIZE } from '../layout.ts'
 
-/** The metadata of a change. */
 export interface ChangeMetadata {
   readonly revision: number
   /** The revision that created the key, or 0 if this change deletes it. */

@@ -9,7 +9,7 @@ const ALGORITHMS = [
   'Ed25519',
 ]
 
-/** How far an issuer's clock may be ahead. Expiry has no such allowance: the caller checks it. */
+/** The allowance for an issuer's clock that is ahead. Expiry has no such allowance: the caller checks it. */
 const CLOCK_SKEW_SECONDS = 60
 
 /** Each keeps the keys that it has imported. */

@@ -149,7 +149,6 @@ export class SendQueue {
     return true
   }
 
-  /** Queues a stream. */
   enqueue(stream: Sender): void {
     if (stream.isIdle) this.#idle.add(stream)
     else this.#waiting.add(stream)

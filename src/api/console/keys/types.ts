@@ -11,7 +11,6 @@ export interface KeyState {
   readonly lease?: string | undefined
 }
 
-/** A key with its value. */
 export interface KeyValue extends KeyState {
   readonly base64: string
 }
