@@ -184,8 +184,8 @@ async function measureIdle(context: Context, { label, system, startedAt }: Targe
   const first = meanUsageOf(system)
   await sleepUntil(context, due)
   const last = meanUsageOf(system)
-  // Starting the other clusters took longer than the wait, so this one is too old to compare.
-  if (last.at - first.at < 1000) return
+  if (last.at - first.at < 1000)
+    return scores.warn(`${label}: no idle figures, because starting all clusters took longer than the wait`)
   const percent = ((last.cpuMs - first.cpuMs) / (last.at - first.at)) * 100
   scores.add(`CPU time per node, until ${wait} s after start (ms)`, label, last.cpuMs)
   scores.add(`Idle CPU per node, ${wait} s after start (% of a core)`, label, percent)

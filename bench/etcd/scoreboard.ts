@@ -66,7 +66,8 @@ export class Scoreboard {
   }
 }
 
-function cellOf(score: Score | undefined, withRatio: boolean): string {
+/** Formats a median, optionally followed by its ratio. */
+export function cellOf(score: Score | undefined, withRatio: boolean): string {
   if (score === undefined) return 'n/a'
   const ratio = withRatio && score.ratio !== undefined ? ` (${score.ratio.toFixed(2)})` : ''
   return formatNumber(score.median) + ratio

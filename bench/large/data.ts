@@ -27,6 +27,11 @@ export interface DataSet {
   readonly valueBytes: number
 }
 
+/** The disk space that one node needs. etcd's pages are often half empty. Both systems also keep a log. */
+export function diskBytesOf({ keys, valueBytes }: DataSet, etcd = false): number {
+  return (etcd ? 2.2 : 1.05) * keys * (KEY_BYTES + valueBytes) + 0.5e9
+}
+
 /** Reversed digits scatter the keys, so that their order differs from the order in which they are written. */
 export function keyOf(number: number): Buffer {
   const digits = String(number).padStart(KEY_BYTES - PREFIX.length, '0')

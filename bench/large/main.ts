@@ -12,7 +12,7 @@ import { BalsaCluster } from '../clusters/balsa.ts'
 import { startEtcd } from '../clusters/etcd.ts'
 import { PEER_PORT_OFFSET } from '../clusters/node.ts'
 import { freeBasePort } from '../clusters/ports.ts'
-import { directoryBytes, fill, KEY_BYTES, ETCD_FLAGS } from './data.ts'
+import { directoryBytes, diskBytesOf, fill, KEY_BYTES, ETCD_FLAGS } from './data.ts'
 import {
   BALSA_STEPS,
   COMMON_STEPS,
@@ -199,8 +199,7 @@ function memoryLimitMib(keys: number): number {
 async function checkSpace(root: string, options: Options): Promise<string | undefined> {
   const { etcd, nodes, keys, valueBytes, only } = options
   const dataBytes = keys * (KEY_BYTES + valueBytes)
-  // etcd's pages are often half empty. Both systems also keep a log.
-  const storeBytes = nodes * ((etcd ? 2.2 : 1.05) * dataBytes + 0.5e9)
+  const storeBytes = nodes * diskBytesOf(options, etcd)
   const scratchBytes = etcd ? 0 : dataBytes * Math.max(...only.map((step) => SCRATCH_FACTORS[step] ?? 0))
   const dir = storeDirectory(root, options)
   const needed = storeBytes + scratchBytes - (existsSync(dir) ? await directoryBytes(dir) : 0)

@@ -15,7 +15,7 @@ import { checkPrerequisites } from '../../bench/etcd/preconditions.ts'
 import { Campaign, type CampaignOptions } from './campaign.ts'
 import { NodeCgroups } from './cgroups.ts'
 import { SCENARIOS } from './scenarios.ts'
-import { problemsOf, type Result, tableOf } from './verdict.ts'
+import { problemsOf, type Result, summaryOf, tableOf } from './verdict.ts'
 
 function positive(text: string): number {
   const number = Number(text)
@@ -47,6 +47,7 @@ const program = new Command('npm run campaign -- overload')
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
   .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
+  .option('--json', 'print one line of JSON per scenario instead of the table')
   .addHelpText(
     'after',
     `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`,
@@ -56,6 +57,7 @@ const flags = program.parse().opts<
     readonly only?: string
     readonly latencyCheck: boolean
     readonly rateLimit?: boolean
+    readonly json?: boolean
   }
 >()
 if (flags.rateLimit) {
@@ -90,6 +92,7 @@ let failed = 0
     if (interruption.signal.aborted) break
     rows.push([scenario.title, result])
     const problems = problemsOf(result, options.memory, flags.latencyCheck)
+    if (flags.json) console.log(JSON.stringify(summaryOf(scenario, result, problems, options.cgroup)))
     if (problems.length === 0) print(`passed: ${scenario.name}`)
     else {
       failed++
@@ -100,11 +103,13 @@ let failed = 0
   }
 }
 
-console.log(
-  `\n${options.etcd ? 'etcd' : 'Balsa'} at ${options.follower ? 'a follower' : 'the leader'}, scale ${options.scale}, ` +
-    `${options.memory} MiB per node (${options.cgroup ? 'cgroup' : 'NOT ENFORCED'}). ` +
-    "p99 is the worst of the well-behaved client's puts, gets and watch events.\n",
-)
-console.log(`${tableOf(rows, options.memory)}\n`)
+if (!flags.json) {
+  console.log(
+    `\n${options.etcd ? 'etcd' : 'Balsa'} at ${options.follower ? 'a follower' : 'the leader'}, scale ${options.scale}, ` +
+      `${options.memory} MiB per node (${options.cgroup ? 'cgroup' : 'NOT ENFORCED'}). ` +
+      "p99 is the worst of the well-behaved client's puts, gets and watch events.\n",
+  )
+  console.log(`${tableOf(rows, options.memory)}\n`)
+}
 console.log(`${rows.length - failed} passed, ${failed} failed, ${chosen.length - rows.length} skipped`)
 process.exitCode = interruption.signal.aborted || (failed > 0 && !options.etcd) ? 1 : 0

@@ -1,0 +1,176 @@
+import { execFileSync } from 'node:child_process'
+import { existsSync, readFileSync, statfsSync } from 'node:fs'
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { availableParallelism, cpus, tmpdir, totalmem } from 'node:os'
+import { join, resolve } from 'node:path'
+import { Command, InvalidArgumentError } from 'commander'
+import { addContestant } from '../etcd/contestants.ts'
+import { checkPrerequisites } from '../etcd/preconditions.ts'
+import { listOf, oneOf } from '../option-parsers.ts'
+import { formatted, missingBlocks, type Origin, withSection } from './page.ts'
+import { Programs, ROOT } from './programs.ts'
+import { type Measurement, type Release, type Section, SECTIONS } from './sections.ts'
+
+const PAGE = 'docs/performance.md'
+const PLOT = 'docs/etcd.svg'
+const OUTPUT_DIR = '.cache/bench'
+
+/** Git pathspecs for everything but the documentation. */
+const CODE = ['.', ':!docs', ':!*.md']
+
+/** Room for the logs and data of any section, in addition to a large store. */
+const SPARE_DISK_BYTES = 3e9
+
+/** A section is considered stuck after this multiple of its expected duration. */
+const TIMEOUT_FACTOR = 5
+
+const NAMES = SECTIONS.map(({ name }) => name)
+
+interface Options {
+  readonly only?: readonly string[]
+  readonly previous?: Release
+  readonly dir: string
+  readonly quick: boolean
+}
+
+const program = new Command('npm run bench -- all')
+  .description(
+    `Measure every figure of ${PAGE}, rewrite its tables, and redraw ${PLOT}. This takes about ` +
+      `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires Linux, an idle machine, etcd ($ETCD) and h2load.`,
+  )
+  .option('--only <list>', `sections to measure, of ${NAMES.join(', ')}`, listOf(oneOf(NAMES)))
+  .option(
+    '--previous <dir>',
+    'add a checkout of the previous release to the duel; build it with this version of Node.js',
+    releaseIn,
+  )
+  .option('--dir <dir>', 'directory for temporary data; must be on disk', fromCaller, tmpdir())
+  .option('--quick', 'try it out with tiny sizes, and print the tables instead of saving them', false)
+  .addHelpText('after', `\nThe benchmarks' own results are kept in ${OUTPUT_DIR}.`)
+  .action(main)
+
+await program.parseAsync()
+
+async function main(options: Options): Promise<void> {
+  const sections = SECTIONS.filter(({ name }) => options.only?.includes(name) ?? true)
+  const problems = await problemsOf(sections, options)
+  if (problems.length > 0) program.error(problems.join('\n\n'))
+  // Unlike HEAD, this stays the same when the page is committed between two runs.
+  const origin = { commit: git('log', '-1', '--format=%H', '--', ...CODE).slice(0, 8), node: process.version }
+  const interruption = new AbortController()
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+    process.on(signal, () => interruption.abort(new Error('interrupted')))
+
+  const unfinished = new Set(sections.map(({ name }) => name))
+  for (const [i, section] of sections.entries()) {
+    if (interruption.signal.aborted) break
+    const left = options.quick ? '' : `, about ${clock(secondsOf(sections.slice(i)))} left`
+    log(`${section.name}: section ${i + 1} of ${sections.length}${left}`)
+    try {
+      await save(section.name, await measure(section, options, interruption.signal), origin, options)
+      unfinished.delete(section.name)
+      log(`${section.name}: ${options.quick ? 'done' : `saved in ${PAGE}`}`)
+    } catch (error) {
+      log(`${section.name}: FAILED: ${error instanceof Error ? error.message : String(error)}`)
+    }
+  }
+  if (unfinished.size === 0) return
+  log(`To repeat the unfinished sections, run the same command with --only ${[...unfinished].join()}`)
+  process.exitCode = 1
+}
+
+/** Returns every reason not to start. */
+async function problemsOf(sections: readonly Section[], { dir, quick }: Options): Promise<string[]> {
+  if (process.platform !== 'linux') return ['These benchmarks require Linux.']
+  if (!existsSync(dir)) return [`${dir} does not exist. Create it, or choose another --dir.`]
+  const needsEtcd = sections.some((section) => section.needsEtcd)
+  const problems = [await checkPrerequisites(dir, needsEtcd ? ['etcd', 'h2load'] : [])]
+
+  const needed = SPARE_DISK_BYTES + (quick ? 0 : Math.max(...sections.map(({ diskBytes = 0 }) => diskBytes)))
+  const { bavail, bsize } = statfsSync(dir)
+  if (bavail * bsize < needed) {
+    const gb = (bytes: number): string => `${(bytes / 1e9).toFixed(1)} GB`
+    problems.push(
+      `This run needs ${gb(needed)}, but ${dir} has ${gb(bavail * bsize)} free. Use another --dir.`,
+    )
+  }
+
+  const changes = quick ? '' : git('status', '--porcelain', '--untracked-files=normal', '--', ...CODE)
+  if (changes !== '')
+    problems.push(`The page names the commit that it measures. Commit these changes first:\n${changes}`)
+  for (const name of missingBlocks(await readFile(join(ROOT, PAGE), 'utf8'), NAMES))
+    problems.push(`${PAGE} needs the markers <!--${name}--> and <!--/${name}-->.`)
+  return problems.filter((problem) => problem !== undefined)
+}
+
+async function measure(section: Section, options: Options, signal: AbortSignal): Promise<Measurement> {
+  const { quick, previous } = options
+  const outputFile = join(ROOT, OUTPUT_DIR, `${section.name}${quick ? '-quick' : ''}.jsonl`)
+  await mkdir(join(ROOT, OUTPUT_DIR), { recursive: true })
+  await writeFile(outputFile, '')
+  const dir = await mkdtemp(join(options.dir, 'balsa-all-'))
+  try {
+    await using programs = new Programs(dir, outputFile, (text) => log(`  ${text}`))
+    signal.throwIfAborted()
+    return await new Promise((resolve, reject) => {
+      const seconds = TIMEOUT_FACTOR * section.seconds
+      setTimeout(() => reject(new Error(`timed out after ${seconds} s`)), seconds * 1000).unref()
+      signal.addEventListener('abort', () => reject(signal.reason))
+      section.measure({ programs, quick, previous }).then(resolve, reject)
+    })
+  } finally {
+    // Nodes that are still exiting may create files. That must not cost a finished measurement.
+    await rm(dir, { recursive: true, force: true, maxRetries: 5 }).catch(() => log(`could not remove ${dir}`))
+  }
+}
+
+async function save(name: string, measured: Measurement, origin: Origin, { quick }: Options): Promise<void> {
+  const { markdown, plot } = measured
+  const file = join(ROOT, PAGE)
+  console.log(`\n${await formatted(markdown, file)}`)
+  // Read the page each time, because its prose may be edited during the run.
+  const page = withSection(await readFile(file, 'utf8'), { name, markdown }, origin, hardware())
+  if (quick) return
+  await writeFile(file, await formatted(page, file))
+  if (plot !== undefined) await writeFile(join(ROOT, PLOT), plot)
+}
+
+function hardware(): string {
+  const model =
+    cpus()[0]
+      ?.model.replace(/\((R|TM)\)/g, '')
+      .replace(/\s+/g, ' ') ?? 'unknown'
+  return `${availableParallelism()} cores (${model}) and ${Math.round(totalmem() / 2 ** 30)} GiB of memory`
+}
+
+/** @throws InvalidArgumentError unless the directory is a built checkout */
+function releaseIn(path: string): Release {
+  const dir = fromCaller(path)
+  const manifest = join(dir, 'package.json')
+  if (!existsSync(manifest)) throw new InvalidArgumentError(`${dir} is not a checkout of Balsa.`)
+  if (/\s/.test(dir)) throw new InvalidArgumentError('The duel does not support spaces in this path.')
+  const { version } = JSON.parse(readFileSync(manifest, 'utf8')) as { version: string }
+  addContestant(`${version}=${dir}`)
+  return { version, dir }
+}
+
+/** npm runs scripts in the package's directory, and INIT_CWD is where the user typed the command. */
+function fromCaller(path: string): string {
+  return resolve(process.env.INIT_CWD ?? '.', path)
+}
+
+function git(...args: string[]): string {
+  return execFileSync('git', ['--no-optional-locks', ...args], { cwd: ROOT, encoding: 'utf8' }).trimEnd()
+}
+
+function secondsOf(sections: readonly Section[]): number {
+  return sections.reduce((sum, { seconds }) => sum + seconds, 0)
+}
+
+function clock(seconds: number): string {
+  return `${Math.floor(seconds / 60)}:${String(Math.floor(seconds % 60)).padStart(2, '0')}`
+}
+
+function log(text: string): void {
+  console.error(`[${clock(process.uptime())}] ${text}`)
+}

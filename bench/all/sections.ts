@@ -1,0 +1,126 @@
+import { execFileSync } from 'node:child_process'
+import type { Summary } from '../../campaigns/overload/verdict.ts'
+import type { Outcome } from '../availability/rounds.ts'
+import type { Run } from '../etcd/pairs.ts'
+import { PROGRAMS } from '../etcd/preconditions.ts'
+import { ratiosOf, throughputPlot } from '../etcd/report.ts'
+import type { KeyMemory } from '../key-memory.ts'
+import { type DataSet, diskBytesOf } from '../large/data.ts'
+import type { Row } from '../measure.ts'
+import type { TlsResult } from '../tls.ts'
+import type { Programs } from './programs.ts'
+import * as tables from './tables.ts'
+
+/** A built checkout of an earlier release. */
+export interface Release {
+  readonly version: string
+  readonly dir: string
+}
+
+export interface Context {
+  readonly programs: Programs
+  readonly quick: boolean
+  readonly previous: Release | undefined
+}
+
+export interface Measurement {
+  readonly markdown: string
+  /** The content of docs/etcd.svg. */
+  readonly plot?: string
+}
+
+/** One block of docs/performance.md. The page's prose describes these settings, so change both together. */
+export interface Section {
+  readonly name: string
+  /** The expected duration on two idle cores. */
+  readonly seconds: number
+  /** True if it needs etcd and h2load. */
+  readonly needsEtcd?: boolean
+  /** The disk space that it needs at full size, if that is more than a few gigabytes. */
+  readonly diskBytes?: number
+  readonly measure: (context: Context) => Promise<Measurement>
+}
+
+const LOAD = 'bench/main.ts'
+const ETCD = 'bench/etcd/main.ts'
+const LARGE_STORE: DataSet = { keys: 10_000_000, valueBytes: 2000 }
+const OVERLOAD_SCENARIOS = ['write-flood-etcd', 'large-list', 'concurrent-deletes']
+
+/** The large store is last, because it keeps the disk busy for a while after it has been removed. */
+export const SECTIONS: readonly Section[] = Object.freeze([
+  { name: 'ratios', seconds: 160, needsEtcd: true, measure: ratios },
+  { name: 'duel', seconds: 190, needsEtcd: true, measure: duel },
+  { name: 'throughput', seconds: 45, measure: throughput },
+  { name: 'tls', seconds: 45, measure: tls },
+  { name: 'failover', seconds: 95, measure: failover },
+  { name: 'overload', seconds: 55, measure: overload },
+  { name: 'fast', seconds: 15, measure: fastWrites },
+  { name: 'memory', seconds: 40, measure: memory },
+  { name: 'large', seconds: 900, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
+])
+
+async function ratios({ programs, quick }: Context): Promise<Measurement> {
+  const size = quick ? '--pairs 1 --seconds 1 --warm-up 0' : '--pairs 3 --seconds 2 --warm-up 1'
+  const args = words(`--parts a --ops put,get --in-flight 1,16,256 --keys 10000 ${size}`)
+  const runs = (await programs.run<{ runs: Run[] }>(ETCD, args))[0]!.runs
+  const image = '![Puts and gets per second for Balsa and etcd](etcd.svg)'
+  return { markdown: `${tables.ratiosTable(ratiosOf(runs))}\n\n${image}`, plot: throughputPlot(runs) }
+}
+
+async function duel({ programs, quick, previous }: Context): Promise<Measurement> {
+  // The wait must outlast the starts of all clusters.
+  const size = quick
+    ? '--wait 40 --rounds 5 --pairs 1 --seconds 1 --warm-up 0'
+    : '--wait 60 --rounds 60 --pairs 3 --seconds 1 --warm-up 2'
+  const contestant = previous ? ['--contestant', `${previous.version}=${previous.dir}`] : []
+  const args = [...words(`--duel cold,load ${size}`), ...contestant]
+  const [result] = await programs.run<{ duel: tables.Duel }>(ETCD, args)
+  const about = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' })
+  return { markdown: tables.duelTable(result!.duel, /\d+\.\d+\S*/.exec(about)?.[0] ?? '', previous?.version) }
+}
+
+async function throughput({ programs, quick }: Context): Promise<Measurement> {
+  const size = quick ? '--keys 1000 --seconds 1 --warm-up 0' : '--keys 100000 --seconds 3 --warm-up 1'
+  const rows = await programs.run<Row>(LOAD, words(`--ops put,get,lease-get --in-flight 1,16,256 ${size}`))
+  return { markdown: tables.throughputTable(rows) }
+}
+
+async function tls({ programs, quick }: Context): Promise<Measurement> {
+  const size = quick ? '--rounds 1 --seconds 1 --warm-up 0' : '--rounds 3 --seconds 1 --warm-up 1'
+  const args = words(`--tls --ops put,get --in-flight 256 --keys 1000 ${size}`)
+  return { markdown: tables.tlsSentence(await programs.run<TlsResult>(LOAD, args)) }
+}
+
+async function failover({ programs, quick }: Context): Promise<Measurement> {
+  const args = ['--dir', await programs.startCluster(), '--times', quick ? '1' : '3']
+  return { markdown: tables.failoverTable(await programs.run<Outcome>('bench/availability/main.ts', args)) }
+}
+
+async function overload({ programs, quick }: Context): Promise<Measurement> {
+  const size = quick ? '--seconds 1 --scale 0.02' : '--seconds 10'
+  const args = words(`--only ${OVERLOAD_SCENARIOS.join()} --memory 512 --no-latency-check ${size}`)
+  // A scenario that fails is a result too, and the table says what went wrong.
+  const summaries = await programs.run<Summary>('campaigns/overload/main.ts', args, [0, 1])
+  return { markdown: tables.overloadTable(summaries, OVERLOAD_SCENARIOS) }
+}
+
+async function fastWrites({ programs, quick }: Context): Promise<Measurement> {
+  const size = quick ? '--seconds 1 --warm-up 0' : '--seconds 4 --warm-up 1'
+  const args = words(`--delay 5 --ops put,fast-put --in-flight 1 --keys 1000 ${size}`)
+  return { markdown: tables.fastWritesTable(await programs.run<Row>(LOAD, args)) }
+}
+
+async function memory({ programs, quick }: Context): Promise<Measurement> {
+  const [result] = await programs.run<KeyMemory>(LOAD, words(`--key-memory --keys ${quick ? 2e4 : 1e6}`))
+  return { markdown: tables.memorySentence(result!) }
+}
+
+async function large({ programs, quick }: Context): Promise<Measurement> {
+  const size = `--keys ${quick ? 20_000 : LARGE_STORE.keys} --value-bytes ${LARGE_STORE.valueBytes}`
+  const args = words(`${size} --only size,restart --settle-seconds 3`)
+  return { markdown: tables.largeTable(await programs.run<tables.LargeStep>('bench/large/main.ts', args)) }
+}
+
+function words(text: string): string[] {
+  return text.split(' ')
+}

@@ -1,0 +1,130 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { formatted, markdownTable, missingBlocks, withSection } from '../../bench/all/page.ts'
+import { SECTIONS } from '../../bench/all/sections.ts'
+import {
+  duelTable,
+  failoverTable,
+  largeTable,
+  overloadTable,
+  ratiosTable,
+  throughputTable,
+} from '../../bench/all/tables.ts'
+import { ROUNDS } from '../../bench/availability/rounds.ts'
+import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
+import type { Row } from '../../bench/measure.ts'
+
+const PAGE_FILE = join(import.meta.dirname, '..', '..', 'docs', 'performance.md')
+
+describe('rewriting the performance page', () => {
+  const EMPTY = '<!--measured-->\n<!--/measured-->\n\nA\n\n<!--a-->\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n'
+  const save = (page: string, name: string, markdown: string, commit = 'c1'): string =>
+    withSection(page, { name, markdown }, { commit, node: 'v24.1.0' }, '2 cores')
+
+  it('replaces one block and the commit, and leaves the rest alone', () => {
+    assert.equal(
+      save(save(EMPTY, 'a', 'old', 'c0'), 'a', 'new $&'),
+      '<!--measured-->\n\nMeasured on commit c1 with Node.js 24.1.0. The machine has 2 cores.\n\n<!--/measured-->\n\n' +
+        'A\n\n<!--a:c1:v24.1.0-->\n\nnew $&\n\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n',
+    )
+  })
+
+  it('names the sections of each commit for as long as they differ', () => {
+    const mixed = save(save(EMPTY, 'a', '1'), 'b', '2', 'c2')
+    assert.match(
+      mixed,
+      /on commit c1 with Node.js 24.1.0 \(a\), and on commit c2 with Node.js 24.1.0 \(b\)\./,
+    )
+    assert.match(save(mixed, 'a', '3', 'c2'), /Measured on commit c2 with Node.js 24.1.0\. /)
+  })
+
+  it('fails if a marker is missing', () => {
+    assert.throws(() => save(EMPTY.replace('<!--/a-->', ''), 'a', '1'), /no markers <!--a-->/)
+  })
+
+  it('finds every section in the manual, also after filling and formatting it', async () => {
+    const names = SECTIONS.map(({ name }) => name)
+    const table = markdownTable(['Name', 'Value'], [['a|b', '1']])
+    const filled = names.reduce((page, name) => save(page, name, table), readFileSync(PAGE_FILE, 'utf8'))
+    const page = await formatted(filled, PAGE_FILE)
+    assert.deepEqual(missingBlocks(page, names), [])
+    assert.ok(page.includes('| Name | Value |\n| ---- | ----: |\n| a b  |     1 |'))
+  })
+})
+
+describe('the tables of the performance page', () => {
+  it('show each ratio with its range', () => {
+    const put = { load: 'unary', op: 'put', inFlight: 16, median: 0.7, min: 0.5, max: 1, count: 3 } as const
+    assert.equal(
+      ratiosTable([put, { ...put, op: 'get', median: 0.9 }]),
+      '| In flight | 16 |\n| --- | --: |\n| Put | 0.70 (0.50–1.00) |\n| Get | 0.90 (0.50–1.00) |',
+    )
+    assert.throws(() => ratiosTable([put]), /no result for .*get/)
+  })
+
+  it('show the previous release in the duel, and say why a cell is empty', () => {
+    const scores = new Scoreboard(['etcd', 'balsa', '0.2.0'])
+    const calls = ['Quiet put', 'Quiet get', 'Puts', 'Gets']
+    for (const row of [
+      ...[
+        'Start of three nodes',
+        'CPU time per node',
+        'Idle CPU per node',
+        'Memory per node without mapped files',
+      ],
+      ...calls.flatMap((call) => [`${call} at the leader`, `${call} at a follower`]),
+    ]) {
+      scores.add(`${row}, 60 s after start`, 'etcd', 2)
+      scores.add(`${row}, 60 s after start`, 'balsa', 3)
+    }
+    scores.warn('0.2.0: the leader changed')
+    const lines = duelTable(scores.toJSON(), '3.7.4', '0.2.0').split('\n')
+    assert.equal(lines[0], '|  | etcd 3.7.4 | Balsa | Balsa 0.2.0 |')
+    assert.ok(lines.includes('| Idle memory (MB) | 2.00 | 3.00 (1.50) | n/a |'))
+    assert.equal(lines.at(-1), 'Warning: 0.2.0: the leader changed.')
+    assert.throws(() => duelTable({ rows: {}, warnings: [] }, '3.7.4'), /no result/)
+  })
+
+  it('show throughput with its latencies', () => {
+    const rows = ['put', 'get', 'lease-get'].map(
+      (op, i) => ({ op, inFlight: 1, opsPerSecond: 1000 * (i + 1), p50: 0.24, p99: 11 }) as Row,
+    )
+    assert.match(throughputTable(rows), /^\| Lease read \| 3,000 \(0\.2, 11\.0\) \|$/m)
+  })
+
+  it('show the median downtime of faults that the benchmark injects', () => {
+    const outcomes = ROUNDS.map(({ name }) => ({ round: name, gaps: [1, 1400.4, 9000], failed: 0 }))
+    assert.match(failoverTable(outcomes), /^\| Partition the leader \| 1,400 \|$/m)
+  })
+
+  it('show what went wrong under overload, and fail without a latency', () => {
+    const flood = {
+      name: 'a',
+      title: 'Flood',
+      p99Ms: 120.2,
+      peakMiB: 99,
+      cgroup: false,
+      problems: ['n1 died'],
+    }
+    assert.match(overloadTable([flood], ['a']), /\| Flood \| 120 \| 99 \| n1 died \|\n\n.*no cgroup/)
+    assert.throws(() => overloadTable([{ ...flood, p99Ms: undefined }], ['a']), /a: n1 died/)
+  })
+
+  it('show the highest memory use of any step of the large store', () => {
+    const store = { keys: 1e7, valueBytes: 2000, memoryLimitMb: 3500, nodeAnonymousMb: 1400 }
+    const table = largeTable([
+      { ...store, step: 'fill', seconds: 900 },
+      { ...store, step: 'size', diskMb: 21_500, nodeAnonymousMb: 2000 },
+      { ...store, step: 'restart after kill -9', seconds: 22 },
+    ])
+    for (const cells of [
+      '10,000,000 keys of 2,000 bytes',
+      'Disk (GB) | 21.5',
+      'Peak memory (GB) | 2.00',
+      '(s) | 22.0',
+    ])
+      assert.ok(table.includes(cells), cells)
+  })
+})
