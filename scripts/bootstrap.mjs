@@ -70,6 +70,10 @@ async function main(argv) {
   } else if (command === 'release') {
     const release = await import('./release/main.mjs')
     if (!(await release.writeRelease())) process.exit(1)
+  } else if (command === 'site') {
+    const site = path.join(root, 'site', 'main.mjs')
+    process.argv = [process.execPath, site].concat(flags)
+    await import(url.pathToFileURL(site).href)
   } else if (command === 'test') {
     const test = await import('./test.mjs')
     await test.main(root, flags)

@@ -10,6 +10,7 @@ export const SUITES = [
   'test/docker/',
   'test/cluster/long/',
   'test/packages/',
+  'test/site/',
   'test/recorded/releases/',
   'examples/',
 ]

@@ -1,0 +1,193 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import type { Browser, Page } from 'playwright-core'
+import { linksOf } from '../docs/links.ts'
+import { launchBrowser, NO_BROWSER } from '../support/browser.ts'
+import { INSTALL_MS, run } from '../support/programs.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
+
+const ROOT = dirname(dirname(import.meta.dirname))
+const PHONE = 375
+const DESKTOP = 1280
+
+function build(root: string, ...flags: string[]): Promise<string> {
+  return run(process.execPath, [join(root, 'site/main.mjs'), ...flags], { timeoutMs: INSTALL_MS })
+}
+
+/** Serves the last build on a free port. */
+async function view(root: string, ...flags: string[]) {
+  const args = [join(root, 'site/main.mjs'), '--view', '--port', '0', ...flags]
+  const child = spawn(process.execPath, args, { env: { ...process.env, NO_COLOR: '1' } })
+  const ended = once(child, 'close')
+  const stop = async () => {
+    child.kill()
+    await ended
+  }
+  let output = ''
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += String(chunk)))
+  const address = () => /(http:\/\/127\.0\.0\.1:\S+)\n/.exec(output)?.[1]
+  try {
+    await until('the address', () => address() !== undefined, { evidence: () => output })
+  } catch (error) {
+    await stop()
+    throw error
+  }
+  return { url: address()!, [Symbol.asyncDispose]: stop }
+}
+
+describe('the site', { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let server: Awaited<ReturnType<typeof view>>
+
+  before(async () => {
+    const output = await run('npm', ['run', 'site'], { cwd: ROOT, timeoutMs: INSTALL_MS })
+    assert.match(output, /To view it: npm run site -- --view\n/)
+    server = await view(ROOT)
+    browser = await launchBrowser()
+  })
+
+  after(async () => {
+    await browser?.close()
+    await server?.[Symbol.asyncDispose]()
+  })
+
+  /** Opens a page. Disposing of it fails if the browser has logged an error, such as for a missing file. */
+  async function open(url: string, width = DESKTOP) {
+    const page = await browser.newPage({ viewport: { width, height: 800 } })
+    const errors: string[] = []
+    page.on('pageerror', (error) => errors.push(String(error)))
+    page.on('console', (message) => void (message.type() === 'error' && errors.push(message.text())))
+    await page.goto(new URL(url, server.url).href, { waitUntil: 'networkidle' })
+    return {
+      page,
+      async [Symbol.asyncDispose]() {
+        await page.close()
+        assert.deepEqual(errors, [])
+      },
+    }
+  }
+
+  /** Returns the addresses of the results. */
+  async function search(page: Page, words: string): Promise<string[]> {
+    await page.getByRole('button', { name: 'Search' }).click()
+    await page.getByRole('searchbox').fill(words)
+    await page.locator('a.result').first().waitFor()
+    return page.evaluate('Array.from(document.querySelectorAll("a.result"), (a) => a.getAttribute("href"))')
+  }
+
+  for (const width of [DESKTOP, PHONE]) {
+    it(`finds a section of the manual at a width of ${width}`, async () => {
+      await using tab = await open('/', width)
+      const [first] = await search(tab.page, 'fencing tokens')
+      assert.equal(first, '/docs/leases-and-locks.html#fencing-tokens')
+      await tab.page.locator('a.result').first().click()
+      await tab.page.locator('main #fencing-tokens').waitFor()
+    })
+  }
+
+  it('finds a method of the client', async () => {
+    await using tab = await open('/')
+    assert.ok((await search(tab.page, 'runOnce')).includes('/api/balsa/classes/BalsaClient.html#runonce'))
+  })
+
+  it('documents every entry point under its own name', () => {
+    for (const page of [
+      'classes/BalsaClient',
+      'server/functions/startNode',
+      'testing/functions/startTestCluster',
+      'check/functions/check',
+      'chaos/classes/ChaosRun',
+    ])
+      assert.ok(existsSync(join(ROOT, `site/dist/api/balsa/${page}.html`)), page)
+  })
+
+  it('has the links of docs/README.md in its sidebar', async () => {
+    await using tab = await open('/')
+    const listed = linksOf(readFileSync(join(ROOT, 'docs/README.md'), 'utf8'))
+    assert.equal(await tab.page.locator('.VPSidebar a').count(), listed.length)
+  })
+
+  it('redirects from a moved page, and does not find it', async () => {
+    await using tab = await open('/docs/slow.html')
+    await tab.page.waitForURL('**/docs/troubleshooting.html#slow-requests', { waitUntil: 'networkidle' })
+    await search(tab.page, 'moved')
+    assert.equal(await tab.page.locator('a.result[href$="#moved"]').count(), 0)
+  })
+
+  it('shows a linked source file unchanged', async () => {
+    await using tab = await open('/CONTRIBUTING.html')
+    await tab.page.getByRole('link', { name: 'settings.ts' }).click()
+    const source = readFileSync(join(ROOT, 'src/config/settings.ts'), 'utf8')
+    assert.equal(await tab.page.locator('.source main pre').textContent(), source.trimEnd())
+  })
+
+  it("fits every page in a phone's width", async () => {
+    // The layout does not depend on scripts, which would take most of the time.
+    const page = await browser.newPage({ viewport: { width: PHONE, height: 800 }, javaScriptEnabled: false })
+    const files = readdirSync(join(ROOT, 'site/dist'), { recursive: true, encoding: 'utf8' })
+    const tooWide: string[] = []
+    for (const file of files.filter((file) => file.endsWith('.html'))) {
+      if (readFileSync(join(ROOT, 'site/dist', file), 'utf8').includes('<meta http-equiv="refresh"')) continue
+      await page.goto(server.url + file)
+      const overflows =
+        'Array.from(document.querySelectorAll("html, table.prose")).some((e) => e.scrollWidth > e.clientWidth)'
+      if (await page.evaluate(overflows)) tooWide.push(file)
+    }
+    assert.deepEqual(tooWide, [])
+  })
+
+  /** A project with two pages and one export, which builds much faster than the real one. */
+  function smallProject(readme: string): string {
+    const root = temporaryDirectory()
+    const filter = (path: string) => !['node_modules', 'dist', '.cache'].includes(basename(path))
+    for (const dir of ['site', 'scripts'])
+      cpSync(join(ROOT, dir), join(root, dir), { recursive: true, filter })
+    for (const dir of ['node_modules', 'site/node_modules'])
+      symlinkSync(join(ROOT, dir), join(root, dir), 'junction')
+    const files = {
+      'package.json': JSON.stringify({ name: 'small', exports: { '.': { default: './dist/index.js' } } }),
+      'tsconfig.build.json': JSON.stringify({ compilerOptions: { types: [] }, include: ['src'] }),
+      'src/index.ts': 'export const answer = 42\n',
+      'README.md': readme,
+      'SECURITY.md': '# Security\n\n## What’s `--safe`?\n',
+      'docs/README.md': '# Documentation\n\n## Start\n\n- [Overview](../README.md)\n',
+    }
+    for (const [path, text] of Object.entries(files)) {
+      mkdirSync(dirname(join(root, path)), { recursive: true })
+      writeFileSync(join(root, path), text)
+    }
+    return root
+  }
+
+  it('fails to build with a broken link or anchor, and names each', async () => {
+    const links = ['docs/gone.md', 'src/gone.ts', 'SECURITY.md#gone', '#gone', 'SECURITY.md#whats---safe']
+    const root = smallProject(`# Small\n\n${links.map((link) => `[a](${link})`).join(' ')}\n`)
+    await assert.rejects(build(root), ({ message }: Error) => {
+      assert.match(message, /exit code 1\n/)
+      assert.deepEqual(message.match(/\S+ no such .*/g), [
+        '/docs/gone.html: no such file, linked from index.html',
+        '/src/gone.ts: no such file, linked from index.html',
+        '/SECURITY.html#gone: no such heading, linked from index.html',
+        '/index.html#gone: no such heading, linked from index.html',
+      ])
+      return true
+    })
+    assert.ok(!existsSync(join(root, 'site/dist')))
+  })
+
+  it('works below a path, and leaves braces alone', async () => {
+    const root = smallProject('# Small\n\n{{ a }} `{{ .b }}` [source](src/index.ts)\n')
+    await build(root, '--base', '/manual/')
+    await using below = await view(root, '--base', '/manual/')
+    await using tab = await open(below.url)
+    assert.equal(await tab.page.locator('main p').textContent(), '{{ a }} {{ .b }} source')
+    await tab.page.getByRole('link', { name: 'source' }).click()
+    await tab.page.getByText('export const answer').waitFor()
+    assert.equal(tab.page.url(), `${below.url}src/index.ts.html`)
+  })
+})
