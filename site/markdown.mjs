@@ -52,6 +52,8 @@ function labelTable(tokens) {
   const cells = cellsOf('td_open')
   for (const [index, { token }] of cells.entries())
     token.attrSet('data-label', columns[index % columns.length]?.text ?? '')
-  if (cells.every(({ text }) => text.length <= MAX_SHORT_CELL)) return ''
+  // A table of figures may have long row names.
+  const values = cells.filter((_, index) => index % columns.length > 0)
+  if (values.every(({ text }) => text.length <= MAX_SHORT_CELL)) return ''
   return columns.length > MAX_COLUMNS ? 'prose wide' : 'prose'
 }

@@ -1,3 +1,3 @@
-import './style.css'
-
 export { default } from 'vitepress/theme'
+// After the theme, to override its rules.
+import './style.css'
