@@ -48,15 +48,15 @@ const OVERLOAD_SCENARIOS = ['write-flood-etcd', 'large-list', 'concurrent-delete
 
 /** The large store is last, because it keeps the disk busy for a while after it has been removed. */
 export const SECTIONS: readonly Section[] = Object.freeze([
-  { name: 'ratios', seconds: 160, needsEtcd: true, measure: ratios },
-  { name: 'duel', seconds: 190, needsEtcd: true, measure: duel },
-  { name: 'throughput', seconds: 45, measure: throughput },
-  { name: 'tls', seconds: 45, measure: tls },
+  { name: 'ratios', seconds: 170, needsEtcd: true, measure: ratios },
+  { name: 'duel', seconds: 140, needsEtcd: true, measure: duel },
+  { name: 'throughput', seconds: 40, measure: throughput },
+  { name: 'tls', seconds: 40, measure: tls },
   { name: 'failover', seconds: 95, measure: failover },
-  { name: 'overload', seconds: 55, measure: overload },
+  { name: 'overload', seconds: 65, measure: overload },
   { name: 'fast', seconds: 15, measure: fastWrites },
   { name: 'memory', seconds: 40, measure: memory },
-  { name: 'large', seconds: 900, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
+  { name: 'large', seconds: 960, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
 ])
 
 async function ratios({ programs, quick }: Context): Promise<Measurement> {
@@ -73,14 +73,14 @@ async function duel({ programs, quick, previous }: Context): Promise<Measurement
     ? '--wait 40 --rounds 5 --pairs 1 --seconds 1 --warm-up 0'
     : '--wait 60 --rounds 60 --pairs 3 --seconds 1 --warm-up 2'
   const contestant = previous ? ['--contestant', `${previous.version}=${previous.dir}`] : []
-  const args = [...words(`--duel cold,load ${size}`), ...contestant]
+  const args = [...words(`--duel cold,load --load-roles leader ${size}`), ...contestant]
   const [result] = await programs.run<{ duel: tables.Duel }>(ETCD, args)
   const about = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' })
   return { markdown: tables.duelTable(result!.duel, /\d+\.\d+\S*/.exec(about)?.[0] ?? '', previous?.version) }
 }
 
 async function throughput({ programs, quick }: Context): Promise<Measurement> {
-  const size = quick ? '--keys 1000 --seconds 1 --warm-up 0' : '--keys 100000 --seconds 3 --warm-up 1'
+  const size = quick ? '--keys 1000 --seconds 1 --warm-up 0' : '--keys 100000 --seconds 2 --warm-up 1'
   const rows = await programs.run<Row>(LOAD, words(`--ops put,get,lease-get --in-flight 1,16,256 ${size}`))
   return { markdown: tables.throughputTable(rows) }
 }
@@ -111,7 +111,10 @@ async function fastWrites({ programs, quick }: Context): Promise<Measurement> {
 }
 
 async function memory({ programs, quick }: Context): Promise<Measurement> {
-  const [result] = await programs.run<KeyMemory>(LOAD, words(`--key-memory --keys ${quick ? 2e4 : 1e6}`))
+  const [result] = await programs.run<KeyMemory>(
+    LOAD,
+    words(`--key-memory --keys ${quick ? 20_000 : 500_000}`),
+  )
   return { markdown: tables.memorySentence(result!) }
 }
 

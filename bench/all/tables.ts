@@ -34,10 +34,8 @@ const DUEL_ROWS = Object.freeze({
   'Quiet get at the leader': 'Quiet get, leader (ms)',
   'Quiet put at a follower': 'Quiet put, follower (ms)',
   'Quiet get at a follower': 'Quiet get, follower (ms)',
-  'Puts at the leader': 'Puts per second, leader',
-  'Gets at the leader': 'Gets per second, leader',
-  'Puts at a follower': 'Puts per second, follower',
-  'Gets at a follower': 'Gets per second, follower',
+  'Puts at the leader': 'Puts per second',
+  'Gets at the leader': 'Gets per second',
 })
 
 const FAULTS = Object.freeze({

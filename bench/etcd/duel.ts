@@ -26,6 +26,8 @@ export type DuelPart = (typeof DUEL_PARTS)[number]
 export interface DuelOptions {
   readonly parts: readonly DuelPart[]
   readonly roles: readonly Role[]
+  /** Limits the load part to some of `roles`. */
+  readonly loadRoles?: readonly Role[]
   /** All contestants except etcd. */
   readonly contestants: readonly Contestant[]
   /** The minimum age of a cluster at its first cold call. */
@@ -161,7 +163,8 @@ async function measure(context: Context, all: readonly Target[]): Promise<void> 
   if (parts.includes('serial')) {
     await measureLoad(context, at('leader'), 'One put at a time, back to back (per second)', 'put', 1)
   }
-  for (const role of parts.includes('load') ? roles : []) {
+  const loadRoles = roles.filter((role) => context.loadRoles?.includes(role) ?? true)
+  for (const role of parts.includes('load') ? loadRoles : []) {
     for (const { system } of at(role)) await fill(system, LOAD_KEYS, context.valueBytes)
     for (const op of ['put', 'get'] as const) {
       const row = `${op === 'put' ? 'Puts' : 'Gets'} ${ROLE_LABELS[role]}, ${IN_FLIGHT} in flight (per second)`

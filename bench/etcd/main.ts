@@ -26,6 +26,7 @@ interface Options {
   readonly duel?: true | readonly (DuelPart | 'all')[]
   readonly contestant?: readonly Contestant[]
   readonly roles: readonly Role[]
+  readonly loadRoles?: readonly Role[]
   readonly wait: number
   readonly percent: number
   readonly rounds: number
@@ -105,6 +106,7 @@ const program = new Command('npm run bench -- etcd')
     addContestant,
   )
   .option('--roles <list>', 'roles of the nodes that the duel calls', listOf(oneOf<Role>(ROLES)), [...ROLES])
+  .option('--load-roles <list>', "limit the duel's load part to some of --roles", listOf(oneOf<Role>(ROLES)))
   .option('--wait <s>', "seconds to wait between startup and the duel's cold calls", wholeNumber, 60)
   .option(
     '--percent <n>',
