@@ -30,10 +30,24 @@ function unpack(target) {
   }
 }
 
+/**
+ * Node's recursive mkdir reports a read-only file system as "no such file or directory".
+ *
+ * @param {string} path
+ */
+function makeDirectory(path) {
+  if (!fs.existsSync(dirname(path))) makeDirectory(dirname(path))
+  try {
+    fs.mkdirSync(path, 0o700)
+  } catch (error) {
+    if (!fs.existsSync(path)) throw error
+  }
+}
+
 /** @param {string} base */
 function installIn(base) {
   const own = join(base, `balsa-${process.getuid?.()}`)
-  fs.mkdirSync(own, { recursive: true, mode: 0o700 })
+  makeDirectory(own)
   const stats = fs.lstatSync(own)
   if (!stats.isDirectory() || stats.uid !== process.getuid?.() || (stats.mode & 0o077) !== 0)
     throw new Error(`${own} must be a directory that only you can access`)
@@ -78,9 +92,9 @@ function install() {
 
 const directory = install()
 const main = join(directory, 'dist', 'cli', 'main.js')
-// `balsa cluster start` runs its nodes as it would with Node.js: with flags for that, and the script.
-const given = process.argv.slice(2)
-const args = given.slice(given.indexOf(main) + 1)
+const args = process.argv.slice(2)
+// For hints, and for starting the nodes of a local cluster.
+process.env.BALSA_EXECUTABLE = process.execPath
 // The allocator reads its settings only when a process starts.
 if (args.includes('serve') && process.env.MALLOC_ARENA_MAX === undefined && process.channel === undefined) {
   const { execve } = /** @type {{ execve(file: string, args: string[], env: object): never }} */ (

@@ -33,7 +33,7 @@ import {
   removeUnfinishedMarker,
   writeClusterFile,
 } from '../../cluster/cluster-file.ts'
-import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../../cluster/layout.ts'
+import { DEFAULT_BASE_PORT, DEFAULT_NODES, commandOf, layoutCluster } from '../../cluster/layout.ts'
 import { quote } from '../../input/shell-words.ts'
 import { write, type CliContext, type Invocation } from '../../context.ts'
 import { unpacked } from '../../backup/decryption.ts'
@@ -182,7 +182,7 @@ async function restore(
   const rootHash = rootPassword === undefined ? undefined : await hashPassword(rootPassword)
   await interruptible(context.signals, async (signal) => {
     const restoreFrom = async (restoreSource: RestoreSource): Promise<void> => {
-      const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
+      const plan = await (flags.node === undefined ? planLocal : planNode)(flags, context)
       const nameOf = (oldName: string) => flags.clusterName ?? newName(oldName)
       const result = await executePlan(
         plan,
@@ -422,7 +422,7 @@ async function executePlan(
  * Plans a directory for `cluster start`. It is marked as unfinished until the restore completes, so that it cannot be
  * started early.
  */
-async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<Plan> {
+async function planLocal(flags: RestoreFlags, { self, env }: CliContext): Promise<Plan> {
   if (flags.dir === undefined)
     throw new UsageError('specify --dir DIR for a local cluster, or --node ID --data DIR for a single node')
   if (flags.data !== undefined || flags.members !== undefined)
@@ -448,7 +448,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     directory: dir,
     members: nodes.map(({ id }) => id),
     nodes,
-    advice: `To start it:\n  npx balsa cluster start --dir ${quote(flags.dir)}`,
+    advice: `To start it:\n  ${commandOf(env)} cluster start --dir ${quote(flags.dir)}`,
     async finish(clusterName) {
       const layout = layoutCluster({ ...layoutOptions, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
@@ -465,14 +465,8 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
 }
 
 /** Plans a single node's data directory. The identity is written last, and a node cannot start without it. */
-async function planNode({
-  node,
-  data,
-  members,
-  clusterName,
-  nodes,
-  restorePoint,
-}: RestoreFlags): Promise<Plan> {
+async function planNode(flags: RestoreFlags, { env }: CliContext): Promise<Plan> {
+  const { node, data, members, clusterName, nodes, restorePoint } = flags
   if (nodes !== undefined)
     throw new UsageError('--nodes applies only to --dir; with --node, use --members n1,n2,…')
   if (node === undefined || data === undefined || members === undefined || clusterName === undefined) {
@@ -489,7 +483,7 @@ async function planNode({
     nodes: [{ id: node, directory: directory.path }],
     advice:
       `Restore the other members from the same ${restorePoint === undefined ? 'file' : 'restore point'}, then start each with:\n` +
-      `  npx balsa serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
+      `  ${commandOf(env)} serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
     finish: async () => {},
     abandon: () => directory.discard(),
   }

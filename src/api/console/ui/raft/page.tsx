@@ -109,7 +109,7 @@ function Servers({ overview, onAction }: { overview: RaftResponse; onAction: () 
         <p class="raft-note">
           {mayControl
             ? `Crash kills the process, so a leader's followers have to detect the failure. Stop lets a leader hand over first. If you crash or stop ${self}, this page switches to another node.`
-            : 'In a cluster started with npm start, an administrator can stop and start nodes here.'}
+            : 'In a cluster from balsa cluster start, an administrator can stop and start nodes here.'}
           {nodes.some(({ contact }) => contact === 'silent') &&
             ' A node with no report is hung or running an older release.'}
         </p>
