@@ -32,6 +32,14 @@ const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
 const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 const SEMI_SPACE = '--max-semi-space-size=8'
 
+/** The counterpart of launcher.cjs. */
+const DEBIAN_COMMAND = `#!/bin/sh
+case $0 in /*) self=$0 ;; *) self=$PWD/$0 ;; esac
+home=\${self%/*}/../lib/balsa
+export BALSA_EXECUTABLE="$self" MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"
+exec "$home/node" ${SEMI_SPACE} "$home/dist/cli/main.js" "$@"
+`
+
 const { version, description } = readJson(join(ROOT, 'package.json'))
 
 /**
@@ -102,6 +110,7 @@ function writeArtifacts(work, out) {
       SOURCE_DATE_EPOCH: epoch,
     })
   }
+  writeImage(work, out)
   const sums = readdirSync(out)
     .sort()
     .map((name) => `${sha256(readFileSync(join(out, name)))}  ${name}\n`)
@@ -147,12 +156,7 @@ function debianTree(program, arch, debianArch, tree) {
   const read = (/** @type {string} */ path) => readFileSync(join(ROOT, path), 'utf8')
   for (const [path, content] of program) write(`usr/lib/balsa/${path}`, content)
   write('usr/lib/balsa/node', readFileSync(join(nodePackage(arch), 'bin', 'node')), 0o755)
-  const start = `exec "$home/node" ${SEMI_SPACE} "$home/dist/cli/main.js" "$@"`
-  write(
-    'usr/bin/balsa',
-    `#!/bin/sh\nhome=\${0%/*}/../lib/balsa\nexport MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"\n${start}\n`,
-    0o755,
-  )
+  write('usr/bin/balsa', DEBIAN_COMMAND, 0o755)
   const unit = read('deploy/systemd/balsa.service').replace(
     /^ExecStart=.* serve/m,
     'ExecStart=/usr/bin/balsa serve',
@@ -176,6 +180,31 @@ function debianTree(program, arch, debianArch, tree) {
       .join(''),
   )
   return tree
+}
+
+/**
+ * Saves the Dockerfile's image, for the engine's architecture. It is the only file that is not reproducible: the engine
+ * records the time in it, and the tag of its base image moves.
+ *
+ * @param {string} work @param {string} out
+ */
+function writeImage(work, out) {
+  const { error, status } = spawnSync('docker', ['info'], { stdio: 'ignore' })
+  if (status !== 0) {
+    const reason = error ? 'Docker is not installed' : '`docker info` cannot reach an engine'
+    return console.log(`balsa: the image was left out, because ${reason}`)
+  }
+  console.log('balsa: the image, whose checksum can differ between builds …')
+  const tag = `balsa:${version}`
+  const commit = readFileSync(join(ROOT, 'dist', 'commit'), 'utf8').trim()
+  run('docker', ['build', '--build-arg', `COMMIT=${commit}`, '--tag', tag, '.'])
+  const arch = run('docker', ['image', 'inspect', '--format', '{{.Architecture}}', tag]).toString().trim()
+  const saved = join(work, 'image.tar')
+  run('docker', ['save', '--output', saved, tag])
+  writeFileSync(
+    join(out, `balsa-image-${version}-${arch}.tar.gz`),
+    gzipSync(readFileSync(saved), { level: 3 }),
+  )
 }
 
 /** @param {string} arch */
