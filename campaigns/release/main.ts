@@ -1,88 +1,129 @@
 import assert from 'node:assert/strict'
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-} from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import { Command } from 'commander'
-import type { ClusterStatus } from '../../src/index.ts'
+import { quote } from '../../src/cli/input/shell-words.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { clusterFile } from '../../test/cli/support/local-cluster.ts'
+import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
+import { mountObstacle, refuseSharedDirectory, useBadMounts } from './cache.ts'
+import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
+import {
+  Background,
+  BARE,
+  executable,
+  installPackage,
+  type Program,
+  RELEASE,
+  ROOT,
+  run,
+  statusWhen,
+  succeeds,
+  version,
+  work,
+} from './machine.ts'
+import { bootObstacle, runUnit, verifyUnit } from './systemd.ts'
 
-const ROOT = join(import.meta.dirname, '..', '..')
-const RELEASE = join(ROOT, 'release')
 const PREVIOUS = { commit: '20f94b7f', level: 9 }
+/** Later versions need a newer Node.js than 20. */
+const PNPM = 'pnpm@10'
 const ARM_LIBRARIES = '/usr/aarch64-linux-gnu'
 
-const flags = new Command('npm run campaign -- release')
+/**
+ * Runs a command in namespaces of its own, where the kernel passes programs for arm64 to qemu. Without that, an emulated
+ * process could not start another.
+ */
+const EMULATOR: Program = [
+  ...(['/usr/bin/unshare', '--map-root-user', '--mount', 'sh', '-ec'] as const),
+  `/bin/mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
+   /bin/cat /usr/lib/binfmt.d/qemu-aarch64.conf >/proc/sys/fs/binfmt_misc/register
+   QEMU_LD_PREFIX=${ARM_LIBRARIES} exec "$@"`,
+  'sh',
+]
+
+interface Step {
+  readonly name: string
+  readonly title: string
+  readonly run: () => Promise<unknown>
+  /** Why the step cannot run here, if that is so. */
+  readonly obstacle?: () => string | false | undefined
+}
+
+const STEPS: readonly Step[] = [
+  {
+    name: 'build',
+    title: 'two builds are identical, except for the image',
+    run: buildTwice,
+    obstacle: () => flags.built && '--built was given',
+  },
+  { name: 'lists', title: 'checksums and the bill of materials', run: checkLists },
+  { name: 'node', title: 'a node', run: () => useNode('x64', [executable('x64')]) },
+  {
+    name: 'hints',
+    title: 'the commands that a local cluster prints',
+    run: () => followHints('hints', executable('x64')),
+  },
+  {
+    name: 'tutorial',
+    title: 'the tutorial',
+    run: () => followTutorial({ program: [executable('x64')], env: BARE }),
+  },
+  { name: 'shared', title: 'a cache directory that others can write to', run: refuseSharedDirectory },
+  {
+    name: 'mounts',
+    title: 'a cache directory that is read-only, noexec or full',
+    run: useBadMounts,
+    obstacle: mountObstacle,
+  },
+  { name: 'deb', title: 'the Debian package', run: usePackage },
+  {
+    name: 'unit',
+    title: 'systemd-analyze accepts its unit',
+    run: verifyUnit,
+    obstacle: () => !succeeds(['systemd-analyze', '--version']) && 'install systemd',
+  },
+  {
+    name: 'systemd',
+    title: 'systemd runs the package and the executable in the sandbox of the unit',
+    run: runUnit,
+    obstacle: bootObstacle,
+  },
+  { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
+  { name: 'pnpm', title: "a node has LevelDB's second thread, or warns", run: installWithPnpm },
+  { name: 'upgrade', title: 'an upgrade and a rollback', run: upgrade },
+  {
+    name: 'arm64-node',
+    title: 'a node on arm64',
+    run: () => useNode('arm64', [...EMULATOR, executable('arm64')]),
+    obstacle: emulatorObstacle,
+  },
+  {
+    name: 'arm64-tutorial',
+    title: 'the tutorial on arm64',
+    run: emulateTutorial,
+    obstacle: emulatorObstacle,
+  },
+]
+
+const command = new Command('npm run campaign -- release')
   .description('Builds a release twice, and uses its files with no Node.js on the PATH. Needs Linux on x64.')
+  .option('--only <steps>', 'run these steps, separated by commas; without build, they use release/ as it is')
   .option('--built', 'use the release directory as it is')
   .option('--old <directory>', `a built tree of ${PREVIOUS.commit} (default: build it from Git)`, (path) =>
     resolve(path),
   )
-  .parse()
-  .opts<{ built?: true; old?: string }>()
-
-const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
-const executable = (arch: string): string => join(RELEASE, `balsa-${version}-linux-${arch}`)
-const work = mkdtempSync(join(tmpdir(), 'balsa-artifacts-'))
-
-/** A machine with only a shell. */
-const BARE = { PATH: join(work, 'bin'), HOME: work }
-mkdirSync(BARE.PATH)
-symlinkSync('/bin/sh', join(BARE.PATH, 'sh'))
-
-type Program = readonly [file: string, ...args: string[]]
-
-async function run([file, ...args]: Program, env = process.env, cwd = work): Promise<string> {
-  return (await promisify(execFile)(file, args, { env, cwd, maxBuffer: 2 ** 26, timeout: 600_000 })).stdout
-}
-
-class Background implements AsyncDisposable {
-  readonly child: ChildProcess
-  readonly #ended: Promise<unknown>
-
-  constructor([file, ...args]: Program, env: NodeJS.ProcessEnv) {
-    this.child = spawn(file, args, { env, cwd: work, stdio: 'ignore', timeout: 600_000 })
-    this.#ended = once(this.child, 'exit')
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.child.kill()
-    await this.#ended
-  }
-}
-
-function statusWhen(
-  balsa: (...args: string[]) => Promise<string>,
-  holds: (status: ClusterStatus) => boolean,
-) {
-  const look = () =>
-    balsa('status', '--json').then(
-      (text) => {
-        const status = JSON.parse(text) as ClusterStatus
-        return status.nodes.every(({ health }) => health === 'serving') && holds(status) && status
-      },
-      () => undefined,
-    )
-  return until('the cluster', look, { timeoutMs: 120_000 })
-}
+  .addHelpText(
+    'after',
+    `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(16)}${title}`).join('\n')}`,
+  )
+const flags = command.parse().opts<{ only?: string; built?: true; old?: string }>()
 
 /** A node that stores, locks, serves its console, makes a backup, and has its data after `kill -9`. */
-async function useNode(name: string, program: Program, settings: NodeJS.ProcessEnv = {}): Promise<void> {
+async function useNode(name: string, program: Program): Promise<void> {
   const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
-  const env = { ...BARE, ...settings, BALSA_ENDPOINTS: client }
+  const env = { ...BARE, BALSA_ENDPOINTS: client }
   const balsa = (...args: string[]) => run([...program, '--timeout', '60s', ...args], env)
   const serve: Program = [...program, 'serve', '--data', name, '--listen', client!, '--peer-listen', peer!]
   {
@@ -99,50 +140,96 @@ async function useNode(name: string, program: Program, settings: NodeJS.ProcessE
   assert.equal(await balsa('get', 'greeting'), 'hello\n')
 }
 
-async function useCluster(): Promise<void> {
-  await using _cluster = new Background(
-    [executable('x64'), 'cluster', 'start', '--dir', 'cluster', '--base-port', '0'],
+/**
+ * Types the commands that a local cluster and a restore print.
+ * @param typed how they should name the program
+ */
+async function followHints(name: string, program: string, typed = quote(program), env = BARE): Promise<void> {
+  await using cluster = new Background([program, 'cluster', 'start', '--dir', name, '--base-port', '0'], env)
+  const printed = (pattern: RegExp) =>
+    until(`${pattern}`, () => pattern.exec(cluster.output)?.[1], { evidence: () => `\n${cluster.output}` })
+  const put = await printed(/^ +(.* put greeting .*)\n/m)
+  assert.ok(put.startsWith(`${typed} put `), put)
+  await run(['sh', '-c', put], env)
+
+  const planned = clusterFile(join(work, name))
+  const endpoints = planned.map(({ clientAddress }) => clientAddress).join()
+  const balsa = (...args: string[]) => run([program, ...args], { ...env, BALSA_ENDPOINTS: endpoints })
+  const { leader, nodes } = await statusWhen(balsa, ({ nodes }) => nodes.length === 3)
+  process.kill(nodes.find(({ id }) => id === leader)!.pid!, 'SIGKILL')
+  assert.equal(await balsa('get', 'greeting'), 'hello\n')
+  const restart = await printed(/^ +(.* serve .*)\n/m)
+  assert.equal(restart, planned.find(({ id }) => id === leader)!.restartCommand)
+  assert.ok(restart.startsWith(`${quote(program)} serve --id ${leader} `), restart)
+  await using node = new Background(['sh', '-c', `exec ${restart}`], BARE)
+  await statusWhen(balsa, ({ nodes }) => nodes.some(({ pid }) => pid === node.child.pid))
+  assert.match(readFileSync(`/proc/${node.child.pid}/environ`, 'utf8'), /MALLOC_ARENA_MAX=2/)
+
+  await balsa('backup', `${name}.balsa`)
+  const restore = (args: string) => run(['sh', '-c', `${typed} restore ${name}.balsa ${args} 2>&1`], env)
+  const local = await restore(`--dir ${name}-restored`)
+  assert.ok(local.includes(`\n  ${typed} cluster start --dir `), local)
+  const single = await restore(`--node n1 --members n1 --cluster-name new --data ${name}-n1`)
+  assert.ok(single.includes(`\n  ${typed} serve --id n1 `), single)
+  const again = await run(['sh', '-c', `${typed} cluster start --dir ${name} 2>&1 || true`], env)
+  assert.ok(again.includes(put), again)
+  const file = readFileSync(join(work, `${name}-restored`, 'cluster.json'), 'utf8')
+  const all = [cluster.output, node.output, local, single, again, file, await balsa('--help')].join('\n')
+  assert.doesNotMatch(all, /\bnp[mx]\b|main\.js|semi-space|BALSA_EXECUTABLE/)
+}
+
+async function usePackage(): Promise<void> {
+  const balsa = join(await installPackage(), 'usr/bin/balsa')
+  await useNode('deb', [balsa])
+  await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
+}
+
+/** Each copy of LevelDB's addon has a thread, so a node must warn exactly if it has loaded only one. */
+async function installWithPnpm(): Promise<void> {
+  const [tools, project] = [join(work, 'tools'), join(work, 'project')]
+  await run(['npm', 'install', '--prefix', tools, '--no-audit', '--no-fund', PNPM])
+  mkdirSync(project)
+  writeFileSync(join(project, 'package.json'), '{}')
+  const pnpm = join(tools, 'node_modules/.bin/pnpm')
+  await run(
+    [pnpm, 'add', '--store-dir', join(tools, 'store'), join(RELEASE, `balsa-${version}.tgz`)],
+    process.env,
+    project,
+  )
+  const installed = [process.execPath, join(project, 'node_modules/balsa/dist/cli/main.js')] as const
+  const copies = await countCopies('pnpm', installed)
+  console.log(`Under pnpm, a node ${copies === 2 ? 'has both threads' : 'has one thread, and warns'}.`)
+  assert.equal(await countCopies('copies', [executable('x64')]), 2)
+}
+
+async function countCopies(name: string, program: Program): Promise<number> {
+  const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
+  await using node = new Background(
+    [...program, 'serve', '--data', name, '--listen', client!, '--peer-listen', peer!],
     BARE,
   )
-  const file = join(work, 'cluster', 'cluster.json')
-  const addresses = await until(
-    'its addresses',
-    () =>
-      (existsSync(file) && readFileSync(file, 'utf8').match(/(?<="clientAddress": ?")[^"]+/g)) || undefined,
-  )
-  const balsa = (...args: string[]) =>
-    run([executable('x64'), ...args], { ...BARE, BALSA_ENDPOINTS: addresses.join(',') })
-  const { leader, nodes } = await statusWhen(balsa, ({ nodes }) => nodes.length === 3)
-  await balsa('put', 'config/color', 'blue')
-  process.kill(nodes.find(({ id }) => id === leader)!.pid!, 'SIGKILL')
-  assert.equal(await balsa('get', 'config/color'), 'blue\n')
-  await balsa('backup', 'cluster.balsa')
-  await balsa('restore', 'cluster.balsa', '--dir', 'restored')
-  await balsa('certs', '--help')
+  const balsa = (...args: string[]) => run([...program, '--endpoints', client!, ...args], BARE)
+  await statusWhen(balsa, () => true)
+  await balsa('put', 'greeting', 'hello')
+  const copies = new Set(readFileSync(`/proc/${node.child.pid}/maps`, 'utf8').match(/\S+level\S*\.node$/gm))
+    .size
+  assert.equal(copies, /LevelDB has one thread.*install with npm/.test(node.output) ? 1 : 2, node.output)
+  return copies
 }
 
-async function refuseSharedDirectory(): Promise<void> {
-  const shared = join(work, 'shared', `balsa-${process.getuid!()}`)
-  mkdirSync(shared, { recursive: true })
-  chmodSync(shared, 0o777)
-  const env = { XDG_CACHE_HOME: join(work, 'shared'), TMPDIR: join(RELEASE, 'SHA256SUMS') }
-  await assert.rejects(
-    run([executable('x64'), '--version'], env),
-    /only you can access[^]*Set XDG_CACHE_HOME/,
+function emulatorObstacle(): string | false {
+  if (!existsSync('/usr/bin/qemu-aarch64-static') || !existsSync(`${ARM_LIBRARIES}/lib/libstdc++.so.6`))
+    return 'install qemu-user-static and libstdc++6-arm64-cross'
+  return (
+    !succeeds([...EMULATOR, 'true']) && 'it needs user namespaces and Linux 6.7, for a private binfmt_misc'
   )
-  assert.deepEqual(readdirSync(shared), [])
 }
 
-async function installPackage(): Promise<void> {
-  const root = join(work, 'system')
-  for (const name of ['info', 'updates']) mkdirSync(join(root, 'var/lib/dpkg', name), { recursive: true })
-  const dpkg = ['dpkg', `--root=${root}`, `--log=${root}/log`, '--force-depends', '--force-not-root'] as const
-  await run([...dpkg, '--install', join(RELEASE, `balsa_${version}_amd64.deb`)])
-  assert.match(
-    readFileSync(join(root, 'usr/lib/systemd/system/balsa.service'), 'utf8'),
-    /^ExecStart=\/usr\/bin\/balsa serve/m,
-  )
-  await useNode('deb', [join(root, 'usr/bin/balsa')])
+/** An emulated program takes many times as long, so the timeouts are longer too. */
+function emulateTutorial(): Promise<void> {
+  const env = { ...BARE, BALSA_WARM_UP: 'off', BALSA_ELECTION_MS: '5000' }
+  const program = [...EMULATOR, executable('arm64'), '--timeout', '60s']
+  return followTutorial({ program, env, timeoutMs: 300_000 })
 }
 
 async function previousRelease(): Promise<Program> {
@@ -210,16 +297,21 @@ async function upgrade(): Promise<void> {
 }
 
 async function buildTwice(): Promise<void> {
-  const build = async (): Promise<string> => {
+  const build = async (): Promise<string[]> => {
     await run(['npm', 'run', 'build', '--', '--force'], process.env, ROOT)
-    await run(['npm', 'run', 'release'], process.env, ROOT)
-    return readFileSync(join(RELEASE, 'SHA256SUMS'), 'utf8')
+    const output = await run(['npm', 'run', 'release'], process.env, ROOT)
+    const sums = readFileSync(join(RELEASE, 'SHA256SUMS'), 'utf8').split('\n')
+    assert.equal(sums.some(isImage), succeeds(['docker', 'info']))
+    assert.equal(sums.some(isImage), !output.includes('the image was left out, because'))
+    return sums.filter((line) => !isImage(line))
   }
-  assert.equal(await build(), await build())
+  assert.deepEqual(await build(), await build())
 }
 
 async function checkLists(): Promise<void> {
   await run(['sha256sum', '--check', 'SHA256SUMS'], process.env, RELEASE)
+  const listed = readFileSync(join(RELEASE, 'SHA256SUMS'), 'utf8').match(/\S+$/gm) ?? []
+  assert.deepEqual([...listed, 'SHA256SUMS'].sort(), readdirSync(RELEASE).sort())
   const { components } = JSON.parse(readFileSync(join(RELEASE, 'sbom.cdx.json'), 'utf8')) as {
     components: { name: string }[]
   }
@@ -230,42 +322,29 @@ async function checkLists(): Promise<void> {
     )
 }
 
-const hasQemu =
-  existsSync('/usr/bin/qemu-aarch64-static') && existsSync(`${ARM_LIBRARIES}/lib/libstdc++.so.6`)
-const STEPS: readonly (readonly [
-  name: string,
-  step: () => Promise<void>,
-  obstacle?: string | false | undefined,
-])[] = [
-  ['two builds are identical', buildTwice, flags.built && '--built was given'],
-  ['checksums and the bill of materials', checkLists],
-  ['a node', () => useNode('x64', [executable('x64')])],
-  ['a local cluster', useCluster],
-  ['an unsafe directory', refuseSharedDirectory],
-  ['the Debian package', installPackage],
-  ['an upgrade and a rollback', upgrade],
-  [
-    'a node on arm64',
-    // An emulated process cannot restart itself with this setting.
-    () =>
-      useNode('arm64', ['/usr/bin/qemu-aarch64-static', '-L', ARM_LIBRARIES, executable('arm64')], {
-        MALLOC_ARENA_MAX: '2',
-      }),
-    !hasQemu && 'install qemu-user-static and libstdc++6-arm64-cross',
-  ],
-]
+const names = flags.only?.split(',') ?? STEPS.map(({ name }) => name)
+for (const name of names)
+  if (!STEPS.some((step) => step.name === name)) command.error(`unknown step "${name}"; see --help`)
+// Exiting runs the cleanup.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
-for (const [name, step, obstacle] of STEPS) {
-  const error = obstacle ? undefined : await step().catch((error: Error) => error)
+if (names.includes('image')) await startEngine()
+for (const step of STEPS.filter(({ name }) => names.includes(name))) {
+  const obstacle = step.obstacle?.()
+  const error = obstacle
+    ? undefined
+    : await step.run().then(
+        () => undefined,
+        (error: Error) => error,
+      )
   const outcome = obstacle ? 'skipped' : error ? 'failed' : 'passed'
   counts[outcome]++
-  if (obstacle) console.log(`######## SKIPPED: ${name} did not run: ${obstacle} ########`)
+  if (obstacle) console.log(`######## SKIPPED: ${step.name} did not run: ${obstacle} ########`)
   else
     console.log(
-      `${outcome}: release, ${name}${error ? `: ${error.message}` : ''} (${Math.round(process.uptime())} s)`,
+      `${outcome}: release, ${step.title}${error ? `: ${error.message}` : ''} (${Math.round(process.uptime())} s)`,
     )
 }
-rmSync(work, { recursive: true, force: true })
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
 process.exitCode = counts.failed > 0 ? 1 : 0
