@@ -35,10 +35,13 @@ export async function useImage(): Promise<void> {
   // Otherwise, the engine would use what it has built instead of the archive.
   await docker('image', 'rm', '--force', tag)
   await docker('load', '--input', join(RELEASE, readdirSync(RELEASE).find(isImage)!))
-  const id = (await docker('run', '--detach', '--pull=never', '--network=none', tag)).trim()
+  const serve = ['serve', '--advertise', '127.0.0.1:7001', '--peer-advertise', '127.0.0.1:8001']
+  const id = (await docker('run', '--detach', '--pull=never', '--network=none', tag, ...serve)).trim()
   try {
     const balsa = (...args: string[]) => docker('exec', id, 'balsa', ...args)
-    await statusWhen(balsa, () => true)
+    await statusWhen(balsa, () => true).catch(async () =>
+      assert.fail(await run(['sh', '-c', 'docker logs "$0" 2>&1', id])),
+    )
     await balsa('put', 'greeting', 'hello')
     assert.equal(await balsa('get', 'greeting'), 'hello\n')
     assert.equal(await balsa('--version'), await run([executable('x64'), '--version'], BARE))
