@@ -80,7 +80,7 @@ export async function* encodeBackup(
   await builder.finish()
   const tally = tallyOf(builder)
   yield encoder.end(tally)
-  return { head, meta, tally }
+  return { head, meta, tally, checksumsOnly: isNewer(meta) }
 }
 
 /** Describes a backup that has been read or written. */
@@ -88,6 +88,8 @@ export interface BackupSummary {
   readonly head: BackupFileHead
   readonly meta: SnapshotMeta
   readonly tally: BackupTally
+  /** True for a newer feature level, whose contents were neither verified nor counted. */
+  readonly checksumsOnly: boolean
 }
 
 export interface ReadBackupOptions {
@@ -131,7 +133,7 @@ export async function readBackup(
     const counts = head.uncounted || isNewer(meta) ? STRUCTURE : ([...STRUCTURE, 'keys', 'sessions'] as const)
     if (counts.some((count) => counted[count] !== tally![count]))
       throw damagedBackup(name, 'the counts in its trailer do not match its contents')
-    return { head, meta, tally: counted }
+    return { head, meta, tally: counted, checksumsOnly: isNewer(meta) }
   } catch (error) {
     if (error instanceof SnapshotError) throw damagedBackup(name, error.message, error)
     throw error

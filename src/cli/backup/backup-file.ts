@@ -4,7 +4,6 @@ import { type FileHandle, open, stat, unlink, writeFile } from 'node:fs/promises
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BackupSummary } from '../../backup/content.ts'
-import { isNewer } from '../../kv/feature-level.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
@@ -135,7 +134,7 @@ export async function* withByteCount(
 }
 
 /** A summary for `--json`. */
-export function summaryJson({ head, meta, tally }: BackupSummary): Record<string, unknown> {
+export function summaryJson({ head, meta, tally, checksumsOnly }: BackupSummary): Record<string, unknown> {
   const { clusterName, clusterId, nodeId, version, createdAt } = head
   const { revision, compactedRevision, clusterTimeMs, stateHash, position } = meta
   return {
@@ -149,16 +148,16 @@ export function summaryJson({ head, meta, tally }: BackupSummary): Record<string
     index: position.index,
     term: position.term,
     clusterTimeMs,
-    ...(isNewer(meta) ? { checksumsOnly: true } : { stateHash, keys: tally.keys, sessions: tally.sessions }),
+    ...(checksumsOnly ? { checksumsOnly } : { stateHash, keys: tally.keys, sessions: tally.sessions }),
     rows: tally.rows,
   }
 }
 
 /** A human-readable, one-line summary. */
-export function formatSummary({ head, meta, tally }: BackupSummary): string {
+export function formatSummary({ head, meta, tally, checksumsOnly }: BackupSummary): string {
   const keys = `${tally.keys.toLocaleString('en')} ${tally.keys === 1 ? 'key' : 'keys'}`
   const sessions = `${tally.sessions} ${tally.sessions === 1 ? 'session' : 'sessions'}`
-  const contents = isNewer(meta) ? '' : `: ${keys}, ${sessions}`
+  const contents = checksumsOnly ? '' : `: ${keys}, ${sessions}`
   return `cluster "${head.clusterName}" at revision ${meta.revision}${contents}, created by ${head.nodeId} on ${head.createdAt}`
 }
 

@@ -2,7 +2,7 @@ import type { JWK } from 'jose'
 import type { Logger } from 'pino'
 import { type Clock, sleep } from '../../clock.ts'
 import type { Issuer } from '../../wire/issuers.ts'
-import { fetchKeySet } from './key-source.ts'
+import { fetchKeySet } from '../../config/issuer-key-source.ts'
 
 /** A key that its issuer has withdrawn is trusted for at most this long, provided the issuer is reachable. */
 export const REFRESH_MS = 5 * 60_000

@@ -69,7 +69,7 @@ export function addIssuer(program: Command, invocation: Invocation): void {
     const kubernetes = flags.kubernetes ?? (IN_CLUSTER.test(url) && (jwksUrl ?? jwks ?? ca) === undefined)
     await change(add, { action: 'setIssuer', issuer, url, audience, jwksUrl, jwks, ca, kubernetes })
     if (kubernetes || jwks !== undefined) return
-    const { fetchKeySet } = await import('../../../requests/issuers/key-source.ts')
+    const { fetchKeySet } = await import('../../../config/issuer-key-source.ts')
     const source = { url, jwksUrl: jwksUrl ?? '', jwks: '', ca: ca ?? '', kubernetes }
     await fetchKeySet(source, systemClock({ keepAlive: true })).catch(({ message }: Error) =>
       warn(

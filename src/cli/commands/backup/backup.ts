@@ -3,7 +3,6 @@ import { type Command, Option } from 'commander'
 import type { BackupStream } from '../../../client/backup.ts'
 import { systemClock } from '../../../clock.ts'
 import { DamagedError } from '../../../errors.ts'
-import { isNewer } from '../../../kv/feature-level.ts'
 import type { BackupSummary } from '../../../backup/content.ts'
 import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../../backup/backup-file.ts'
@@ -143,11 +142,12 @@ async function backUp(
   })
 }
 
-async function printWarnings({ head, meta }: BackupSummary, { stderr }: CliContext): Promise<void> {
+async function printWarnings(summary: BackupSummary, { stderr }: CliContext): Promise<void> {
+  const { head, meta, checksumsOnly } = summary
   const warning = incompleteWarning(meta.archiveAndStandby, 'the backup')
   if (warning !== undefined) await write(stderr, `balsa: ${warning}\n`)
   const unverified = `the backup's checksums were verified, but not its contents, because the cluster is newer than this command`
-  if (isNewer(meta))
+  if (checksumsOnly)
     await write(stderr, `balsa: ${unverified}. Use Balsa ${head.version} to verify or restore it\n`)
 }
 

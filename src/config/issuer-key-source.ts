@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import http, { type IncomingMessage } from 'node:http'
 import https from 'node:https'
-import type { Clock } from '../../clock.ts'
-import { isSecureUrl, type Issuer } from '../../wire/issuers.ts'
+import type { Clock } from '../clock.ts'
+import { isSecureUrl, type Issuer } from '../wire/issuers.ts'
 
 const TIMEOUT_MS = 4000
 const MAX_DOCUMENT_BYTES = 1024 * 1024
