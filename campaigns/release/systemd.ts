@@ -114,7 +114,7 @@ async function boot(root: string) {
     const init = await until('systemd to start', () => {
       const pid = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8').trim()
       const isSystemd = pid !== '' && readFileSync(`/proc/${pid}/comm`, 'utf8') === 'systemd\n'
-      return isSystemd && existsSync(`/proc/${pid}/root/run/systemd/private`) && pid
+      return isSystemd && existsSync(join(`/proc/${pid}/root`, 'run/systemd/private')) && pid
     })
     return {
       inside: (...command: string[]) =>
