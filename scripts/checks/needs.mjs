@@ -26,6 +26,7 @@ const PACKAGES = {
   qemu: { program: 'qemu-aarch64-static', debian: 'qemu-user-static libstdc++6-arm64-cross' },
   spin: { program: 'spin', debian: 'spin' },
   strace: { program: 'strace', debian: 'strace' },
+  systemd: { program: 'systemd-analyze', debian: 'systemd' },
   xfsprogs: { program: 'mkfs.xfs', debian: 'xfsprogs' },
 }
 
