@@ -46,12 +46,8 @@ export function runUntilRepaired(world: World): SimulatedNode[] {
   }
 }
 
-/** Picks a node whose disk may be lost and stops it, or returns undefined if that is not allowed now. */
-function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
-  const { founders, isReckless, keepsBootstrap, voters } = world.plan.selfRepair!
-  const node = world.node(world.leaderOrAny(rng))
-  if (keepsBootstrap && node.id === founders[0]) return undefined
-  for (const each of world.lostDisks) if (isRepaired(each, world)) world.lostDisks.delete(each)
+function addUnprovenFounders(world: World): void {
+  const { founders } = world.plan.selfRepair!
   // A founder that missed the founding cannot prove that its disk is the original, and so counts as lost too.
   const { leaders, shadows } = world.invariants
   for (const id of founders)
@@ -59,6 +55,15 @@ function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   // So does one that is still catching up after it was replaced for that reason.
   for (const { configuration } of world.leaderNode?.replica?.core.view().configurations ?? [])
     for (const id of configuration.learners) if (founders.includes(id)) world.lostDisks.add(world.node(id))
+}
+
+/** Picks a node whose disk may be lost and stops it, or returns undefined if that is not allowed now. */
+function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
+  const { founders, isReckless, keepsBootstrap, voters } = world.plan.selfRepair!
+  const node = world.node(world.leaderOrAny(rng))
+  if (keepsBootstrap && node.id === founders[0]) return undefined
+  for (const each of world.lostDisks) if (isRepaired(each, world)) world.lostDisks.delete(each)
+  addUnprovenFounders(world)
   const margin = voters === world.voterIds.length && founders.length === voters ? (voters - 1) >> 1 : 1
   if (!isReckless && new Set(world.lostDisks).add(node).size > margin) return undefined
   world.lostDisks.add(node)
@@ -99,6 +104,7 @@ const unmounted = diskLoss('unmounted', 10, 4000, (node, rng, world) => {
   return () => {
     const { isReckless } = world.plan.selfRepair!
     // Giving up the temporary disk is another loss, which the majority may not be able to afford.
+    addUnprovenFounders(world)
     if (!isReckless && [...world.lostDisks].some((other) => other !== node)) return
     world.lostDisks.add(node)
     node.crash(rng.chance(0.5))
