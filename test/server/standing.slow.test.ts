@@ -39,10 +39,14 @@ describe("a node's own state", { concurrency: true }, () => {
     await using node = await startMember(member)
     await assertRefuses(node.clientAddress, /does not have the cluster's data yet/)
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 300 })
-    await assert.rejects(
-      client.count({ prefix: '' }, { consistency: 'stale' }),
-      /does not have the cluster's data/,
-    )
+    // A call that times out while it waits for the node's response can only say that there is no leader.
+    let message = ''
+    await until('a response', async () => {
+      const count = client.count({ prefix: '' }, { consistency: 'stale' })
+      await assert.rejects(count, (error: Error) => (message = error.message) !== '')
+      return !message.includes('does not know of a leader')
+    })
+    assert.match(message, /does not have the cluster's data/)
   })
 
   it('is not served after the node is removed, and its watches end', async () => {
