@@ -36,7 +36,8 @@ const SEMI_SPACE = '--max-semi-space-size=8'
 const DEBIAN_COMMAND = `#!/bin/sh
 case $0 in /*) self=$0 ;; *) self=$PWD/$0 ;; esac
 home=\${self%/*}/../lib/balsa
-export BALSA_EXECUTABLE="$self" MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"
+export BALSA_EXECUTABLE="$self"
+case " $* " in *" serve "*) export MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}" ;; esac
 exec "$home/node" ${SEMI_SPACE} "$home/dist/cli/main.js" "$@"
 `
 

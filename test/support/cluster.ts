@@ -9,7 +9,7 @@ import { reservePorts } from './ports.ts'
 import { temporaryDirectory } from './temporary-directory.ts'
 import { until } from './until.ts'
 
-const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+export const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 export interface ClusterOptions {
   readonly nodes?: number

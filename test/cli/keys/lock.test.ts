@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
+import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { createReadStream } from 'node:fs'
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
+import { CLI } from '../../support/cluster.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
@@ -43,6 +45,12 @@ describe('balsa lock and balsa elect', () => {
     await rm(join(dir, 'log'))
     return text
   }
+
+  it('do not pass on the path of the executable, since the command may run another installation', async () => {
+    const args = [CLI, 'lock', 'job', ...to, ...inShell('echo "[$BALSA_EXECUTABLE]"')]
+    const env = { ...process.env, BALSA_EXECUTABLE: '/opt/balsa' }
+    assert.equal((await promisify(execFile)(process.execPath, args, { env })).stdout, '[]\n')
+  })
 
   it("run commands one at a time while holding the lock, and exit with the command's code", async () => {
     const command = inShell('echo "begin $BALSA_LOCK_TOKEN" >>log; sleep 0.1; echo end >>log; exit 7')
