@@ -95,7 +95,7 @@ export interface BackupSummary {
 export interface ReadBackupOptions {
   /** The file name, for error messages. */
   readonly name: string
-  /** Where to build the state. Omit it to only verify the backup, which may then have a newer feature level. */
+  /** Receives the state. Omit it to only verify the backup, which may then have a newer feature level. */
   readonly destination?: Destination
   /** Called as soon as the head has been read. */
   readonly onHead?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void

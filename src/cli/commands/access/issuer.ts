@@ -46,7 +46,9 @@ export function addIssuer(program: Command, invocation: Invocation): void {
 
   const add = parent
     .command('add')
-    .description('add an issuer, or replace its settings and keep its bindings')
+    .description(
+      'add an issuer, or replace its settings and keep its bindings; test-fetches its keys from here',
+    )
     .argument('<name>', 'its identities are named NAME#SUBJECT')
     .requiredOption('--url <url>', "the tokens' iss claim; by default, the keys are discovered from it")
     .requiredOption('--audience <audience>', "a value that the tokens' aud claim must have")
