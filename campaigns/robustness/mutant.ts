@@ -29,5 +29,7 @@ export async function buildMutant(): Promise<string> {
     writeFileSync(compiled, code.replaceAll(/(from "\.[^"]*)\.ts"/g, '$1.js"'))
   }
   await stop()
+  // `balsa serve` runs a bundle, which has the file without the bug.
+  writeFileSync(join(root, 'dist/serve/process.js'), "export * from '../cli/process.js'\n")
   return join(root, 'dist/cli/main.js')
 }
