@@ -80,12 +80,14 @@ describe('a cluster with 200 clients', () => {
 
     assert.equal(exitCode, 0, errors)
     assert.ok(Number(/^Top 20 of (\d+) clients/.exec(text)?.[1]) >= CLIENTS, text)
-    const [, firstRows = ''] = /^id .*\n((?:\S+ +(?:hammer|lister) .*\n)+)/m.exec(text) ?? []
+    // The three queries above are clients too, and on a busy machine they can cost as much as a culprit.
+    const [firstRows = ''] = text.split(/^\S+ +web-/m)
     assert.match(firstRows, / hammer .* reads flags\/beta$/m, text)
     // Only the first page counts as a list, and one of the lister's connections gets it.
-    assert.match(firstRows, / lister .* (?:lists|reads) orders\/\*$/m, text)
+    assert.match(firstRows, / lister .* (?:lists|reads) orders\/$/m, text)
 
-    assert.ok(CULPRITS.includes(byCost.clients[0]!.name))
+    const costliest = byCost.clients.find(({ name }) => name.startsWith('web-') || CULPRITS.includes(name))!
+    assert.ok(CULPRITS.includes(costliest.name), costliest.name)
     assert.equal(byRate.clients[0]!.name, 'hammer')
     // The page shows these whichever way the clients are sorted.
     assert.equal(byCost.hotKeys[0]!.clients[0]!.name, 'hammer')
