@@ -186,17 +186,17 @@ describe('the packages', { skip: SKIP }, () => {
     const size = filesOf(modules).reduce((sum, file) => sum + statSync(join(modules, file)).size, 0)
     assert.ok(size < 1_000_000, `${size} bytes`)
     assert.ok(!('scripts' in JSON.parse(readFileSync(join(modules, 'balsa-client/package.json'), 'utf8'))))
-    // Measure CPU time, so that other processes do not count.
+    // CPU time as a multiple of Node's own start, so that neither other processes nor the machine's speed count.
     const load = `const before = process.cpuUsage()
       await import('balsa-client')
       const { user, system } = process.cpuUsage(before)
-      console.log((user + system) / 1000)`
-    const times: number[] = []
+      console.log((user + system) / (before.user + before.system))`
+    const ratios: number[] = []
     for (let i = 0; i < 3; i++)
-      times.push(
+      ratios.push(
         Number((await execute(process.execPath, ['--input-type=module', '-e', load], { cwd: light })).stdout),
       )
-    assert.ok(Math.min(...times) < 100, `${times.join(', ')} ms`)
+    assert.ok(Math.min(...ratios) < 3, ratios.join(', '))
   })
 
   for (const [where, name] of [
