@@ -47,7 +47,7 @@ export function addIssuer(program: Command, invocation: Invocation): void {
   const add = parent
     .command('add')
     .description(
-      'add an issuer, or replace its settings and keep its bindings; test-fetches its keys from here',
+      'add an issuer, or replace its settings and keep its bindings; checks that this machine can fetch its keys',
     )
     .argument('<name>', 'its identities are named NAME#SUBJECT')
     .requiredOption('--url <url>', "the tokens' iss claim; by default, the keys are discovered from it")
