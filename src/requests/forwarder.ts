@@ -195,7 +195,7 @@ class WriteStream implements MessageListener {
       this.#waiting.delete(id)
       return request
     })
-    if (applied > 0) this.#deps.replica.learnCommit(this.#leader, term, applied)
+    if (applied > 0) this.#deps.replica.learnCommit(term, applied)
     whenApplied(this.#deps, applied, (timedOut) => {
       for (const [i, { body }] of responses.entries()) {
         if (body.type === 'error') requests[i]?.failAtLeader(body.error)

@@ -198,7 +198,7 @@ describe('a leader that receives a read index request', () => {
 describe('a commit index that arrives without entries', () => {
   for (const [how, tell] of Object.entries({
     'with a forwarded write': (lone: Lone, term: number, index: number): void =>
-      void lone.server.step({ type: 'committed', from: 'n2', term, index }),
+      void lone.server.step({ type: 'committed', term, index }),
     'with a read index': (lone: Lone, term: number, leaderCommit: number): void =>
       void lone.receive(readIndexReply({ term, leaderCommit })),
   })) {
@@ -219,7 +219,7 @@ describe('a commit index that arrives without entries', () => {
   it('is ignored if it is from a later term, whose leader may have different entries', () => {
     const lone = follower()
     lone.receive(append({ entries: ENTRIES }))
-    lone.server.step({ type: 'committed', from: 'n2', term: 2, index: 3 })
+    lone.server.step({ type: 'committed', term: 2, index: 3 })
     assert.equal(lone.view.commitIndex, 0)
   })
 })

@@ -13,7 +13,7 @@ function follower(): Lone {
 describe('a commit index learned without entries', () => {
   it('counts only as far as the log is known to match, in the response to a forwarded write', () => {
     const lone = follower()
-    lone.server.step({ type: 'committed', from: 'n2', term: 2, index: 3 })
+    lone.server.step({ type: 'committed', term: 2, index: 3 })
     assert.equal(lone.view.commitIndex, 2)
     lone.receive(append({ term: 2, after: lone.server.log[2]! }))
     assert.equal(lone.view.commitIndex, 3)
@@ -27,7 +27,7 @@ describe('a commit index learned without entries', () => {
 
   it('is ignored if it comes from a later term, whose leader may have committed other entries', () => {
     const lone = follower()
-    lone.server.step({ type: 'committed', from: 'n2', term: 3, index: 2 })
+    lone.server.step({ type: 'committed', term: 3, index: 2 })
     assert.equal(lone.view.commitIndex, 0)
   })
 })

@@ -75,7 +75,7 @@ class Pair {
   readonly frames: Uint8Array[] = []
   readonly streams: MessageListener[] = []
   readonly calls: { path: string; listener: CallListener }[] = []
-  readonly commits: [from: string, term: number, index: number][] = []
+  readonly commits: [term: number, index: number][] = []
   readonly leaderLog = new TestLog()
   readonly followerLog = new TestLog()
   hint: LeaderHint | undefined = LEADER
@@ -116,7 +116,7 @@ class Pair {
     store: { write: (_command, request) => request.fail(refusal('ABORTED', 'executed at n2')) },
     channels: { to: () => this.#channel },
     peerHas: () => !this.isOld,
-    learnCommit: (...report) => void this.commits.push(report),
+    learnCommit: (term, index) => void this.commits.push([term, index]),
   })
 
   /** Writes through the follower. Returns the responses, which come later. */
@@ -177,7 +177,7 @@ describe('writes that a follower forwards', () => {
     pair.writes[0]!.succeed(DONE)
     await pair.clock.settle()
     pair.followerLog.apply(6)
-    assert.deepEqual([pair.commits, responses], [[[LEADER.id, LEADER.term, 7]], []])
+    assert.deepEqual([pair.commits, responses], [[[LEADER.term, 7]], []])
     pair.followerLog.apply(7)
     await pair.clock.advance(10_000)
     assert.deepEqual([responses, pair.failures], [['ok'], []])

@@ -217,9 +217,7 @@ export class Chaos {
   /** A random server reports its applied index, as in the response to a forwarded write. */
   #reportApplied(server: ModelServer): void {
     const other = this.#anyServer()
-    const from = other.up ? other.view.leader : undefined
-    if (from !== undefined)
-      server.give({ type: 'committed', from, term: other.view.term, index: other.machineIndex })
+    if (other.up) server.give({ type: 'committed', term: other.view.term, index: other.machineIndex })
   }
 
   /** Also trims the log, usually as far as allowed. */
