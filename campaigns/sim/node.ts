@@ -37,7 +37,7 @@ import {
   type Environment,
   type Instruments,
 } from '../../src/server/assembly.ts'
-import { environmentOf, portOf, SILENT } from './engine/machine.ts'
+import { clientPortOf, environmentOf, peerPortOf, SILENT } from './engine/machine.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
@@ -399,7 +399,7 @@ export class SimulatedNode {
     this.assembled?.(node, process)
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
-    const [forClients, forPeers] = [portOf(node.forClients, false), portOf(node.forPeers, true)]
+    const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
     if (this.#runsOldRelease) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
@@ -467,7 +467,7 @@ export class SimulatedNode {
       this.#config,
       { ...loaded, machine: watch(loaded.machine), restore },
       {
-        ...environmentOf(this.#config, process, network),
+        ...environmentOf(this.#config, loaded, process, network),
         ...this.storesOf?.(process),
         seed: this.#rng.below(2 ** 32),
         randomBytes: (count) => this.#idRng.bytes(count),

@@ -87,4 +87,16 @@ export const SELF_REPAIR: readonly Mutant[] = [
     ],
     caughtBy: selfRepair(40),
   },
+  {
+    name: 'peer-port-admits-unknown-nodes',
+    mistake: "A node that was recovered at its old leader's address executes what the old cluster forwards",
+    edits: [
+      {
+        file: 'src/server/peer-guard.ts',
+        find: 'return incarnation !== undefined && nodeHeader ===',
+        replace: 'return incarnation === undefined || nodeHeader ===',
+      },
+    ],
+    caughtBy: tests('requests/forwarding'),
+  },
 ]

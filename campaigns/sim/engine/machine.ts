@@ -5,12 +5,17 @@ import type { Handlers } from '../../../src/requests/interceptors.ts'
 import type { AcceptedStream } from '../../../src/rpc/accepted-stream.ts'
 import { NodeBacklog } from '../../../src/rpc/backlog.ts'
 import { ClientAccounts } from '../../../src/rpc/client-accounts.ts'
+import { Headers } from '../../../src/rpc/http2/headers.ts'
 import type { StreamHandler } from '../../../src/rpc/message-stream.ts'
+import type { AcceptedConnection } from '../../../src/rpc/open-connections.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
-import type { Environment } from '../../../src/server/assembly.ts'
+import type { AssembledNode, Environment } from '../../../src/server/assembly.ts'
+import type { LoadedReplica } from '../../../src/replica/loading.ts'
+import { PeerGuard } from '../../../src/server/peer-guard.ts'
+import { NODE_HEADER, nodeHeaderOf } from '../../../src/transport/hello.ts'
 import { clientAddress } from './addresses.ts'
 import { simulatedChannel } from './channel.ts'
-import { CLIENT_STALL_TIMEOUT_MS, type Network } from './network.ts'
+import { CLIENT_STALL_TIMEOUT_MS, type Network, type PortHandler } from './network.ts'
 import type { Process } from './process.ts'
 import { serveCalls } from './unary.ts'
 
@@ -20,11 +25,13 @@ export const SILENT = pino({ level: 'silent' })
 /** What a simulated machine gives the node that runs on it. */
 export function environmentOf(
   config: NodeConfig,
+  { directory }: LoadedReplica,
   process: Process,
   network: Network,
   clock: Clock = process.clock,
 ): Omit<Environment, 'seed'> {
-  const dialCalls = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+  const nodeHeader = nodeHeaderOf({ id: config.id, incarnation: directory.identity.incarnation })
+  const dialCalls = network.dialer(process, CLIENT_STALL_TIMEOUT_MS, [[NODE_HEADER, nodeHeader]])
   return {
     clock,
     scheduler: new Scheduler(clock),
@@ -41,16 +48,35 @@ export function environmentOf(
   }
 }
 
+/** A node's client port on the simulated network. */
+export function clientPortOf(node: AssembledNode): Map<string, StreamHandler> {
+  return portOf(node.forClients, false)
+}
+
+/** A node's peer port on the simulated network. Like the real one, it refuses calls from unknown nodes. */
+export function peerPortOf(node: AssembledNode, { directory }: LoadedReplica): Map<string, PortHandler> {
+  const guard = new PeerGuard(directory, '', node.transport.streamHandlers.keys())
+  const unary = new Set(node.forPeers.flatMap((api) => [...api.unary.keys()]))
+  const guarded =
+    (path: string, handle: StreamHandler): PortHandler =>
+    (stream, fields) => {
+      const headers = new Headers({ fields: [[':path', path], ...fields], isTruncated: false })
+      // Simulated connections have no certificates.
+      const refusal = guard.refusalOf(headers, {} as AcceptedConnection)
+      if (refusal === undefined) handle(stream)
+      else if (unary.has(path)) serveCalls(path, (call) => call.fail(refusal), true)(stream)
+      else stream.end()
+    }
+  return new Map([...portOf(node.forPeers, true)].map(([path, handle]) => [path, guarded(path, handle)]))
+}
+
 /**
  * Adapts the handlers of a port to the simulated network. Its streams have no metadata, so etcd's streams and backups
  * cannot be dialed.
  *
  * @param forwarded true for the peer port
  */
-export function portOf(
-  apis: readonly Handlers<AcceptedStream>[],
-  forwarded: boolean,
-): Map<string, StreamHandler> {
+function portOf(apis: readonly Handlers<AcceptedStream>[], forwarded: boolean): Map<string, StreamHandler> {
   return new Map(
     apis.flatMap(({ streams, unary }) => [
       ...(streams as unknown as ReadonlyMap<string, StreamHandler>),

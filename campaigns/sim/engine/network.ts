@@ -1,4 +1,5 @@
-import type { Dial, StreamHandler } from '../../../src/rpc/message-stream.ts'
+import type { Field } from '../../../src/rpc/http2/hpack.ts'
+import type { Dial, IncomingStream } from '../../../src/rpc/message-stream.ts'
 import type { Rng } from './rng.ts'
 import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
@@ -24,9 +25,12 @@ export interface NetworkWatcher {
   lost(from: string, to: string, frame: Uint8Array): void
 }
 
+/** Accepts a stream, which comes with its dialer's headers. */
+export type PortHandler = (stream: IncomingStream, headers: readonly Field[]) => void
+
 interface Listener {
   readonly process: Process
-  readonly handler: StreamHandler
+  readonly handler: PortHandler
 }
 
 /** How long a stalled client connection stays open, in milliseconds. The client protocol has no pings. */
@@ -68,7 +72,7 @@ export class Network {
   }
 
   /** Registers a process's handlers, by path, for streams dialed to an address. */
-  listen(address: string, process: Process, handlers: ReadonlyMap<string, StreamHandler>): void {
+  listen(address: string, process: Process, handlers: ReadonlyMap<string, PortHandler>): void {
     for (const [path, handler] of handlers) this.#listeners.set(address + path, { process, handler })
   }
 
@@ -76,15 +80,16 @@ export class Network {
    * Creates the dial function for a process.
    *
    * @param stallTimeoutMs how long a stalled connection stays open
+   * @param headers sent with every stream
    */
-  dialer(process: Process, stallTimeoutMs: number): Dial {
+  dialer(process: Process, stallTimeoutMs: number, headers: readonly Field[] = []): Dial {
     return (address, path, listener) => {
       const host = process.name
       const far = address.slice(0, address.indexOf(':'))
       const connection = new Connection(this, process, host, far, path, stallTimeoutMs)
       this.#connections.add(connection)
       connection.near.listen(listener)
-      connection.near.arrive({ isFrame: false, run: () => this.#connect(connection, address) })
+      connection.near.arrive({ isFrame: false, run: () => this.#connect(connection, address, headers) })
       return connection.near
     }
   }
@@ -137,7 +142,7 @@ export class Network {
     this.#connections.delete(connection)
   }
 
-  #connect(connection: Connection, address: string): void {
+  #connect(connection: Connection, address: string, headers: readonly Field[]): void {
     const listener = this.#listeners.get(address + connection.path)
     const { near, farHost } = connection
     if (!this.isReachable(near.host, farHost) || (listener === undefined && this.rng.chance(0.3))) {
@@ -150,7 +155,7 @@ export class Network {
       connection.break(`${address} refused the connection`)
     } else {
       const far = connection.established(listener.process)
-      listener.process.deliver(() => listener.handler(far))
+      listener.process.deliver(() => listener.handler(far, headers))
     }
   }
 }

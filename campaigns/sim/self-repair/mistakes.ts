@@ -1,3 +1,4 @@
+import type { AssembledNode } from '../../../src/server/assembly.ts'
 import { examine } from '../../../src/storage/recovery/examination.ts'
 import { makeNewCluster } from '../../../src/storage/recovery/new-cluster.ts'
 import type { DiskImage } from '../engine/disk.ts'
@@ -110,10 +111,10 @@ function mountEarlierInstallation(world: World, rng: Rng): void {
 
 /** One node is turned into a new cluster, as by a restore, but the others keep their data. */
 function recoverOnlyOneNode(world: World, rng: Rng): void {
-  const victim = rng.pick(world.nodes)
+  // For a moment, the others still forward requests to a leader's address.
+  const victim = world.leader && rng.chance(0.5) ? world.node(world.leader) : rng.pick(world.nodes)
   const others = world.nodes.filter((node) => node !== victim)
   const startsFirst = rng.chance(0.5)
-  for (const node of startsFirst ? world.nodes : [victim]) node.crash(true)
   const stranger = new Stranger(hostOf(world), victim, victim.disk.image(), true)
   let isRecovered = false
   recover(stranger, new Process('operator', world.events), rng).then(
@@ -121,6 +122,7 @@ function recoverOnlyOneNode(world: World, rng: Rng): void {
     (error) => world.threw(error),
   )
   wait(world, DETECTION_MS, () => isRecovered)
+  for (const node of startsFirst ? world.nodes : [victim]) node.crash(true)
   stranger.start()
   if (startsFirst) {
     if (!wait(world, DETECTION_MS, () => isReady(stranger)))
@@ -133,6 +135,8 @@ function recoverOnlyOneNode(world: World, rng: Rng): void {
     if (isReady(stranger) && others.some(isReady)) world.broken('one cluster', 'two clusters are ready')
     return false
   })
+  if (stranger.hasForwardedRequest)
+    world.broken('one cluster', `${victim.id} accepted a request of the old cluster`)
   if (!others.some(isReady)) world.broken('one cluster', 'the old cluster is not ready either')
   stranger.end()
 }
@@ -151,12 +155,22 @@ async function recover(node: SimulatedNode, operator: Process, rng: Rng): Promis
 
 /** A process with a node's settings, but on a disk that is not part of the checked history. */
 class Stranger extends SimulatedNode {
+  /** True once it has accepted a request that another node forwarded. */
+  hasForwardedRequest = false
   #isOver = false
 
   constructor(host: NodeHost, { id }: SimulatedNode, image: DiskImage | undefined, isHidden: boolean) {
     super(host, id, { ...DEFAULT_SETUP, isHidden })
     if (image !== undefined) this.disk.restore(image)
     this.mayBeRetired = true
+  }
+
+  protected override assembled({ observer }: AssembledNode): void {
+    const attempted = observer.attempted.bind(observer)
+    observer.attempted = (request) => {
+      this.hasForwardedRequest ||= request.caller.forwarded === true
+      attempted(request)
+    }
   }
 
   override start(): void {

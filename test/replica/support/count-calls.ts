@@ -14,7 +14,7 @@ import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { Network } from '../../../campaigns/sim/engine/network.ts'
 import { Process } from '../../../campaigns/sim/engine/process.ts'
 import { type AssembledNode, assembleNode } from '../../../src/server/assembly.ts'
-import { environmentOf, portOf, SILENT } from '../../../campaigns/sim/engine/machine.ts'
+import { environmentOf, peerPortOf, SILENT } from '../../../campaigns/sim/engine/machine.ts'
 import { CountedCall } from '../../../src/rpc/counted-call.ts'
 import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 
@@ -49,11 +49,11 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
     pickIncarnation: () => 1,
   })
   const node = assembleNode(config, loaded, {
-    ...environmentOf(config, process, network, clock),
+    ...environmentOf(config, loaded, process, network, clock),
     seed: IDS.indexOf(id),
     instruments: { transportOptions: { random: () => 0.5 } },
   })
-  network.listen(peerAddress(id), process, portOf(node.forPeers, true))
+  network.listen(peerAddress(id), process, peerPortOf(node, loaded))
   await node.start(peerAddress(id))
   return { ...node, id }
 }
