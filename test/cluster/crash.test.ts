@@ -15,6 +15,7 @@ describe('kill -9', () => {
       await cluster.leader(term)
       await writer.more(200)
       leader.start()
+      await cluster.restarted(leader)
       await writer.more(200)
     }
     await writer.stop()

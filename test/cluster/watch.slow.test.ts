@@ -37,6 +37,7 @@ describe('watches in a cluster of three processes', () => {
       for (let i = 0; i < 20; i++) await put('k1', `${round}.${i}`)
       victim.start()
       for (let i = 0; i < 20; i++) await put('k1', `${round}.${i + 20}`)
+      await cluster.restarted(victim)
     }
     await put('k1', 'end')
     for (const found of await Promise.all(got)) assert.deepEqual(found, all)

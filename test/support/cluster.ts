@@ -266,6 +266,13 @@ export class TestCluster implements AsyncDisposable {
     })
   }
 
+  /** Waits until a restarted node responds. Killing another node before that would cost the majority. */
+  async restarted(node: TestNode): Promise<void> {
+    await this.until(`${node.id} to start`, async () =>
+      (await this.statuses()).some(({ id }) => id === node.id),
+    )
+  }
+
   /** The highest term that any node knows. */
   async term(): Promise<number> {
     return Math.max(...(await this.statuses()).map((status) => status.term ?? 0))
