@@ -1,3 +1,4 @@
+import { Level } from '../../../../src/kv/feature-level.ts'
 import type { Cluster, Step } from '../cluster.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
@@ -18,6 +19,8 @@ interface StandbyRecord {
   readonly sinceMs: number
   /** True if the operator has allowed it to discard its data. */
   mayDiscard: boolean
+  /** True if it followed at a feature level that cannot store a source's identity, and has stored none since. */
+  lacksIdentity: boolean
 }
 
 /** Checks that a standby holds a prefix of its source's history, or has stopped for a valid reason. */
@@ -38,6 +41,7 @@ export class StandbyChecks {
       copiedAt: 0,
       sinceMs: this.#world.events.now,
       mayDiscard,
+      lacksIdentity: false,
     }
     known.mayDiscard ||= mayDiscard
     this.#standbys.set(standby, known)
@@ -57,6 +61,8 @@ export class StandbyChecks {
     const { following } = after.archiveAndStandby
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
+    known.lacksIdentity ||= after.featureLevel < Level.Identity
+    known.lacksIdentity &&= following.sourceIdentity === undefined
     const { state } = after
     const prefix = textOf(following.prefix)
     const { kept, mayDiscard } = known
@@ -115,7 +121,7 @@ export class StandbyChecks {
    */
   #stopped(
     standby: Cluster,
-    { sources, kept, sinceMs }: StandbyRecord,
+    { sources, kept, sinceMs, lacksIdentity }: StandbyRecord,
     continuing: readonly Cluster[],
   ): void {
     const inOrder = [...sources]
@@ -123,7 +129,10 @@ export class StandbyChecks {
     const differs = isReplaced || continuing.length < sources.size || (kept === undefined && sources.size > 1)
     const isUnprovable = continuing.some(
       (source) =>
-        (sources.size > 1 || this.#world.isEtcd(source.site) || source.identifiedAtMs > sinceMs) &&
+        (sources.size > 1 ||
+          lacksIdentity ||
+          this.#world.isEtcd(source.site) ||
+          source.identifiedAtMs > sinceMs) &&
         source.step!.compactedRevision > (kept?.revision ?? 0),
     )
     this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
