@@ -4,8 +4,11 @@ import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { defaultsOf, scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. */
-const SEEDS = [1, 2, 3, 926]
+/**
+ * The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. In seed
+ * 198484802, a compaction follows a segment whose acknowledgment was lost.
+ */
+const SEEDS = [1, 2, 3, 926, 198484802]
 const OPTIONS = defaultsOf({ recovery: true })
 
 describe('the recovery simulation', () => {

@@ -159,7 +159,9 @@ export class Archiver {
   async #writeChanges(): Promise<void> {
     this.#archive ??= await this.#open()
     if (this.#isCopying) return
-    if (this.#position === undefined) await this.#resume(this.#archive)
+    // A write that failed may have been stored, so ask the target before skipping anything.
+    if (this.#position === undefined || (this.#changes.error !== '' && !this.#isComplete(this.#position)))
+      await this.#resume(this.#archive)
     const startedAt = this.#now
     const { revision, archiveAndStandby } = this.#deps.replica.machine
     let outcome
@@ -232,7 +234,11 @@ export class Archiver {
   /** Some changes or events are no longer available, so archiving can only continue from a new base. */
   #handleLoss(): void {
     const { revision } = this.#deps.replica.machine
-    if (revision > Math.max(this.neededRevision, this.#baseRevision)) return this.#skipToPresent()
+    if (revision > Math.max(this.neededRevision, this.#baseRevision)) {
+      // Require the base even if a segment that arrives late closes the gap in the object names.
+      this.#losses++
+      return this.#skipToPresent()
+    }
     // Object names would not reveal a skip within the revision where a segment or base ends, so write nothing until
     // there is a new base.
     this.#losses ||= 1
