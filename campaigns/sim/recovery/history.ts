@@ -67,6 +67,13 @@ export class History {
     return own !== undefined && keysText(within(own.keys, prefix)) === keysText(keys)
   }
 
+  /** True if this history skipped the state's revision, but inherited exactly its keys with the prefix. */
+  hasSkipped(state: State, prefix: string): boolean {
+    const { upTo = Infinity } = this.inherited ?? {}
+    const isSkipped = state.revision > upTo && this.at(state.revision).length === 0
+    return isSkipped && this.has({ ...state, revision: upTo }, prefix)
+  }
+
   /**
    * Describes how a state differs from the states at a revision. Returns undefined if it matches one of them.
    *

@@ -79,7 +79,10 @@ export class StandbyChecks {
       return undefined
     }
     if (isStopped(before)) standby.broken('standbys', 'it changed after it had stopped')
-    const allowed = mayDiscard ? [...known.sources] : continuing
+    // It loses nothing by following a restore of an earlier revision that has the same keys.
+    const allowed = [...known.sources].filter(
+      (source) => mayDiscard || continuing.includes(source) || source.history.hasSkipped(kept!, prefix),
+    )
     const source = allowed.findLast(({ history, revision }) =>
       isComplete ? history.has(state, prefix) : revision >= state.revision,
     )
