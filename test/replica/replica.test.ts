@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { pino } from 'pino'
 import { DiskError } from '../../src/errors.ts'
-import { resolveConfig } from '../../src/config/config.ts'
-import { loadReplica } from '../../src/replica/loading.ts'
-import { Replica } from '../../src/replica/replica.ts'
+import type { Replica } from '../../src/replica/replica.ts'
 import type { Database, DatabaseOptions } from '../../src/storage/disk.ts'
 import type { TransportHandler } from '../../src/transport/transport.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -12,7 +9,7 @@ import * as messages from '../raft/support/messages.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { RecordedWrite } from './support/driven.ts'
-import { Scheduler } from '../../src/scheduler.ts'
+import { startLoneReplica } from './support/lone-replica.ts'
 
 /** A disk that can be switched so that all writes fail, or one fails and the rest hang. */
 class BreakableDisk extends MemoryDisk {
@@ -59,28 +56,7 @@ class Fixture {
 
   static async start(peers: string): Promise<Fixture> {
     const fixture = new Fixture()
-    const { clock, disk } = fixture
-    const logger = pino({ level: 'silent' })
-    const flags = { id: 'n1', peers, checkpointIntervalMs: '3600000' }
-    const { config } = resolveConfig({ flags })
-    const loaded = await loadReplica(config, { disk, clock, logger })
-    fixture.replica = new Replica(config, loaded, {
-      transport: {
-        start: async (handler) => void (fixture.handler = handler),
-        send: () => {},
-        setPeers: () => {},
-        probe: async () => undefined,
-        sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
-        close: async () => {},
-      },
-      clock,
-      logger,
-      scheduler: new Scheduler(clock),
-      seed: 1,
-      clientAddress: 'n1:7001',
-    })
-    await fixture.replica.start('127.0.0.1:8001')
-    return fixture
+    return Object.assign(fixture, await startLoneReplica(peers, fixture.disk, fixture.clock))
   }
 
   /** A single node that is leader and has changes to checkpoint. */

@@ -146,4 +146,28 @@ export const RECOVERY: readonly Mutant[] = [
     ],
     caughtBy: recovery(),
   },
+  {
+    name: 'disaster-failed-upload-presumed-lost',
+    mistake: 'The archiver skips compacted changes without checking whether its failed upload was stored',
+    edits: [
+      {
+        file: 'src/backup/archive/writer/archiver.ts',
+        find: `(this.#changes.error !== '' && !this.#isComplete(this.#position))`,
+        replace: `(this.#changes.error === 'never' && !this.#isComplete(this.#position))`,
+      },
+    ],
+    caughtBy: tests('backup/archive/failed-uploads'),
+  },
+  {
+    name: 'disaster-late-upload-hides-a-skip',
+    mistake: 'A late segment closes the gap in the object names, so no base covers the skipped events',
+    edits: [
+      {
+        file: 'src/backup/archive/writer/archiver.ts',
+        find: `this.#losses++\n      return this.#skipToPresent()`,
+        replace: `return this.#skipToPresent()`,
+      },
+    ],
+    caughtBy: tests('backup/archive/failed-uploads'),
+  },
 ]

@@ -1,0 +1,152 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { inspect } from 'node:util'
+import { pino } from 'pino'
+import { Archive } from '../../../src/backup/archive/archive.ts'
+import { openRestorePoint, withState } from '../../../src/backup/archive/reader/rebuild.ts'
+import { Timeline } from '../../../src/backup/archive/reader/timeline.ts'
+import type { ObjectStore } from '../../../src/backup/archive/stores/object-store.ts'
+import { Journal } from '../../../src/backup/archive/writer/journal.ts'
+import * as runtime from '../../../src/backup/archive/writer/runtime.ts'
+import { systemClock } from '../../../src/clock.ts'
+import { DamagedDataError } from '../../../src/errors.ts'
+import type { Operation } from '../../../src/kv/types.ts'
+import { decodeCommand } from '../../../src/wire/command.ts'
+import { RecordedWrite } from '../../replica/support/driven.ts'
+import { startLoneReplica } from '../../replica/support/lone-replica.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { MemoryDisk } from '../../support/memory-disk.ts'
+import { until } from '../../support/until.ts'
+import { archiveIn } from './support.ts'
+
+const SETTINGS = { location: 'memory', folder: '', lagMs: 3_600_000, keepMs: 3_600_000, recipients: [] }
+const LEASE = 7n
+
+/** A target that can fail an upload and still store it. */
+class Target {
+  /** The number of listings that do not show the next upload, which fails. Undefined: uploads succeed. */
+  delay: number | undefined
+  readonly store: ObjectStore
+  readonly #inner = archiveIn().store
+  #late: { name: string; chunks: Uint8Array[]; listings: number } | undefined
+
+  constructor() {
+    this.store = {
+      ...this.#inner,
+      put: async (name, content) => {
+        if (this.delay === undefined) return this.#inner.put(name, content)
+        this.#late = { name, chunks: [], listings: this.delay }
+        this.delay = undefined
+        for await (const chunk of content) this.#late.chunks.push(chunk)
+        throw new Error('the upload timed out')
+      },
+      list: async (folder) => {
+        if (this.#late?.listings === 0) await this.#inner.put(this.#late.name, this.#late.chunks)
+        if (this.#late !== undefined) this.#late.listings--
+        return this.#inner.list(folder)
+      },
+    }
+  }
+}
+
+/** An archiver that has written its first base. Nothing keeps the history for it, as on a former follower. */
+async function start() {
+  const clock = new ManualClock()
+  const { replica } = await startLoneReplica('n1=127.0.0.1:8001', new MemoryDisk(), clock)
+  const settled = (what: string, isDone: () => boolean) => until(what, () => clock.settle().then(isDone))
+  async function finish<T>(promise: Promise<T>): Promise<T> {
+    let isDone = false
+    await Promise.all([promise.finally(() => (isDone = true)), settled('the operation', () => isDone)])
+    return promise
+  }
+  await clock.advance(3000)
+  await finish(replica.store.mirror({ type: 'setArchive', archive: SETTINGS }))
+
+  const target = new Target()
+  const controller = new AbortController()
+  const journalDeps = { now: Date.now, isLeaderIn: () => true, replayEnd: 0, save() {} }
+  const archiver = new runtime.Archiver(
+    SETTINGS,
+    new Journal(replica.machine, journalDeps),
+    controller.signal,
+    {
+      ...runtime,
+      openStore: async () => target.store,
+      author: { clusterId: 'c', clusterName: 'test', nodeId: 'n1', version: '1.2.3' },
+      logger: pino({ level: 'silent' }),
+      clock,
+      replica,
+    },
+  )
+  async function catchUp(): Promise<void> {
+    await finish(archiver.writeNow())
+    await settled('the archive', () => archiver.progress.behindMs === 0 && archiver.progress.baseAtMs > 0)
+  }
+  await catchUp()
+
+  const put = decodeCommand(new RecordedWrite('k').data)
+  return {
+    catchUp,
+    async write(operation: Operation = put.operation): Promise<number> {
+      const request = new RecordedWrite('unused')
+      replica.store.write({ ...put, operation }, request)
+      await settled('a response', () => request.responses.length > 0)
+      assert.ok(request.succeeded, inspect(request.responses))
+      return replica.machine.revision
+    },
+    async failUpload(delay: number): Promise<void> {
+      target.delay = delay
+      await finish(archiver.writeNow())
+      assert.equal(archiver.progress.error, 'the upload timed out')
+    },
+    timeline: () => Timeline.of(new Archive(target.store, ''), String),
+    async [Symbol.asyncDispose](): Promise<void> {
+      controller.abort()
+      await finish(replica.stop())
+    },
+  }
+}
+
+/** Restores the end of an archive, and returns the ids of its leases. */
+async function restoredLeases(timeline: Timeline, newestBase?: number): Promise<bigint[]> {
+  const point = timeline.atRevision(timeline.end.revision, newestBase)
+  const ids: bigint[] = []
+  await withState(
+    openRestorePoint(timeline.archive, point, () => {}),
+    systemClock(),
+    async ({ leases }) => void ids.push(...Array.from(leases.all(), ({ id }) => id)),
+  )
+  return ids
+}
+
+describe('an archive whose history is compacted after a failed upload', () => {
+  async function staged(delay: number) {
+    const node = await start()
+    const revision = await node.write()
+    await node.failUpload(delay)
+    await node.write({ type: 'grantLease', lease: LEASE, ttlMs: 60_000 })
+    await node.write({ type: 'compact', revision })
+    await node.catchUp()
+    await node.write()
+    await node.catchUp()
+    return Object.assign(node, { revision })
+  }
+
+  it('continues from the upload if it was stored', async () => {
+    await using node = await staged(0)
+    const timeline = await node.timeline()
+    assert.equal(timeline.catalog.bases.length, 1)
+    assert.deepEqual(await restoredLeases(timeline), [LEASE])
+  })
+
+  it('gets a new base if the upload arrives late, and refuses a restore that would miss a lease', async () => {
+    await using node = await staged(1)
+    const timeline = await node.timeline()
+    assert.deepEqual(await timeline.gaps(), [])
+    assert.deepEqual(await restoredLeases(timeline), [LEASE])
+    await assert.rejects(restoredLeases(timeline, node.revision - 1), {
+      constructor: DamagedDataError,
+      message: /users or leases is missing .* at or after a later base/,
+    })
+  })
+})
