@@ -75,6 +75,17 @@ describe('three containers', () => {
     }
   })
 
+  it('have an image whose hints name its own command', async () => {
+    const image = (await cluster.docker('inspect', '--format={{.Image}}', 'balsa-n1-1')).trim()
+    const command = ['cluster', 'start', '--nodes=1', '--dir=/data/local']
+    const container = (await cluster.docker('run', '--detach', '--network=none', image, ...command)).trim()
+    try {
+      assert.doesNotMatch(await cluster.logged(container, /balsa put /), /npx/)
+    } finally {
+      await cluster.docker('rm', '--force', '--volumes', container)
+    }
+  })
+
   it('refuse a node started with a different configuration, and continue without it', async () => {
     const client = cluster.client()
     const leader = await cluster.leader()

@@ -66,7 +66,7 @@ export const MANAGED_VARIABLES: readonly string[] = Object.freeze([
   ...[...MANAGED_SETTINGS].flatMap((key) => variableNames(flagOf(key))),
 ])
 
-/** The command that runs this CLI. The single executable and the Debian package set the variable to their path. */
+/** The command that runs this CLI. The executable, the Debian package and the image set the variable. */
 export function commandOf({ BALSA_EXECUTABLE: path, PATH }: SharedSettings['env']): string {
   if (!path) return 'npx balsa'
   return quote(PATH?.split(delimiter).includes(dirname(path)) ? basename(path) : path)
