@@ -72,7 +72,7 @@ async function start() {
     {
       ...runtime,
       openStore: async () => target.store,
-      author: { clusterId: 'c', clusterName: 'test', nodeId: 'n1', version: '1.2.3' },
+      author: { clusterId: new Uint8Array(16), clusterName: 'test', nodeId: 'n1', version: '1.2.3' },
       logger: pino({ level: 'silent' }),
       clock,
       replica,
