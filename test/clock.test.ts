@@ -16,5 +16,9 @@ it('timers get only delays that Node.js accepts without a warning', (t) => {
   const delays = spies.map(({ mock }) => mock.calls.map((call) => call.arguments[1]))
   t.mock.restoreAll()
   syncBuiltinESMExports()
-  for (const each of delays) assert.deepEqual(each, [0, 0, 7, 2 ** 31 - 1])
+  // A deadline's timer has a margin.
+  assert.deepEqual(delays, [
+    [0, 0, 7, 2 ** 31 - 1],
+    [0, 0, 13, 2 ** 31 - 1],
+  ])
 })

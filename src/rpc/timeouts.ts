@@ -28,7 +28,10 @@ export function formatTimeout(milliseconds: number): string {
   return `${MAX_COUNT}H`
 }
 
-/** Starts a timer for a deadline, which may already have passed or be beyond the range of `setTimeout`. */
+/**
+ * Starts a timer for a deadline, which may have passed or be beyond the range of `setTimeout`. The margin covers clock
+ * drift and timers that fire early: etcd's Go client repeats even a write if it expires here first.
+ */
 export function startTimer(milliseconds: number, run: () => void): NodeJS.Timeout {
-  return setTimeout(run, timerDelay(milliseconds))
+  return setTimeout(run, timerDelay(Math.ceil(milliseconds * 1.001) + 5))
 }
