@@ -5,7 +5,8 @@
 // from its revision, and no progress notification is early.
 //
 // A round also fails if it did too little or a validator times out, and then keeps its history and logs. Every run ends
-// with a control, in which the validators must reject the build that drops an event. Go must be 1.26 or later.
+// with puts whose deadlines expire in flight, none of which the client may repeat, and with a control, in which the
+// validators must reject the build that drops an event. Go must be 1.26 or later.
 //
 // The validators are unmodified, but part of their input is ours. They need the order of writes, which etcd reads from
 // its own log. Here, a separate client reads the whole store at every revision, and etcd's model must explain each one
@@ -18,7 +19,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { buildMutant } from './mutant.ts'
-import { runRound, TRAFFICS, type Traffic } from './round.ts'
+import { runDeadlineRound, runRound, TRAFFICS, type RoundResult, type Traffic } from './round.ts'
 
 const CHECKER_SOURCE = fileURLToPath(new URL('checker', import.meta.url))
 const BUILD_TIMEOUT_MS = 30 * 60_000
@@ -88,17 +89,14 @@ async function runCampaign({
     console.log(`Round ${round + 1} of ${rounds}: ${traffic} traffic, seed ${seed}`)
     const cli = dropEvent ? mutant : undefined
     const result = await runRound({ checker, cli, traffic, faults: { seed, durationMs: seconds * 1000 } })
-    console.log(`  ${describe(result.counts)}`)
+    report(`seed ${seed}`, result)
     for (const [name, count] of Object.entries(result.counts)) totals[name] = (totals[name] ?? 0) + count
-    const problems = Object.entries(result.checks).filter(([, problem]) => problem !== '')
-    for (const [name, problem] of problems)
-      console.log(`failed: robustness, seed ${seed}: ${name}: ${problem.slice(0, 1000)}`)
-    if (problems.length > 0) console.log(`  The history and logs are in ${result.keep()}`)
-    failed += problems.length
-    passed += Object.keys(result.checks).length - problems.length
   }
   console.log(`In total: ${describe(totals)}`)
   if (dropEvent) return
+
+  console.log('Deadlines: no put may be applied twice')
+  report('deadlines', await runDeadlineRound(checker))
 
   console.log('Control: a build that drops one watch event must be rejected')
   const control = await runRound({ checker, cli: mutant, traffic: 'kubernetes', faults: undefined })
@@ -110,6 +108,16 @@ async function runCampaign({
     console.log(`  rejected: ${reason[0]}`)
     passed++
   }
+}
+
+function report(round: string, result: RoundResult): void {
+  console.log(`  ${describe(result.counts)}`)
+  const problems = Object.entries(result.checks).filter(([, problem]) => problem !== '')
+  for (const [name, problem] of problems)
+    console.log(`failed: robustness, ${round}: ${name}: ${problem.slice(0, 1000)}`)
+  if (problems.length > 0) console.log(`  The history and logs are in ${result.keep()}`)
+  failed += problems.length
+  passed += Object.keys(result.checks).length - problems.length
 }
 
 function describe(counts: Readonly<Record<string, number>>): string {

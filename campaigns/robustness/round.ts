@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { FaultyCluster } from '../coordination/cluster.ts'
 import { injectFaults, waitForWrites } from './faults.ts'
@@ -34,6 +35,7 @@ const MIN_COUNTS = {
 }
 
 const PROGRESS_INTERVAL_MS = 5000
+const DEADLINE_ROUND_TIMEOUT_MS = 5 * 60_000
 
 interface RoundOptions {
   /** The compiled Go program. */
@@ -51,15 +53,28 @@ interface Outcome {
   readonly counts: Readonly<Record<string, number>>
 }
 
-interface RoundResult extends Outcome {
+export interface RoundResult extends Outcome {
   /** Copies the history, logs and data to a directory that outlives this process, and returns its path. */
   keep(): string
 }
 
 /** Runs the checker against a new cluster. */
-export async function runRound(options: RoundOptions): Promise<RoundResult> {
+export function runRound(options: RoundOptions): Promise<RoundResult> {
+  return runInNewDirectory((dir) => check(dir, options))
+}
+
+/** Runs checker/deadlines.go against a new cluster without faults. */
+export function runDeadlineRound(checker: string): Promise<RoundResult> {
+  return runInNewDirectory(async (dir) => {
+    await using cluster = await FaultyCluster.start(dir, { env: { BALSA_WARM_UP: 'off' } })
+    const args = ['--endpoints', cluster.endpoints.join(), '--deadlines']
+    return JSON.parse(await run(checker, args, { timeoutMs: DEADLINE_ROUND_TIMEOUT_MS })) as Outcome
+  })
+}
+
+async function runInNewDirectory(round: (dir: string) => Promise<Outcome>): Promise<RoundResult> {
   const dir = temporaryDirectory()
-  const outcome = await check(dir, options).catch((error: unknown) => ({
+  const outcome = await round(dir).catch((error: unknown) => ({
     checks: { run: String(error) },
     counts: {},
   }))

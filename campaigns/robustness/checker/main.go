@@ -54,7 +54,12 @@ func main() {
 	endpoints := flag.String("endpoints", "", "client addresses, separated by commas")
 	name := flag.String("traffic", "kubernetes", "kind of traffic")
 	dir := flag.String("history", "", "directory for the history; replaced if it exists")
+	deadlines := flag.Bool("deadlines", false, "send puts with very short deadlines instead, and look for duplicates")
 	flag.Parse()
+	if *deadlines {
+		raceDeadlines(strings.Split(*endpoints, ",")).print()
+		return
+	}
 	load, ok := traffics[*name]
 	if !ok || *endpoints == "" || *dir == "" {
 		flag.Usage()
@@ -82,7 +87,7 @@ func main() {
 	if result.Checks["catch-up"] == "" {
 		result.judge(logger, *dir, reports, states, validate.Config{ExpectRevisionUnique: detail.ExpectUniqueRevision})
 	}
-	fmt.Printf("\n%s\n", must(json.Marshal(result)))
+	result.print()
 }
 
 // judge runs etcd's validators. One that times out fails.
@@ -223,6 +228,10 @@ func (o outcome) record(name string, err error) {
 	if err != nil {
 		o.Checks[name] = err.Error()
 	}
+}
+
+func (o outcome) print() {
+	fmt.Printf("\n%s\n", must(json.Marshal(o)))
 }
 
 func save(path string, value any) {
