@@ -35,6 +35,9 @@ const TESTS = {
     'StartWatcherFromCompactedRevision|DeleteEventDrop.*|TxnRangeConsistency)$',
 }
 
+/** These follow from a test's parameters, whichever server it runs against. */
+const ALLOWED_SKIPS = ['options not supported by RangeStream', 'Skipping test for single-member cluster']
+
 async function runEtcdTests(checks: Checks): Promise<void> {
   const programs = etcdPrograms()
   const source = await sourceOf(`go.etcd.io/etcd/tests/v3@${ETCD_RELEASE}`)
@@ -52,7 +55,13 @@ async function runEtcdTests(checks: Checks): Promise<void> {
   for (const [name, only] of Object.entries(TESTS)) {
     const program = join(source, `${name}.test`)
     await go(source, 'test', '-tags', 'e2e', '-c', '-o', program, `./${name}`)
-    await runGoTests(checks, { program, folder: join(source, name), only, args: [`-bin-dir=${bin}`] })
+    await runGoTests(checks, {
+      program,
+      folder: join(source, name),
+      only,
+      allowedSkips: ALLOWED_SKIPS,
+      args: [`-bin-dir=${bin}`],
+    })
   }
 }
 

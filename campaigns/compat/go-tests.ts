@@ -13,6 +13,8 @@ export interface GoTests {
   /** Regular expressions for the test names to run and to skip. */
   readonly only: string
   readonly without?: string
+  /** The messages with which a test may skip itself. Any other skip fails. */
+  readonly allowedSkips?: readonly string[]
   readonly args?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
@@ -29,13 +31,14 @@ const LEAKED = 'BEFORE test'
 export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> {
   /** The failure by test name; undefined for tests that passed. */
   const results = new Map<string, string | undefined>()
-  const skipped = new Set<string>()
+  /** The last output of each test that skipped itself. */
+  const skipped = new Map<string, string>()
   console.log(`${basename(tests.program)} reports its results when it finishes`)
   for (let isUnfinished = true; isUnfinished;) {
     const open = new Set<string>()
     const before = results.size
     let hasLeaked = false
-    const done = [...results.keys(), ...skipped].filter((name) => !name.includes('/'))
+    const done = [...results.keys(), ...skipped.keys()].filter((name) => !name.includes('/'))
     const without = [tests.without, done.length > 0 ? `^(${done.join('|')})$` : undefined]
     const output = await outputOf(tests, without.filter((each) => each !== undefined).join('|'))
     // Go marks its own lines for parsers, because other output may appear mid-line.
@@ -44,7 +47,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
       if (event === 'RUN') open.add(name)
       else open.delete(name)
       if (event === 'SKIP' && sinceLastTest(output.slice(0, index)).includes(LEAKED)) hasLeaked = true
-      else if (event === 'SKIP') skipped.add(name)
+      else if (event === 'SKIP') skipped.set(name, lastLine(output.slice(0, index)))
       if (event === 'PASS') results.set(name, undefined)
       if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
     }
@@ -57,7 +60,16 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
     const isAlone = problem !== undefined && parts.every(([, problem]) => problem === undefined)
     if (parts.length === 0 || isAlone) checks.report(name, problem)
   }
-  if (skipped.size > 0) console.log(`${skipped.size} tests skipped themselves`)
+  for (const [name, message] of skipped) {
+    const reason = tests.allowedSkips?.find((allowed) => message.includes(allowed))
+    if (reason === undefined) checks.report(name, `skipped itself: ${message}`)
+    else console.log(`n/a   ${name}: ${reason}`)
+  }
+}
+
+function lastLine(output: string): string {
+  const text = output.trimEnd()
+  return text.slice(text.lastIndexOf('\n') + 1).trim()
 }
 
 /** The output since the previous test ended, starting at the failed assertion if there is one. */
