@@ -5,8 +5,8 @@
 // from its revision, and no progress notification is early.
 //
 // A round also fails if it did too little or a validator times out, and then keeps its history and logs. Every run ends
-// with puts whose deadlines expire in flight, none of which the client may repeat, and with a control, in which the
-// validators must reject the build that drops an event. Go must be 1.26 or later.
+// with puts whose deadlines expire in flight, none of which the client may repeat, and with two controls: a build that
+// ends calls early and one that drops an event must both be rejected. Go must be 1.26 or later.
 //
 // The validators are unmodified, but part of their input is ours. They need the order of writes, which etcd reads from
 // its own log. Here, a separate client reads the whole store at every revision, and etcd's model must explain each one
@@ -18,7 +18,7 @@ import { fileURLToPath } from 'node:url'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
-import { buildMutant } from './mutant.ts'
+import { buildMutant, DROP_EVENT, EARLY_DEADLINE } from './mutant.ts'
 import { runDeadlineRound, runRound, TRAFFICS, type RoundResult, type Traffic } from './round.ts'
 
 const CHECKER_SOURCE = fileURLToPath(new URL('checker', import.meta.url))
@@ -80,7 +80,7 @@ async function runCampaign({
     cwd: CHECKER_SOURCE,
     timeoutMs: BUILD_TIMEOUT_MS,
   })
-  const mutant = await buildMutant()
+  const mutant = await buildMutant(DROP_EVENT)
 
   const totals: Record<string, number> = {}
   for (let round = 0; round < rounds; round++) {
@@ -98,11 +98,19 @@ async function runCampaign({
   console.log('Deadlines: no put may be applied twice')
   report('deadlines', await runDeadlineRound(checker))
 
+  console.log('Control: a build that ends calls before their deadlines must be rejected')
+  const early = await runDeadlineRound(checker, await buildMutant(EARLY_DEADLINE))
+  reportControl(early, 'duplicates', /\d+ puts were applied twice/)
+
   console.log('Control: a build that drops one watch event must be rejected')
-  const control = await runRound({ checker, cli: mutant, traffic: 'kubernetes', faults: undefined })
-  const reason = /broke (Reliable|Resumable)/.exec(control.checks.watches ?? '')
+  const dropped = await runRound({ checker, cli: mutant, traffic: 'kubernetes', faults: undefined })
+  reportControl(dropped, 'watches', /broke (Reliable|Resumable)/)
+}
+
+function reportControl(result: RoundResult, check: string, expected: RegExp): void {
+  const reason = expected.exec(result.checks[check] ?? '')
   if (reason === null) {
-    console.log(`failed: robustness: the dropped event was not reported; see ${control.keep()}`)
+    console.log(`failed: robustness: the check for ${check} missed the control's bug; see ${result.keep()}`)
     failed++
   } else {
     console.log(`  rejected: ${reason[0]}`)

@@ -17,13 +17,20 @@ export const DROP_EVENT: Edit = {
   replace: `if (encoded.revision !== ${DROPPED_REVISION}) events.push(encoded)`,
 }
 
+/** Ends each call halfway to its deadline, so that etcd's client has time to repeat it. */
+export const EARLY_DEADLINE: Edit = {
+  file: 'src/rpc/timeouts.ts',
+  find: 'Math.ceil(milliseconds * 1.001) + 5',
+  replace: 'milliseconds / 2',
+}
+
 /** Copies the build, and recompiles the file with the bug. Resolves to the copy's `balsa` command. */
-export async function buildMutant(): Promise<string> {
+export async function buildMutant(bug: Edit): Promise<string> {
   const root = temporaryDirectory()
   for (const part of ['dist', 'protos', 'package.json'])
     cpSync(join(ROOT, part), join(root, part), { recursive: true })
   symlinkSync(join(ROOT, 'node_modules'), join(root, 'node_modules'))
-  for (const [file, source] of new SourceLocator(ROOT).edit([DROP_EVENT])) {
+  for (const [file, source] of new SourceLocator(ROOT).edit([bug])) {
     const { code } = await transform(source, { loader: 'ts', target: 'node20' })
     const compiled = join(root, file.replace(/^src(.*)\.ts$/, 'dist$1.js'))
     writeFileSync(compiled, code.replaceAll(/(from "\.[^"]*)\.ts"/g, '$1.js"'))

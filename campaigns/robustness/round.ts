@@ -64,9 +64,9 @@ export function runRound(options: RoundOptions): Promise<RoundResult> {
 }
 
 /** Runs checker/deadlines.go against a new cluster without faults. */
-export function runDeadlineRound(checker: string): Promise<RoundResult> {
+export function runDeadlineRound(checker: string, cli?: string): Promise<RoundResult> {
   return runInNewDirectory(async (dir) => {
-    await using cluster = await FaultyCluster.start(dir, { env: { BALSA_WARM_UP: 'off' } })
+    await using cluster = await FaultyCluster.start(dir, { cli, env: { BALSA_WARM_UP: 'off' } })
     const args = ['--endpoints', cluster.endpoints.join(), '--deadlines']
     return JSON.parse(await run(checker, args, { timeoutMs: DEADLINE_ROUND_TIMEOUT_MS })) as Outcome
   })

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { SourceLocator } from '../../campaigns/mutants/source-locator.ts'
-import { DROP_EVENT } from '../../campaigns/robustness/mutant.ts'
+import { DROP_EVENT, EARLY_DEADLINE } from '../../campaigns/robustness/mutant.ts'
 
 describe('the robustness campaign', () => {
-  it('has a control whose bug applies to the current source', () => {
-    const edited = new SourceLocator(fileURLToPath(new URL('../..', import.meta.url))).edit([DROP_EVENT])
-    assert.equal([...edited].length, 1)
+  it('has controls whose bugs apply to the current source', () => {
+    const locator = new SourceLocator(fileURLToPath(new URL('../..', import.meta.url)))
+    assert.equal([...locator.edit([DROP_EVENT, EARLY_DEADLINE])].length, 2)
   })
 })

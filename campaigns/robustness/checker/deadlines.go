@@ -25,7 +25,13 @@ func raceDeadlines(endpoints []string) outcome {
 	putAndWait := func(key string) {
 		ctx, cancel := context.WithTimeout(context.Background(), finishTimeout)
 		defer cancel()
-		must(c.Put(ctx, key, ""))
+		// An election fails the put that it interrupts.
+		for _, err := c.Put(ctx, key, ""); err != nil; _, err = c.Put(ctx, key, "") {
+			if ctx.Err() != nil {
+				check(err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
 	}
 
 	putAndWait("first")
