@@ -2,6 +2,8 @@ import type { Rng } from '../sim/engine/rng.ts'
 import type { Client, Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 
+const MAX_OVERTIME_MS = 30_000
+
 export interface LoadOptions {
   readonly rng: Rng
   /** Requests per second, across all clients. */
@@ -44,11 +46,17 @@ export class Load {
     return true
   }
 
-  /** Sends requests for the given time, then waits for the outstanding replies. */
-  async run(milliseconds: number): Promise<void> {
+  /**
+   * Sends requests for the given time, and beyond it until `minCompleted` have completed. Then waits for the outstanding
+   * replies.
+   */
+  async run(milliseconds: number, minCompleted = 0): Promise<void> {
     const { rng, rate } = this.#options
     const end = performance.now() + milliseconds
-    for (let next = performance.now(); next < end;) {
+    for (
+      let next = performance.now();
+      next < end + (this.tally.answered < minCompleted ? MAX_OVERTIME_MS : 0);
+    ) {
       const pause = next - performance.now()
       if (pause > 0) await new Promise((resolve) => setTimeout(resolve, pause))
       if (this.#free.length === 0) await new Promise<void>((resolve) => (this.#freed = resolve))

@@ -35,6 +35,8 @@ export interface WorkbenchOptions {
   readonly partitionMs: number | undefined
   /** The duration of the load. */
   readonly durationMs: number
+  /** The load continues until this many operations have completed, so that a slow machine does as much work. */
+  readonly minCompleted?: number
   readonly seed: number
   /** The command that runs a node. Defaults to `balsa maelstrom`. */
   readonly command?: readonly string[]
@@ -85,7 +87,7 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
       // Nodes reply to init before there is a leader, so a short run could end before the first election.
       if (!(await load.waitForFirstReply(INIT_TIMEOUT_MS))) problems.push('the cluster completed no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
-      await load.run(options.durationMs)
+      await load.run(options.durationMs, options.minCompleted)
       stopNemesis()
       network.heal()
       if (partitions.length > 0) await new Promise((resolve) => setTimeout(resolve, RECOVERY_MS))

@@ -24,6 +24,7 @@ const SMALL = {
   loss: 0,
   partitionMs: undefined,
   durationMs: 1500,
+  minCompleted: 300,
   seed: 1,
 } as const
 
@@ -33,7 +34,7 @@ describe('the workbench', { concurrency: true }, () => {
     assert.deepEqual(report.problems, [])
     assert.equal(report.verdict, 'valid', report.explanation)
     assert.ok(report.tally.answered > 0)
-    assert.equal(report.partitions.length, 1)
+    assert.ok(report.partitions.length > 0)
   })
 
   it('rejects local reads', async () => {
@@ -57,6 +58,7 @@ describe('the workbench', { concurrency: true }, () => {
       rate: 100,
       partitionMs: 600,
       durationMs: 1000,
+      minCompleted: 50,
     })
     assert.deepEqual(report.problems, [])
     assert.equal(report.verdict, 'valid', report.explanation)
