@@ -47,7 +47,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
       if (event === 'RUN') open.add(name)
       else open.delete(name)
       if (event === 'SKIP' && sinceLastTest(output.slice(0, index)).includes(LEAKED)) hasLeaked = true
-      else if (event === 'SKIP') skipped.set(name, lastLine(output.slice(0, index)))
+      else if (event === 'SKIP') skipped.set(name, reasonIn(output.slice(0, index)))
       if (event === 'PASS') results.set(name, undefined)
       if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
     }
@@ -62,14 +62,9 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
   }
   for (const [name, message] of skipped) {
     const reason = tests.allowedSkips?.find((allowed) => message.includes(allowed))
-    if (reason === undefined) checks.report(name, `skipped itself: ${message}`)
+    if (reason === undefined) checks.report(`${name} skipped itself`, message)
     else console.log(`n/a   ${name}: ${reason}`)
   }
-}
-
-function lastLine(output: string): string {
-  const text = output.trimEnd()
-  return text.slice(text.lastIndexOf('\n') + 1).trim()
 }
 
 /** The output since the previous test ended, starting at the failed assertion if there is one. */

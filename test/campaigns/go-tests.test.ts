@@ -12,6 +12,7 @@ const OUTPUT = [
   '\x16--- PASS: TestPut (0.01s)',
   '\x16=== RUN   TestHash',
   '    hash_test.go:44: needs several members',
+  'a log line from another goroutine',
   '\x16--- SKIP: TestHash (0.00s)',
   '\x16=== RUN   TestWatch',
   '    watch_test.go:9: the server is too old',
@@ -25,14 +26,14 @@ describe('runGoTests', () => {
     writeFileSync(join(folder, 'output'), OUTPUT.join('\n'))
     writeFileSync(program, '#!/bin/sh\ncat output\n', { mode: 0o755 })
     const log = t.mock.method(console, 'log', () => {})
-    const checks = new Checks()
+    const checks = new Checks({ TestWatch: 'a known difference must still run' })
 
     await runGoTests(checks, { program, folder, only: '.', allowedSkips: ['needs several members'] })
 
     assert.deepEqual(log.mock.calls.flatMap((call): unknown[] => call.arguments).slice(1), [
       'ok    TestPut',
       'n/a   TestHash: needs several members',
-      'failed: TestWatch: skipped itself: watch_test.go:9: the server is too old',
+      `failed: TestWatch skipped itself: ${OUTPUT.slice(-4, -1).join('\n').slice(1)}\n`,
     ])
     assert.deepEqual([checks.passed, checks.failed], [1, 1])
   })
