@@ -2,6 +2,7 @@ import type { Rng } from '../sim/engine/rng.ts'
 import type { Client, Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 
+/** How much longer the load may run to complete its minimum of operations. */
 const MAX_OVERTIME_MS = 30_000
 
 export interface LoadOptions {
@@ -50,13 +51,11 @@ export class Load {
    * Sends requests for the given time, and beyond it until `minCompleted` have completed. Then waits for the outstanding
    * replies.
    */
-  async run(milliseconds: number, minCompleted = 0): Promise<void> {
+  async run(milliseconds: number, minCompleted: number): Promise<void> {
     const { rng, rate } = this.#options
     const end = performance.now() + milliseconds
-    for (
-      let next = performance.now();
-      next < end + (this.tally.answered < minCompleted ? MAX_OVERTIME_MS : 0);
-    ) {
+    const deadline = (): number => (this.tally.answered < minCompleted ? end + MAX_OVERTIME_MS : end)
+    for (let next = performance.now(); next < deadline();) {
       const pause = next - performance.now()
       if (pause > 0) await new Promise((resolve) => setTimeout(resolve, pause))
       if (this.#free.length === 0) await new Promise<void>((resolve) => (this.#freed = resolve))

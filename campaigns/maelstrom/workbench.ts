@@ -63,7 +63,7 @@ export interface Report {
 
 /** Does what `maelstrom test` does: starts nodes, routes their messages, sends requests and checks the history. */
 export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
-  const { seed, latencyMs, distribution, loss } = options
+  const { seed, latencyMs, distribution, loss, minCompleted = 0 } = options
   const network = new Network({ rng: Rng.of(seed, 'network'), latencyMs, distribution, loss })
   const ids = Array.from({ length: options.nodes }, (_, index) => `n${index}`)
   const command = options.command ?? balsaMaelstrom()
@@ -87,7 +87,9 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
       // Nodes reply to init before there is a leader, so a short run could end before the first election.
       if (!(await load.waitForFirstReply(INIT_TIMEOUT_MS))) problems.push('the cluster completed no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
-      await load.run(options.durationMs, options.minCompleted)
+      await load.run(options.durationMs, minCompleted)
+      if (load.tally.answered < minCompleted)
+        problems.push(`only ${load.tally.answered} of ${minCompleted} operations completed`)
       stopNemesis()
       network.heal()
       if (partitions.length > 0) await new Promise((resolve) => setTimeout(resolve, RECOVERY_MS))
