@@ -150,7 +150,7 @@ export async function contentsOf(node: Pick<Node, 'client' | 'operator'>) {
     keys.push([keyText, entry.text(), createRevision, modRevision, version, lease ?? ''])
   }
   const leases = (await client.leases()).map(({ id, ttlMs }) => `${id} ${ttlMs}`).sort()
-  const { enabled, users, roles } = await client.rights()
+  const { enabled, users, roles, issuers = [] } = await client.rights()
   const text = (bytes: Uint8Array | undefined) => Buffer.from(bytes ?? []).toString()
   return {
     keys,
@@ -161,6 +161,7 @@ export async function contentsOf(node: Pick<Node, 'client' | 'operator'>) {
       name,
       ...permissions.map(({ from, to, read, write }) => [text(from), text(to), read, write]),
     ]),
+    issuers: issuers.map(({ name, url, audience, jwks, bindings }) => [name, url, audience, jwks, bindings]),
     quotas: await quotasOf(node),
     rateLimits: (await listLimits(node.operator)).rateLimits.map((limit) => [
       limit.subject,

@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -53,12 +54,18 @@ function packBucket({ objects }: Installation): string {
   )
 }
 
-/** Changes keys, leases, users and roles. Returns the last revision. */
+/** Changes keys, counters, leases, users, roles and issuers. Returns the last revision. */
 async function change({ client }: Node, round: string): Promise<number> {
   await client.changeRights({ action: 'addRole', role: round })
   await client.changeRights({ action: 'grantPermission', role: round, range: { prefix: round }, read: true })
   await client.changeRights({ action: 'addUser', user: round, password: round })
   await client.changeRights({ action: 'grantRole', user: round, role: round })
+  const jwks = JSON.stringify({ keys: [generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' })] })
+  const url = `https://${round}.invalid`
+  await client.changeAccessControl({ action: 'setIssuer', issuer: round, url, audience: 'balsa', jwks })
+  const claims = [{ name: 'sub', value: round, isPrefix: true }]
+  await client.changeAccessControl({ action: 'bind', issuer: round, role: round, claims })
+  await client.increment('rounds')
   await client.putMany([
     [`${round}/a`, '1'],
     [`${round}/gone`, '2'],
@@ -154,6 +161,10 @@ async function recordStandbys(): Promise<void> {
   await addLeasedKey(source, 'followed/leased')
   const revision = await change(source, 'followed')
   await untilCopied(standby, 'round', 'followed')
+  // A standby polls for the leases that have ended.
+  const leases = await source.client.leases()
+  for (const { client } of [standby, promoted])
+    await until('the end of the replaced lease', async () => (await client.leases()).length === leases.length)
   await untilArchived(promoted, revision)
   expected.standby = await contentsOf(standby)
   await standby.stop()

@@ -18,8 +18,9 @@ function expectedOf(
   release: string,
 ): Record<'archived' | 'pending' | 'standby' | 'promoted' | 'encrypted', Contents> {
   const all = JSON.parse(recorded(release, 'expected.json').toString()) as Record<string, object>
-  // 0a3e9326 has no limits.
-  const entries = Object.entries(all).map(([name, each]) => [name, { quotas: [], rateLimits: [], ...each }])
+  // 0a3e9326 has no limits, and 20f94b7f no issuers.
+  const defaults = { quotas: [], rateLimits: [], issuers: [] }
+  const entries = Object.entries(all).map(([name, each]) => [name, { ...defaults, ...each }])
   return Object.fromEntries(entries) as ReturnType<typeof expectedOf>
 }
 

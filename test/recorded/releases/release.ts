@@ -89,6 +89,18 @@ export const COMMAND_LINES = [
   'get k/a',
   'get k/a --user ann:secret',
   'auth status --user root:secret',
+  'auth disable --user root:secret',
+  'incr visits',
+  'incr k/ttl 5',
+  'once job -- node --version',
+  'once job -- node --version',
+  'delete --prefix copy/ --batches',
+  'issuer add k8s --url https://issuer.invalid --audience balsa --kubernetes',
+  'issuer bind k8s --claim sub=web --role web',
+  'issuer ls',
+  'issuer unbind k8s --claim sub=web --role web',
+  'issuer rm k8s',
+  'issuer rm k8s',
 ].map((line, i) => `${i + 1}: ${line}`)
 
 /** Fields whose presence depends on the node's uptime, its load, or how it was built. */
