@@ -1,10 +1,12 @@
 import { execFileSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError } from 'commander'
 import { PROGRAMS } from '../../bench/etcd/preconditions.ts'
 import { fewest } from '../../test/support/fewest.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { Rng } from '../sim/engine/rng.ts'
 import { Comparison, formatDifference, formatRequest, type Difference } from './comparison.ts'
+import { gatewayOutcomes, RECORDED_OUTCOMES } from './gateway.ts'
 import { KNOWN, type KnownDifference } from './known.ts'
 import { randomRequest, type Request } from './requests.ts'
 import { Servers } from './servers.ts'
@@ -14,6 +16,7 @@ interface Flags {
   readonly seeds: number
   readonly steps: number
   readonly only?: readonly number[]
+  readonly record?: boolean
 }
 
 function parseInteger(text: string): number {
@@ -33,7 +36,8 @@ const program = new Command('npm run campaign -- compare-etcd')
   .option('--only <steps>', 'run only these steps of the first seed, such as 3,17', (text) =>
     text.split(',').map(parseInteger),
   )
-const { seed: first, seeds, steps, only } = program.parse().opts<Flags>()
+  .option('--record', "rewrite the recorded responses of etcd's JSON gateway")
+const { seed: first, seeds, steps, only, record } = program.parse().opts<Flags>()
 
 /** The etcd release that Balsa is compatible with. */
 const RELEASE = '3.7'
@@ -52,6 +56,7 @@ if (problem !== undefined) {
   const startedAt = performance.now()
   // Skip the known differences when replaying a run.
   if (only === undefined) for (const known of KNOWN) await checkKnown(known)
+  if (only === undefined) await checkRecording()
   const last = only === undefined ? first + seeds : first + 1
   for (let seed = first; seed < last; seed++) await checkSeed(seed)
   const seconds = Math.round((performance.now() - startedAt) / 1000)
@@ -114,6 +119,17 @@ async function checkSeed(seed: number): Promise<void> {
   console.log(asked.map((request) => `  ${formatRequest(request)}`).join('\n'))
   console.log(formatDifference(difference))
   console.log(`to reproduce: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
+}
+
+/** Checks the recording with which the tests compare Balsa's JSON gateway. */
+async function checkRecording(): Promise<void> {
+  await using servers = await Servers.start(port!)
+  const text = `${JSON.stringify(await gatewayOutcomes(servers.addresses[0]), undefined, 2)}\n`
+  if (record) writeFileSync(RECORDED_OUTCOMES, text)
+  const isCurrent = readFileSync(RECORDED_OUTCOMES, 'utf8') === text
+  counts[isCurrent ? 'passed' : 'failed']++
+  if (!isCurrent)
+    console.log('failed: compare-etcd: the gateway differs from its recording; rerun with --record')
 }
 
 /** Checks that a known difference still occurs, which keeps the list accurate. */

@@ -41,8 +41,8 @@ export type PlainHandler = (request: PlainRequest, response: PlainResponse) => v
 /** A request is aborted if its client sends nothing for this many milliseconds partway through. */
 const BODY_IDLE_TIMEOUT_MS = 65_000
 
-/** Reads a request body as text. Resolves to undefined if it exceeds `maxBytes`. */
-export async function readBody(request: PlainRequest, maxBytes: number): Promise<string | undefined> {
+/** Reads a request body. Resolves to undefined if it exceeds `maxBytes`. */
+export async function readBody(request: PlainRequest, maxBytes: number): Promise<Buffer | undefined> {
   const chunks: Buffer[] = []
   let size = 0
   const idleTimer = setTimeout(() => request.destroy(), BODY_IDLE_TIMEOUT_MS)
@@ -57,7 +57,7 @@ export async function readBody(request: PlainRequest, maxBytes: number): Promise
   } finally {
     clearTimeout(idleTimer)
   }
-  return Buffer.concat(chunks).toString()
+  return Buffer.concat(chunks)
 }
 
 const NO_BYTES = new Uint8Array(0)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { EtcdError } from '../../../src/api/etcd/errors.ts'
-import { JsonCodec, JsonError } from '../../../src/api/etcd/json/codec.ts'
+import { JsonError } from '../../../src/api/etcd/json/tokens.ts'
+import { JsonCodec } from '../../../src/api/etcd/json/codec.ts'
 import { planOf } from '../../../src/api/etcd/kv/ranges.ts'
 import { simpleGetHandler, simplePutHandler } from '../../../src/api/etcd/kv/transcoding.ts'
 import { checkSizes, transactionOf } from '../../../src/api/etcd/kv/txn.ts'

@@ -136,7 +136,7 @@ async function readJson(
   maxBytes: number,
   account: Account | undefined,
 ): Promise<object> {
-  const text = await readBody(request, maxBytes)
+  const text = (await readBody(request, maxBytes))?.toString()
   account?.bytes.take(text?.length ?? maxBytes)
   if (text === undefined)
     throw new InvalidArgumentError(`the request is larger than ${maxBytes} bytes`, {

@@ -1,6 +1,13 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
+import {
+  GATEWAY_FIELDS,
+  gatewayOutcomes,
+  type GatewayOutcomes,
+  RECORDED_OUTCOMES,
+} from '../../../campaigns/compare-etcd/gateway.ts'
 import { JsonCodec } from '../../../src/api/etcd/json/codec.ts'
 import { loadEtcdProtos, type Method } from '../../../src/api/etcd/messages.ts'
 import { startLiveNode, type LiveNode } from '../../support/live-cluster.ts'
@@ -123,11 +130,25 @@ describe("etcd's JSON", () => {
       assert.throws(() => codec.read('etcdserverpb.TxnRequest', request), { message: `proto: ${message}` })
   })
 
-  it('formats an invalid value once, however often its field is repeated', (t) => {
-    const request = `{${'"limit":1,'.repeat(100)}"limit":"x"}`
-    const stringify = t.mock.method(JSON, 'stringify')
-    assert.throws(() => codec.read('etcdserverpb.RangeRequest', request), /\(line 1:1010\): invalid value/)
-    assert.ok(stringify.mock.callCount() <= 2, 'once for the position and once for the message')
+  it('refuses any two fields of every oneof in a request', () => {
+    const source = readFileSync(new URL('../../../protos/etcd/rpc.proto', import.meta.url), 'utf8')
+    const oneofs = source.split(/^message /m).filter((text) => /^(?!Response).* oneof \w+ \{/s.test(text))
+    assert.ok(oneofs.length >= 3)
+    for (const text of oneofs) {
+      const [, type, body] = /^(\w+).* oneof \w+ \{(.*?)\}/s.exec(text)!
+      const [first, ...others] = Array.from(
+        body!.matchAll(/(\w+) (\w+) = \d+;/g),
+        ([, kind, name]) => `"${name}":${kind!.endsWith('Request') ? '{}' : '"1234"'}`,
+      )
+      for (const other of others)
+        assert.throws(() => codec.read(`etcdserverpb.${type}`, `{${first},${other}}`), /is already set/)
+    }
+  })
+
+  it('is compared with etcd on every type of field that requests have', () => {
+    for (const name of Object.keys(protos).filter((each) => each.endsWith('Request')))
+      for (const { type } of codec.fieldsOf(name))
+        assert.ok(type.slice('TYPE_'.length).toLowerCase() in GATEWAY_FIELDS, `${type} in ${name}`)
   })
 
   describe('in one body', () => {
@@ -142,6 +163,19 @@ describe("etcd's JSON", () => {
         .split('\n')
         .filter((line) => line !== '')
         .map((line) => (JSON.parse(line) as { result: Record<string, unknown> }).result)
+
+    it('malformed values are refused as by etcd', async () => {
+      const recorded = JSON.parse(readFileSync(RECORDED_OUTCOMES, 'utf8')) as GatewayOutcomes
+      // etcd silently reads each of these as 1.
+      const truncatedByEtcd = /"1(?:,000|:30|\\u00202)"/
+      const wordedDifferently = /(?<!\\)\\ud[8c]00|<FF>|:tru\}|'x'|\ufeff/
+      for (const [request, outcome] of Object.entries(await gatewayOutcomes(node.clientAddress))) {
+        if (truncatedByEtcd.test(request)) assert.match(outcome, /^400 .*invalid value/, request)
+        else if (wordedDifferently.test(request))
+          assert.equal(outcome.slice(0, 3), recorded[request]!.slice(0, 3), request)
+        else assert.deepEqual({ request, outcome }, { request, outcome: recorded[request] })
+      }
+    })
 
     it('only the first request counts for a unary method', async () => {
       await post('kv/put', '{"key":"YQ=="}')

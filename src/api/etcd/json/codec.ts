@@ -1,4 +1,5 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
+import { JsonTokens, splitValues } from './tokens.ts'
 
 /** A protobuf field descriptor. */
 export interface Field {
@@ -20,10 +21,12 @@ interface MessageType {
   readonly enumType: readonly EnumType[]
 }
 
-type Fields = Record<string, unknown>
-
-/** The request's JSON is invalid. Messages match those of grpc-gateway, which etcd clients expect. */
-export class JsonError extends Error {}
+/** The fields of which a request may have only one. The loader's descriptors do not tell them from the others. */
+const ONEOFS: Readonly<Record<string, { readonly name: string; readonly numbers: readonly number[] }>> = {
+  'etcdserverpb.Compare': { name: 'target_union', numbers: [4, 5, 6, 7, 8] },
+  'etcdserverpb.RequestOp': { name: 'request', numbers: [1, 2, 3, 4] },
+  'etcdserverpb.WatchRequest': { name: 'request_union', numbers: [1, 2, 3] },
+}
 
 /**
  * Converts JSON to objects for the generic encoder, following protobuf's JSON mapping. It is lenient: numbers may be
@@ -31,6 +34,7 @@ export class JsonError extends Error {}
  */
 export class JsonCodec {
   readonly #protos: PackageDefinition
+  readonly #fields = new Map<string, Map<string, Field>>()
 
   constructor(protos: PackageDefinition) {
     this.#protos = protos
@@ -44,67 +48,70 @@ export class JsonCodec {
    */
   read(type: string, text: string): object {
     const [first = '{}'] = splitValues(text)
-    return this.#readOne(type, first)
+    return this.#readMessage(type, new JsonTokens(first))
   }
 
   /** Lazily parses a sequence of requests. Throws JsonError at the first invalid one. */
   *readAll(type: string, text: string): Generator<object, void, void> {
-    for (const value of splitValues(text)) yield this.#readOne(type, value)
+    for (const value of splitValues(text)) yield this.#readMessage(type, new JsonTokens(value))
   }
 
-  #readOne(type: string, text: string): object {
-    const json = parseJson(text)
-    if (!isObject(json))
-      throw new JsonError(`proto: syntax error (line 1:1): unexpected token ${formatToken(json)}`)
-    return this.#readMessage(type, json, text)
-  }
-
-  #readMessage(type: string, json: Fields, text: string): object {
-    const message: Fields = {}
-    for (const field of this.fieldsOf(type)) {
-      const value = json[field.name] ?? json[toCamelCase(field.name)]
-      if (value === null || value === undefined) continue
-      const readOne = (item: unknown): unknown => this.#readValue(type, field, item, text)
-      if (field.label !== 'LABEL_REPEATED') message[field.name] = readOne(value)
-      else if (Array.isArray(value))
-        message[field.name] = value.map(readOne).filter((item) => item !== undefined)
-      else throw unexpectedToken(text, field, value)
+  #readMessage(type: string, tokens: JsonTokens): object {
+    tokens.expect('{')
+    const fields = this.#fieldsByName(type)
+    const message: Record<string, unknown> = {}
+    const seen: (Field | string)[] = []
+    while (tokens.next() !== '}') {
+      const { current: name, offset } = tokens
+      const field = fields.get(tokens.string!)
+      if (field === undefined) {
+        tokens.skipValue()
+        continue
+      }
+      if (seen.includes(field)) throw tokens.error(`duplicate field ${name}`)
+      seen.push(field)
+      if (tokens.next() === 'null') continue
+      const oneof = ONEOFS[type]
+      if (oneof?.numbers.includes(field.number)) {
+        if (seen.includes(oneof.name))
+          throw tokens.error(`error parsing ${name}, oneof ${type}.${oneof.name} is already set`, '', offset)
+        seen.push(oneof.name)
+      }
+      message[field.name] =
+        field.label === 'LABEL_REPEATED'
+          ? this.#readList(type, field, tokens)
+          : this.#readValue(type, field, tokens)
     }
     return message
   }
 
-  #readValue(type: string, field: Field, value: unknown, text: string): unknown {
-    const invalid = (): JsonError => {
-      const kind = field.type.slice('TYPE_'.length).toLowerCase()
-      const detail = `invalid value for ${kind} field ${toCamelCase(field.name)}: ${formatToken(value)}`
-      return errorAt(text, '', field, value, detail)
+  #readList(type: string, field: Field, tokens: JsonTokens): unknown[] {
+    tokens.expect('[')
+    const items: unknown[] = []
+    while (tokens.next() !== ']') items.push(this.#readValue(type, field, tokens))
+    return items.filter((item) => item !== undefined)
+  }
+
+  /** Returns undefined for an unknown enum name. */
+  #readValue(type: string, field: Field, tokens: JsonTokens): unknown {
+    if (field.type === 'TYPE_MESSAGE') return this.#readMessage(this.nameOf(type, field.typeName), tokens)
+    const { current, string } = tokens
+    if (field.type === 'TYPE_ENUM' && string !== undefined)
+      return this.enumOf(type, field).find(({ name }) => name === string)?.number
+    const value = parseScalar(field.type, current, string)
+    if (value !== undefined) return value
+    const kind = field.type.slice('TYPE_'.length).toLowerCase()
+    throw tokens.error(`invalid value for ${kind} field ${toCamelCase(field.name)}: ${current}`)
+  }
+
+  #fieldsByName(type: string): ReadonlyMap<string, Field> {
+    let fields = this.#fields.get(type)
+    if (fields === undefined) {
+      this.#fields.set(type, (fields = new Map<string, Field>()))
+      for (const field of this.fieldsOf(type))
+        fields.set(field.name, field).set(toCamelCase(field.name), field)
     }
-    switch (field.type) {
-      case 'TYPE_MESSAGE':
-        if (!isObject(value)) throw unexpectedToken(text, field, value)
-        return this.#readMessage(this.nameOf(type, field.typeName), value, text)
-      case 'TYPE_BYTES':
-        if (typeof value !== 'string' || !BASE64.test(value)) throw invalid()
-        return Buffer.from(value, 'base64')
-      case 'TYPE_STRING':
-        if (typeof value !== 'string') throw invalid()
-        return value
-      case 'TYPE_BOOL':
-        if (typeof value !== 'boolean') throw invalid()
-        return value
-      case 'TYPE_ENUM': {
-        if (typeof value === 'string')
-          return this.enumOf(type, field).find(({ name }) => name === value)?.number
-        const number = parseInteger(value)
-        if (number === undefined || BigInt.asIntN(32, number) !== number) throw invalid()
-        return Number(number)
-      }
-      default: {
-        const number = parseInteger(value)
-        if (number === undefined || !fits(number, field.type)) throw invalid()
-        return String(number)
-      }
-    }
+    return fields
   }
 
   fieldsOf(type: string): readonly Field[] {
@@ -128,8 +135,41 @@ export class JsonCodec {
   }
 }
 
-/** Standard or URL-safe alphabet, with optional padding. */
-const BASE64 = /^[A-Za-z0-9+/_-]*={0,2}$/
+/**
+ * Returns undefined if the token is not a value of this type.
+ *
+ * @param string the token's value, if it is a string
+ */
+function parseScalar(type: string, token: string, string: string | undefined): unknown {
+  switch (type) {
+    case 'TYPE_BYTES':
+      return string === undefined ? undefined : parseBytes(string)
+    case 'TYPE_STRING':
+      return string
+    case 'TYPE_BOOL':
+      return token === 'true' || token === 'false' ? token === 'true' : undefined
+    case 'TYPE_ENUM': {
+      const number = parseInteger(token)
+      return number !== undefined && fits(number, 'TYPE_INT32') ? Number(number) : undefined
+    }
+    default: {
+      const number = parseInteger(string ?? token)
+      return number !== undefined && fits(number, type) ? String(number) : undefined
+    }
+  }
+}
+
+const BASE64 = /^(?:[A-Za-z0-9+/]*|[\w-]*)={0,2}$/
+
+/** Like Go, accepts the standard or the URL-safe alphabet, with full padding or none. Undefined if it is invalid. */
+function parseBytes(text: string): Buffer | undefined {
+  // Go skips line breaks, but counts them when it decides whether to expect padding.
+  const compact = text.replaceAll(/[\r\n]/g, '')
+  const hasValidPadding = text.length % 4 === 0 ? compact.length % 4 === 0 : !compact.endsWith('=')
+  // Node would silently drop a single character at the end.
+  const isValid = hasValidPadding && compact.length % 4 !== 1 && BASE64.test(compact)
+  return isValid ? Buffer.from(compact, 'base64') : undefined
+}
 
 /** A JSON number. */
 const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
@@ -137,23 +177,11 @@ const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
 const MAX_NUMBER_LENGTH = 100
 const MAX_DIGITS = 20
 
-/** A number literal that JavaScript might not represent exactly, or as it was written. */
-class NumberLiteral {
-  readonly text: string
-
-  constructor(text: string) {
-    this.text = text
-  }
-}
-
 /**
  * Parses a number or string as an integer: 100 for `1e2` and `"100.0"`. Returns undefined if it is not an integer or
  * is far too large.
  */
-function parseInteger(value: unknown): bigint | undefined {
-  if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof NumberLiteral))
-    return undefined
-  const text = value instanceof NumberLiteral ? value.text : String(value)
+function parseInteger(text: string): bigint | undefined {
   if (text.length > MAX_NUMBER_LENGTH) return undefined
   const [, sign, whole, fraction = '', exponent = '0'] = NUMBER.exec(text) ?? []
   if (whole === undefined) return undefined
@@ -170,103 +198,6 @@ function fits(number: bigint, type: string): boolean {
   return (type.startsWith('TYPE_U') ? BigInt.asUintN(bits, number) : BigInt.asIntN(bits, number)) === number
 }
 
-/** Formats a value as it appeared in the request. For an object or array, returns only the opening token. */
-function formatToken(value: unknown): string {
-  if (value instanceof NumberLiteral) return value.text
-  return Array.isArray(value) ? '[' : isObject(value) ? '{' : JSON.stringify(value)
-}
-
-function isObject(value: unknown): value is Fields {
-  return (
-    typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof NumberLiteral)
-  )
-}
-
 function toCamelCase(name: string): string {
   return name.replaceAll(/_([a-z])/g, (_match, letter: string) => letter.toUpperCase())
-}
-
-function unexpectedToken(text: string, field: Field, value: unknown): JsonError {
-  return errorAt(text, 'syntax error', field, value, `unexpected token ${formatToken(value)}`)
-}
-
-/**
- * Creates an error with the position of an invalid value. The position is only computed here, since errors are rare.
- */
-function errorAt(text: string, prefix: string, { name }: Field, value: unknown, detail: string): JsonError {
-  const fieldPattern = `"(?:${name}|${toCamelCase(name)})"\\s*:\\s*${Array.isArray(value) ? '' : '\\[?\\s*'}`
-  const matches = [...text.matchAll(new RegExp(fieldPattern, 'g'))]
-  const token = matches.length === 0 ? '' : formatToken(value)
-  const location =
-    matches.find((match) => text.startsWith(token, match.index + match[0].length)) ?? matches[0]
-  const lines = text.slice(0, location === undefined ? 0 : location.index + location[0].length).split('\n')
-  const position = `(line ${lines.length}:${lines.at(-1)!.length + 1})`
-  return new JsonError(`proto: ${prefix === '' ? '' : `${prefix} `}${position}: ${detail}`)
-}
-
-/** Maps Node's JSON parser errors to their Go equivalents. */
-const GO_PARSE_ERRORS: readonly (readonly [node: RegExp, go: string])[] = [
-  [/property name or '}'/, 'looking for beginning of object key string'],
-  [/double-quoted property name/, 'looking for beginning of object key string'],
-  [/':' after property name/, 'after object key'],
-  [/',' or '}'/, 'after object key:value pair'],
-  [/',' or ']'/, 'after array element'],
-  [/after JSON/, 'after top-level value'],
-]
-
-/** Requests are parsed recursively. The deepest transaction that a node accepts has about 25 levels of JSON. */
-const MAX_DEPTH = 100
-
-/** Splits text into consecutive JSON values. Malformed input is passed on for the parser to reject. */
-function* splitValues(text: string): Generator<string> {
-  let from = 0
-  let depth = 0
-  let isQuoted = false
-  for (const { 0: token, index } of text.matchAll(/\\.|["{}[\]]/gs)) {
-    if (token === '"') isQuoted = !isQuoted
-    else if (isQuoted || token.length > 1) continue
-    else if (token === '{' || token === '[') {
-      if (++depth > MAX_DEPTH) throw new JsonError(`the request is nested more than ${MAX_DEPTH} levels deep`)
-    } else if (--depth === 0) {
-      yield text.slice(from, index + 1)
-      from = index + 1
-    }
-  }
-  const rest = text.slice(from)
-  if (/\S/.test(rest)) yield rest
-}
-
-/**
- * A number with 16 or more digits, a fraction or an exponent. It must start a value, so it never matches inside
- * base64.
- */
-const INEXACT_NUMBER = /([:,[\s])(-?(?:\d{16}|\d+(?=[.eE]))[\d.eE+-]*)/
-
-/**
- * Parses JSON, preserving such numbers as written. `JSON.parse` would round them, turning one lease ID into another.
- */
-function parseWithExactNumbers(text: string): unknown {
-  // No message has a field with an empty name, so this marker can only stand for a number.
-  const marked = text
-    .split(/("[^"\\]*(?:\\.[^"\\]*)*")/)
-    .map((part, i) => (i % 2 === 1 ? part : part.replaceAll(new RegExp(INEXACT_NUMBER, 'g'), '$1{"":"$2"}')))
-    .join('')
-  return JSON.parse(marked, (_name, value: unknown) =>
-    isObject(value) && typeof value[''] === 'string' ? new NumberLiteral(value['']) : value,
-  )
-}
-
-function parseJson(text: string): unknown {
-  try {
-    const result: unknown = JSON.parse(text)
-    return INEXACT_NUMBER.test(text) ? parseWithExactNumbers(text) : result
-  } catch (error) {
-    const { message } = error as Error
-    const at = /position (\d+)/.exec(message)?.[1]
-    const character = at === undefined ? /^Unexpected token '(.)'/.exec(message)?.[1] : text[Number(at)]
-    if (character === undefined) throw new JsonError('unexpected end of JSON input', { cause: error })
-    const expected =
-      GO_PARSE_ERRORS.find(([pattern]) => pattern.test(message))?.[1] ?? 'looking for beginning of value'
-    throw new JsonError(`invalid character '${character}' ${expected}`, { cause: error })
-  }
 }

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../../rpc/status.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../../../rpc/plain-request.ts'
@@ -10,7 +11,8 @@ import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
 import { type BodyPool, BodyWriter } from './body-writer.ts'
-import { JsonCodec, JsonError } from './codec.ts'
+import { JsonCodec } from './codec.ts'
+import { JsonError } from './tokens.ts'
 import { type Chunk, JsonResponses } from './responses.ts'
 import type { Caller, IncomingListener } from '../../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
@@ -116,9 +118,10 @@ export function jsonGateway(
     const caller = callerOf(request, response)
     const { method, responseType } = route
     try {
-      const text = await readBody(request, maxBytes)
-      if (text === undefined) throw new JsonError(`the request body exceeds ${maxBytes} bytes`)
-      const requests = await parseRequests(text, route, caller)
+      const body = await readBody(request, maxBytes)
+      if (body === undefined) throw new JsonError(`the request body exceeds ${maxBytes} bytes`)
+      if (!isUtf8(body)) throw new JsonError('proto: syntax error: invalid UTF-8')
+      const requests = await parseRequests(body.toString(), route, caller)
       const stream = services.streams.get(method.path)
       if (stream !== undefined) {
         // The client has already disconnected, and the stream would never be notified.
