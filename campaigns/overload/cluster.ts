@@ -16,7 +16,7 @@ export interface ClusterOptions {
 const BASE_PORT = 27_001
 const ETCD_BASE_PORT = 29_001
 
-/** Three nodes on loopback, each with a memory limit. */
+/** Nodes on loopback, each with a memory limit. */
 export class LimitedCluster implements AsyncDisposable {
   readonly #options: ClusterOptions
   readonly #cgroups: NodeCgroups | undefined
@@ -28,14 +28,14 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   /** The cluster must be disposed even if this fails. */
-  async start(): Promise<Cluster> {
+  async start(nodes = 3): Promise<Cluster> {
     const { etcd, memory } = this.#options
     const launcher = (id: string, command: readonly string[]) =>
       this.#cgroups?.confine(id, command) ?? command
     const flags = this.#cgroups ? [] : ['--memory', `${memory}MiB`]
     return (this.#system = await (etcd
-      ? startEtcd({ basePort: ETCD_BASE_PORT, launcher })
-      : startBalsa({ basePort: BASE_PORT, launcher, flags })))
+      ? startEtcd({ nodes, basePort: ETCD_BASE_PORT, launcher })
+      : startBalsa({ nodes, basePort: BASE_PORT, launcher, flags })))
   }
 
   /** Describes each node that has exited. */

@@ -46,6 +46,7 @@ const program = new Command('npm run campaign -- overload')
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
   .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
+  .option('--large-values', 'instead, sample memory during every call that returns values, with slow readers')
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .option('--json', 'print one line of JSON per scenario instead of the table')
   .addHelpText(
@@ -57,6 +58,7 @@ const flags = program.parse().opts<
     readonly only?: string
     readonly latencyCheck: boolean
     readonly rateLimit?: boolean
+    readonly largeValues?: boolean
     readonly json?: boolean
   }
 >()
@@ -68,11 +70,16 @@ if (flags.rateLimit) {
   for (const problem of problems) console.log(`failed: overload, ${problem}`)
   process.exit(problems.length > 0 ? 1 : 0)
 }
+if (process.platform !== 'linux') program.error('this campaign needs Linux')
+if (flags.largeValues) {
+  if (flags.etcd) program.error('--large-values cannot run against etcd')
+  const { tryLargeValues } = await import('./large-values.ts')
+  process.exit((await tryLargeValues({ ...flags, cgroup: false })) > 0 ? 1 : 0)
+}
 const chosen = SCENARIOS.filter(({ name }) =>
   (flags.only ?? '').split(',').some((part) => name.includes(part)),
 )
 if (chosen.length === 0) program.error(`no scenario matches "${flags.only}"; see --help`)
-if (process.platform !== 'linux') program.error('this campaign needs Linux')
 const obstacle = flags.etcd ? await checkPrerequisites(tmpdir(), ['etcd']) : undefined
 if (obstacle !== undefined) program.error(obstacle)
 
