@@ -23,7 +23,9 @@ export async function verifyUnit(): Promise<void> {
   const units = join(root, 'usr/lib/systemd/system')
   writeFileSync(join(units, 'sysinit.target'), '[Unit]\n')
   // It only warns about a setting that it ignores.
-  assert.equal(await run(['sh', '-c', 'systemd-analyze verify --root="$0" balsa.service 2>&1', root]), '')
+  const warnings = await run(['sh', '-c', 'systemd-analyze verify --root="$0" balsa.service 2>&1', root])
+  const hasBackoff = Number(/\d+/.exec(await run(['systemd-analyze', '--version']))) >= 254
+  assert.equal(hasBackoff ? warnings : warnings.replaceAll(/.*'Restart(Steps|MaxDelaySec)'.*\n/g, ''), '')
 }
 
 /** This process's directory in the cgroup v2 hierarchy. */

@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { DamagedDataError, DiskFullError, NotReadyError, OlderCopyError } from '../../src/errors.ts'
+import {
+  BrokenInvariantError,
+  DamagedDataError,
+  DiskFullError,
+  NotReadyError,
+  OlderCopyError,
+} from '../../src/errors.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import { readText, readYaml } from './support/manifests.ts'
 
@@ -27,6 +33,19 @@ describe('deploy/systemd', () => {
     for (const error of [new DiskFullError(''), new NotReadyError('')]) {
       assert.ok(!codes?.includes(error.exitCode))
     }
+  })
+
+  it('restarts a crashed node indefinitely, with backoff', () => {
+    assert.ok(
+      !valueOf('RestartPreventExitStatus')!
+        .split(' ')
+        .includes(`${new BrokenInvariantError('').exitCode}`),
+    )
+    assert.deepEqual([valueOf('Restart'), valueOf('StartLimitIntervalSec')], ['always', '0'])
+    assert.equal(
+      Number(valueOf('RestartMaxDelaySec')),
+      Number(valueOf('RestartSec')) * 2 ** Number(valueOf('RestartSteps')),
+    )
   })
 })
 
