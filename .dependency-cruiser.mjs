@@ -8,6 +8,7 @@ const API = ['telemetry', 'requests', 'rpc', ...REPLICA]
 /** The directories that each directory of `src` may import, besides itself. */
 export const LAYERS = {
   raft: [],
+  resources: [],
   wire: ['raft'],
   rpc: ['wire'],
   kv: ['wire', 'raft'],
@@ -59,6 +60,7 @@ export default {
       allow(`^src/${layer}/`, `^src/(${[layer, ...imports].join('|')})/`),
     ),
     { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
+    allow('^src/(api|backup|requests|server|standby|telemetry)/', '^src/resources/'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },

@@ -3,7 +3,17 @@ import { join } from 'node:path'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 
 /** The parts of the tree that tests need. */
-const PARTS = ['src', 'test', 'campaigns', 'protos', 'scripts', 'docs', 'package.json', 'tsconfig.json']
+const PARTS = [
+  'src',
+  'test',
+  'campaigns',
+  'protos',
+  'scripts',
+  'docs',
+  'dist/resources',
+  'package.json',
+  'tsconfig.json',
+]
 
 /** A modifiable copy of the tree in a temporary directory. The checkout is never touched. */
 export class TreeCopy implements Disposable {

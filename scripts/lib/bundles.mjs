@@ -1,16 +1,16 @@
 import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'
+import { gzipSync } from 'node:zlib'
 
 /**
- * The modules that import devDependencies, of which they use a small fraction. That fraction is inlined. Other modules
- * must load them with `import()`, and other bundles leave them out.
+ * This module imports devDependencies, of which it uses a small fraction. That fraction is inlined. A node imports it at
+ * startup, and only if tracing is on.
  */
-const INLINED = [
-  './telemetry/tracing/open-telemetry.js',
-  './backup/archive/stores/aws-sdk.js',
-  './backup/age.js',
-]
+const TRACING = './telemetry/tracing/open-telemetry.js'
+
+/** Unused code can be dropped only from ES modules. */
+const PREFER_ES_MODULES = { mainFields: ['module', 'main'], conditions: ['module'] }
 
 /**
  * Compiles each source file to JavaScript. It only strips the types; `npm run verify` checks them.
@@ -56,12 +56,14 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
  * @param {string} dist
  */
 export async function bundleProgram(dist) {
-  const inlined = []
-  for (const file of INLINED)
-    if (existsSync(join(dist, file))) inlined.push(...(await inlinePackages(dist, file)))
+  const inlined = [
+    ...(await inlinePackages(dist, TRACING)),
+    ...(await bundlePackages(dist)),
+    ...(await bundleConsole(dist)),
+  ]
+  await bundleProtos(dist)
   await bundleStoreCommands(dist)
   await bundleServe(dist)
-  inlined.push(...(await bundleConsole(dist)))
   // For the release's bill of materials.
   writeFileSync(join(dist, 'inlined.json'), JSON.stringify([...new Set(inlined)].sort()))
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
@@ -80,16 +82,12 @@ async function inlinePackages(dist, file) {
     outfile: file,
     allowOverwrite: true,
     format: 'esm',
-    // Unused code can be dropped only from ES modules.
-    mainFields: ['module', 'main'],
-    conditions: ['module'],
-    // The proxy agent loads `kerberos` only for an option that is not used.
-    external: ['@grpc/grpc-js', 'kerberos'],
+    ...PREFER_ES_MODULES,
+    external: ['@grpc/grpc-js'],
     metafile: true,
     banner: {
       js: `// Includes other packages: see ${basename(licenseFile)}.
-import { createRequire } from 'node:module'
-const require = createRequire(import.meta.url)`,
+const require = process.getBuiltinModule('node:module').createRequire(import.meta.url)`,
     },
     plugins: [
       {
@@ -102,7 +100,70 @@ const require = createRequire(import.meta.url)`,
     ],
   })
   rmSync(join(dist, `${file}.map`), { force: true })
-  const packages = packagesIn(metafile)
+  return writeLicenses(dist, licenseFile, packagesIn(metafile))
+}
+
+/**
+ * Turns each module in `resources/packages` into a resource that needs only Node's built-in modules.
+ *
+ * @param {string} dist
+ */
+async function bundlePackages(dist) {
+  const directory = join(dist, 'resources', 'packages')
+  const { metafile, outputFiles = [] } = await bundle(dist, {
+    entryPoints: ['resources/packages/*.js'],
+    outdir: directory,
+    outExtension: { '.js': '.cjs' },
+    format: 'cjs',
+    ...PREFER_ES_MODULES,
+    // The proxy agent loads `kerberos` only for an option that is not used.
+    external: ['kerberos'],
+    supported: { 'dynamic-import': false },
+    minifyWhitespace: true,
+    lineLimit: 200,
+    metafile: true,
+    write: false,
+  })
+  rmSync(directory, { recursive: true })
+  for (const { path, contents } of outputFiles) writeResource(dist, basename(path), contents)
+  return writeLicenses(dist, 'resources/LICENSE.txt', packagesIn(metafile))
+}
+
+/**
+ * Collects the .proto files for gRPC reflection, by their import names.
+ *
+ * @param {string} dist the build directory, next to `protos`
+ */
+async function bundleProtos(dist) {
+  const directory = join(dist, '..', 'protos')
+  const { protoPath } = await import('grpc-health-check')
+  /** @type {Record<string, string>} */
+  const texts = { 'grpc/health/v1/health.proto': readFileSync(protoPath, 'utf8') }
+  for (const file of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort())
+    if (file.endsWith('.proto'))
+      texts[file.replaceAll('\\', '/')] = readFileSync(join(directory, file), 'utf8')
+  writeResource(dist, 'protos.json', JSON.stringify(texts))
+}
+
+/**
+ * Writes a file for src/resources/files.ts.
+ *
+ * @param {string} dist
+ * @param {string} name
+ * @param {string | Uint8Array} content
+ */
+function writeResource(dist, name, content) {
+  writeFileSync(join(dist, 'resources', `${name}.gz`), gzipSync(content, { level: 9 }))
+}
+
+/**
+ * Writes the licenses of inlined packages to a file, and returns the packages.
+ *
+ * @param {string} dist
+ * @param {string} licenseFile
+ * @param {string[]} packages
+ */
+function writeLicenses(dist, licenseFile, packages) {
   /** @type {Map<string, string[]>} */
   const licenses = new Map()
   for (const directory of packages) {
@@ -113,7 +174,7 @@ const require = createRequire(import.meta.url)`,
     licenses.set(text, [...(licenses.get(text) ?? []), `${name} ${version}`])
   }
   const notices = Array.from(licenses, ([text, names]) => `${names.join('\n')}\n\n${text}`)
-  const heading = `${basename(file)} includes these packages. Copyright their authors.`
+  const heading = 'The files in this directory include these packages. Copyright their authors.'
   writeFileSync(join(dist, licenseFile), [heading, ...notices].join('\n\n'))
   return packages
 }
@@ -156,7 +217,7 @@ export async function bundleTesting(dist) {
     outfile: 'testing/host.bundle.js',
     format: 'esm',
     packages: 'external',
-    external: INLINED,
+    external: [TRACING],
   })
   const library = { path: '../index.cjs', external: true }
   await bundle(dist, {
@@ -207,7 +268,7 @@ async function bundleStoreCommands(dist) {
     outfile: 'cli/store-commands.cjs',
     bundle: true,
     packages: 'external',
-    external: ['./server/node.js', './client/backup.js', ...INLINED],
+    external: ['./server/node.js', './client/backup.js'],
     plugins: [withoutCommands()],
     // A script that is loaded from bytecode cannot use `import()`.
     supported: { 'dynamic-import': false },
@@ -222,7 +283,7 @@ async function bundleStoreCommands(dist) {
 }
 
 /**
- * Bundles `balsa serve`. What a node loads on first use stays in separate files.
+ * Bundles `balsa serve`. The other commands and tracing stay in separate files.
  *
  * @param {string} dist the build directory
  */
@@ -281,18 +342,20 @@ function saveBytecode(file) {
  */
 async function bundleConsole(dist) {
   const esbuild = await import('esbuild')
-  const { metafile } = await esbuild.build({
+  const { metafile, outputFiles } = await esbuild.build({
     metafile: true,
+    write: false,
     absWorkingDir: join(dist, '..', 'src', 'api', 'console', 'ui'),
     entryPoints: ['main.tsx', 'index.html', 'icon.svg'],
     loader: { '.html': 'copy', '.svg': 'copy' },
-    outdir: join(dist, 'console', 'ui'),
+    outdir: join(dist, 'resources'),
     bundle: true,
     minify: true,
     target: 'es2023',
     logLevel: 'error',
   })
   await esbuild.stop()
+  for (const { path, contents } of outputFiles) writeResource(dist, basename(path), contents)
   return packagesIn(metafile)
 }
 

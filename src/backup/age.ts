@@ -1,25 +1,19 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import {
-  Decrypter,
-  Encrypter,
-  generateX25519Identity,
-  identityToRecipient,
-  type Stanza,
-} from 'age-encryption'
+import type { Stanza } from 'age-encryption'
 import { DamagedDataError, InvalidArgumentError } from '../errors.ts'
+import { loadPackage } from '../resources/load-package.ts'
 
-// Not imported from encryption.ts, which loads this file.
+// Not imported from encryption.ts, which imports this file.
 type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
 /** The cipher runs in JavaScript, so the event loop gets a turn after this many bytes (about a millisecond). */
 const SLICE_BYTES = 64 * 1024
 
-suppressX25519Warning()
-
 /** See `Cipher.encrypt`. */
 export async function* encrypt(recipients: readonly string[], content: Content): AsyncGenerator<Uint8Array> {
   // The library would write a file that nobody can decrypt.
   if (recipients.length === 0) throw new InvalidArgumentError('encryption requires a public key')
+  const { Encrypter } = loadPackage('age')
   const encrypter = new Encrypter()
   for (const recipient of recipients) encrypter.addRecipient(recipient)
   yield* transform(
@@ -35,6 +29,7 @@ export async function* decrypt(
   content: Content,
   name: string,
 ): AsyncGenerator<Uint8Array> {
+  const { Decrypter } = loadPackage('age')
   const decrypter = new Decrypter()
   try {
     for (const identity of identities) decrypter.addIdentity(identity)
@@ -124,6 +119,7 @@ async function* slice(content: Content): AsyncGenerator<Uint8Array, undefined> {
 
 /** Encrypts to the key, because some well-formed keys are not usable points of the curve. */
 export async function isRecipient(text: string): Promise<boolean> {
+  const { Encrypter } = loadPackage('age')
   try {
     const encrypter = new Encrypter()
     encrypter.addRecipient(text)
@@ -136,20 +132,11 @@ export async function isRecipient(text: string): Promise<boolean> {
 
 /** The public key of a private key. Undefined if the private key is invalid. */
 export function recipientOf(identity: string): Promise<string | undefined> {
-  return identityToRecipient(identity).catch(() => undefined)
+  return loadPackage('age')
+    .identityToRecipient(identity)
+    .catch(() => undefined)
 }
 
 export function generateIdentity(): Promise<string> {
-  return generateX25519Identity()
-}
-
-/** Before 20.19.3 and 22.13, Node warns that X25519 is experimental, synchronously and only on its first use. */
-function suppressX25519Warning(): void {
-  const emitWarning: unknown = Reflect.get(process, 'emitWarning')
-  Reflect.set(process, 'emitWarning', () => {})
-  try {
-    crypto.subtle.importKey('raw', new Uint8Array(32), 'X25519', false, []).catch(() => {})
-  } finally {
-    Reflect.set(process, 'emitWarning', emitWarning)
-  }
+  return loadPackage('age').generateX25519Identity()
 }

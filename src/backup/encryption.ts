@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from '../errors.ts'
 import { Level } from '../wire/feature-level.ts'
+import * as age from './age.ts'
 
 export type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
@@ -27,17 +28,8 @@ export const ENCRYPTION_LEVEL: number = Level.Encryption
 /** Every encrypted file repeats its key once per recipient. */
 const MAX_RECIPIENTS = 20
 
-const loadAge = () => import('./age.ts')
-
 /** The age format (https://age-encryption.org/v1). Loads the library on first use. */
-export const AGE: Cipher = {
-  async *encrypt(recipients, content) {
-    yield* (await loadAge()).encrypt(recipients, content)
-  },
-  async *decrypt(identities, content, name) {
-    yield* (await loadAge()).decrypt(identities, content, name)
-  },
-}
+export const AGE: Cipher = { encrypt: age.encrypt, decrypt: age.decrypt }
 
 /**
  * Validates public keys, and returns them sorted and without duplicates.
@@ -61,7 +53,7 @@ export async function recipientProblem(text: string): Promise<string | undefined
   const unsupported = unsupportedKind(text)
   if (unsupported !== undefined) return unsupported
   if (!/^age1[a-z\d]*$/.test(text)) return 'not an age public key, which starts with age1'
-  if (await (await loadAge()).isRecipient(text)) return undefined
+  if (await age.isRecipient(text)) return undefined
   return `invalid public key ${abbreviateKey(text)}: it is mistyped or incomplete`
 }
 
@@ -71,7 +63,7 @@ export async function identityProblem(text: string): Promise<string | undefined>
   if (unsupported !== undefined) return unsupported
   if (text.startsWith('age1')) return 'expected a private key (AGE-SECRET-KEY-1…), but got a public key'
   if (!text.startsWith('AGE-SECRET-KEY-')) return 'not an age private key, which starts with AGE-SECRET-KEY-1'
-  if ((await (await loadAge()).recipientOf(text)) !== undefined) return undefined
+  if ((await age.recipientOf(text)) !== undefined) return undefined
   return 'invalid private key: it is mistyped or incomplete'
 }
 

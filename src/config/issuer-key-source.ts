@@ -1,8 +1,11 @@
 import { readFile } from 'node:fs/promises'
-import http, { type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import https from 'node:https'
 import type { Clock } from '../clock.ts'
 import { isSecureUrl, type Issuer } from '../wire/issuers.ts'
+
+/** An import would also load Node's WebSocket client, which takes 6 MB. */
+const http = process.getBuiltinModule('node:http')
 
 const TIMEOUT_MS = 4000
 const MAX_DOCUMENT_BYTES = 1024 * 1024

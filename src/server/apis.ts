@@ -40,6 +40,7 @@ import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
 import { memoryLedgerOf } from './memory-ledger.ts'
+import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -192,7 +193,6 @@ function etcdApi(deps: ApiDeps, atLeader: EtcdNodeDeps['atLeader']): EtcdService
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
     maxTxnOps: config.maxTxnOps,
     async writeSnapshot(minRevision, signal) {
-      const { EtcdSnapshotWriter } = await import('../backup/etcd-snapshot/writer.ts')
       // A snapshot fails well before writes would be refused.
       const options = { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes, signal }
       return EtcdSnapshotWriter.from(await replica.snapshot(minRevision), options)

@@ -1,5 +1,3 @@
-import { protoPath as healthProto } from 'grpc-health-check'
-import { isAbsolute, join, relative } from 'node:path'
 import protobuf, {
   type Enum,
   type Field,
@@ -13,17 +11,14 @@ import descriptor, {
   type IFieldDescriptorProto,
   type IServiceDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js'
-import { PROTOS } from '../wire/proto.ts'
+import { readResource } from '../resources/files.ts'
 
 /** The .proto files of the client-facing services. Their imports are included too. */
 const FILES = [
   ...['balsa/v1/kv.proto', 'balsa/v1/cluster.proto'],
   ...['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'],
-  healthProto,
+  'grpc/health/v1/health.proto',
 ]
-
-/** The import name of the health service's file. */
-const HEALTH_NAME = 'grpc/health/v1/health.proto'
 
 /** A .proto file as a `FileDescriptorProto`. */
 interface FileDescriptor {
@@ -46,7 +41,9 @@ export class FileDescriptors {
   /** Loads the files, each in a separate turn of the event loop. */
   static async load(): Promise<FileDescriptors> {
     const root = new protobuf.Root()
-    root.resolvePath = (_origin, target) => (isAbsolute(target) ? target : join(PROTOS, target))
+    const texts = JSON.parse(readResource('protos.json').toString()) as Record<string, string>
+    root.resolvePath = (_origin, target) => target
+    root.fetch = (name, done) => void setImmediate(() => done(null!, texts[name]))
     await root.load(FILES, { keepCase: true })
     return new FileDescriptors(root.resolveAll())
   }
@@ -97,8 +94,7 @@ function contentsOf(namespace: Namespace): ReflectionObject[] {
 }
 
 function fileNameOf({ filename, parent }: ReflectionObject): string {
-  if (filename === null) return fileNameOf(parent!)
-  return filename === healthProto ? HEALTH_NAME : relative(PROTOS, filename).replaceAll('\\', '/')
+  return filename ?? fileNameOf(parent!)
 }
 
 function withoutDot(name: string): string {

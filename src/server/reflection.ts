@@ -2,7 +2,7 @@ import type { ServerDuplexStream, ServiceDefinition, UntypedServiceImplementatio
 import { type Duplex, Transform } from 'node:stream'
 import { status } from '../rpc/status.ts'
 import { bytes, list, message, optional, string, uint } from '../wire/codec.ts'
-import type { FileDescriptors } from './descriptors.ts'
+import { FileDescriptors } from './descriptors.ts'
 
 /** Exactly one of these fields is set. */
 interface ReflectionRequest {
@@ -71,7 +71,7 @@ export function addReflection(server: Server): void {
     const responses = new Transform({
       objectMode: true,
       transform(request: ReceivedRequest, _encoding, done) {
-        files ??= import('./descriptors.ts').then(({ FileDescriptors }) => FileDescriptors.load())
+        files ??= FileDescriptors.load()
         files
           .then((descriptors) =>
             responseCodec.encode({ question: request.bytes, ...responseTo(request, descriptors) }),

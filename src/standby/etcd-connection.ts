@@ -1,13 +1,6 @@
 import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
-import {
-  Client,
-  type ClientDuplexStream,
-  credentials,
-  Metadata,
-  type ServiceError,
-  status,
-} from '@grpc/grpc-js'
+import type { Client, ClientDuplexStream, Metadata, ServiceError } from '@grpc/grpc-js'
 import { dialTls } from '../client/credentials.ts'
 import { timeOfDay } from '../clock.ts'
 import {
@@ -21,6 +14,8 @@ import { errors } from '../api/etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../api/etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
 import type { SourceAccess } from './source.ts'
+import { loadPackage } from '../resources/load-package.ts'
+import { status } from '../rpc/status.ts'
 
 /** The default timeout for a call, in milliseconds. */
 const DEFAULT_TIMEOUT_MS = 8000
@@ -43,6 +38,7 @@ export class EtcdConnection {
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
   constructor(address: string, { tls, login }: SourceAccess) {
+    const { Client, credentials } = loadPackage('grpc')
     const { host } = splitAddress(address)
     // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
     // checked against the address.
@@ -170,6 +166,7 @@ function methodOf(fullName: string): Method {
 }
 
 function metadataOf(token: string | undefined): Metadata {
+  const { Metadata } = loadPackage('grpc')
   const metadata = new Metadata()
   // Otherwise a partitioned member would keep a watch open without ever sending events.
   metadata.set('hasleader', 'true')

@@ -5,6 +5,10 @@ import type { NodeConfig } from '../config/config.ts'
 import { InvalidArgumentError } from '../errors.ts'
 import type { SourceAccess, Source } from './source.ts'
 import { decodeText } from '../text.ts'
+import { EtcdSource } from './etcd-source.ts'
+import { BalsaSource } from './balsa-source.ts'
+import { BalsaClient } from '../client/client.ts'
+import { listLimits } from '../client/operator-call.ts'
 
 /** The scheme of an etcd endpoint. `etcds` uses TLS. */
 const ETCD_SCHEME = /^etcds?:\/\//
@@ -12,8 +16,8 @@ const ETCD_SCHEME = /^etcds?:\/\//
 const QUOTAS_TIMEOUT_MS = 5000
 
 /**
- * Opens the source at a comma-separated list of endpoints. Its code is loaded lazily, because most nodes never need
- * it. Rejects with InvalidArgumentError if the endpoints or this node's credentials are unusable.
+ * Opens the source at a comma-separated list of endpoints. Rejects with InvalidArgumentError if the endpoints or this
+ * node's credentials are unusable.
  */
 export async function openSource(
   source: string,
@@ -25,13 +29,8 @@ export async function openSource(
   const endpoints = source.split(',')
   const hasTls = (ca ?? cert ?? key) !== undefined || endpoints.some((url) => url.startsWith('etcds://'))
   const access = { endpoints, tls: hasTls ? { ca, cert, key } : undefined, login: loginOf(config) }
-  if (ETCD_SCHEME.test(source)) {
-    const { EtcdSource } = await import('./etcd-source.ts')
+  if (ETCD_SCHEME.test(source))
     return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock)
-  }
-  const { BalsaSource } = await import('./balsa-source.ts')
-  const { BalsaClient } = await import('../client/client.ts')
-  const { listLimits } = await import('../client/operator-call.ts')
   const tls = access.tls ?? (usesTls(endpoints) ? {} : undefined)
   const quotas = async () =>
     (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)

@@ -15,6 +15,7 @@ import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
 import { type LimitMode, usageRatio } from '../wire/limits.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
+import { loadPackage } from '../resources/load-package.ts'
 
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const SAMPLE_INTERVAL_MS = 100
@@ -36,7 +37,7 @@ export class NodeMetrics {
   readonly #read: ReadNode
   readonly #metrics: readonly (NumberMetric | HistogramMetric)[]
   /** Loaded at the first scrape. */
-  #registry: Promise<Registry> | undefined
+  #registry: Registry | undefined
   readonly #eventLoop = monitorEventLoopDelay({ resolution: SAMPLE_INTERVAL_MS })
   #reading: Reading | undefined
 
@@ -49,7 +50,7 @@ export class NodeMetrics {
 
   /** Reads the node, and returns all metrics. */
   async text(): Promise<string> {
-    const registry = await (this.#registry ??= this.#newRegistry())
+    const registry = (this.#registry ??= this.#newRegistry())
     const reading = await this.#read()
     this.#reading = { ...reading, eventLoopDelay: this.#eventLoopDelay() }
     return registry.metrics()
@@ -64,8 +65,9 @@ export class NodeMetrics {
    * The metric classes of prom-client are unsuitable: a gauge without a value reports 0, and a histogram cannot be
    * given bucket counts. The registry only calls `get`.
    */
-  async #newRegistry(): Promise<Registry> {
-    const registry = new (await import('prom-client')).Registry()
+  #newRegistry(): Registry {
+    const { Registry } = loadPackage('prometheus')
+    const registry = new Registry()
     for (const metric of this.#metrics) {
       const { name, help, type } = metric
       const get = () => Promise.resolve({ name, help, type, values: valuesOf(metric, this.#reading!) })

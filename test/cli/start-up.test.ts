@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync } from 'node:fs'
+import { isBuiltin } from 'node:module'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
@@ -19,7 +20,7 @@ describe('the bundle of `serve`', () => {
 
   it('keeps the names of error classes, which the bundler changes if they collide', () => {
     const code = readdirSync(directory)
-      .filter((name) => !/^(aws-sdk|age|open-telemetry)-/.test(name))
+      .filter((name) => !name.startsWith('open-telemetry-'))
       .map(read)
     assert.deepEqual(code.join('').match(/\w+Error\d+ = class|= class _\w+Error\b/g), null)
   })
@@ -30,8 +31,26 @@ describe('the bundle of `serve`', () => {
     for (const name of loaded)
       for (const [, path] of read(name).matchAll(/^(?:import|\}) (?:.*from )?"(.*)";$/gm))
         if (path!.startsWith('./')) loaded.add(path!.slice(2))
-        else assert.doesNotMatch(path!, /grpc-js|prom-client|protobufjs/, name)
+        else assert.doesNotMatch(path!, /grpc-js|^node:http$/, name)
     assert.ok(node.length === 3 && loaded.size > 10)
+  })
+
+  it('imports nothing after startup, when an upgrade may have replaced the files', () => {
+    const imported = readdirSync(directory).flatMap((name) =>
+      // The loaders of the commands run before a node starts.
+      Array.from(
+        read(name).matchAll(/\bimport\("([^"]+?)(?:-\w{8}\.js)?"\)(?!\)\.add[A-Z])/g),
+        ([, path]) => path!,
+      ),
+    )
+    const [atStartup, forOtherCommands] = [
+      ['./node', './open-telemetry'],
+      ['./backup', './client'],
+    ]
+    assert.deepEqual(
+      new Set(imported.filter((path) => !isBuiltin(path) && !path.startsWith('../cli/commands/'))),
+      new Set([...atStartup, ...forOtherCommands]),
+    )
   })
 })
 

@@ -39,10 +39,12 @@ export class Installation implements AsyncDisposable {
   readonly #cleanups: (() => unknown)[] = []
   readonly #env: Promise<Record<string, string>>
 
-  constructor(program: string, Client: typeof BalsaClient) {
+  /** @param env more variables for its processes */
+  constructor(program: string, Client: typeof BalsaClient, env: Record<string, string> = {}) {
     this.#program = program
     this.#Client = Client
     this.#env = this.#serveBucket().then((url) => ({
+      ...env,
       AWS_ENDPOINT_URL: url,
       AWS_ENDPOINT_URL_S3: url,
       AWS_ACCESS_KEY_ID: 'test',

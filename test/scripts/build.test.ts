@@ -26,18 +26,16 @@ describe('the build', () => {
       /\.c?js$/.test(file),
     )
     const importsPackage =
-      /(?:from |import\(|(?<!\[)require\()['"](?:@opentelemetry\/|@aws-sdk\/|@smithy\/|age-encryption|https-proxy-agent)/
+      /(?:from |import\(|(?<!\[)require\()['"](?:@opentelemetry\/|@aws-sdk\/|@smithy\/|age-encryption|https-proxy-agent|jose|prom-client|aws4fetch|fast-xml-parser)/
     assert.deepEqual(
       files.filter((file) => importsPackage.test(readFileSync(join(DIST, file), 'utf8'))),
       [],
     )
     const notices = readFileSync(join(DIST, 'telemetry', 'tracing', 'open-telemetry.LICENSE.txt'), 'utf8')
     assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
-    assert.match(
-      readFileSync(join(DIST, 'backup', 'archive', 'stores', 'aws-sdk.LICENSE.txt'), 'utf8'),
-      /@smithy\/core /,
-    )
-    assert.match(readFileSync(join(DIST, 'backup', 'age.LICENSE.txt'), 'utf8'), /age-encryption /)
+    const others = readFileSync(join(DIST, 'resources', 'LICENSE.txt'), 'utf8')
+    for (const name of ['@smithy/core', 'age-encryption', 'jose'])
+      assert.ok(others.includes(`\n${name} `), name)
   })
 
   it('has a single-file client library for CommonJS users', async () => {

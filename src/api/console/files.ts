@@ -1,13 +1,6 @@
 import { createHash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
-import { promisify } from 'node:util'
-import { gzip } from 'node:zlib'
+import { gzippedResource, readResource } from '../../resources/files.ts'
 import type { PlainRequest, PlainResponse } from '../../rpc/plain-request.ts'
-import { join } from 'node:path'
-import { PROTOS } from '../../wire/proto.ts'
-
-/** The bundled browser code. The path is the same from `src` and from `dist`. */
-const UI_DIR = join(PROTOS, '../dist/console/ui')
 
 const FILES = new Map([
   ['/console', { name: 'index.html', type: 'text/html; charset=utf-8' }],
@@ -33,14 +26,10 @@ interface Content {
   readonly etag: string
 }
 
-/** Returns the handler for the console's static files. Each file is read and compressed on first request. */
-export function fileHandler(): (
-  path: string,
-  request: PlainRequest,
-  response: PlainResponse,
-) => Promise<void> {
+/** Returns the handler for the console's static files. Each file is decompressed on first request. */
+export function fileHandler(): (path: string, request: PlainRequest, response: PlainResponse) => void {
   const contents = new Map<string, Content>()
-  return async (path, { method, headers }, response) => {
+  return (path, { method, headers }, response) => {
     const sendText = (status: number, text: string, extraHeaders = {}): void => {
       response.writeHead(status, { 'Content-Type': 'text/plain; charset=utf-8', ...extraHeaders })
       response.end(`${text}\n`)
@@ -51,7 +40,7 @@ export function fileHandler(): (
     if (file === undefined) return sendText(404, 'Not found. The console is at /console.')
     if (method !== 'GET' && method !== 'HEAD')
       return sendText(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
-    if (!contents.has(path)) contents.set(path, await load(file.name))
+    if (!contents.has(path)) contents.set(path, load(file.name))
     const { plain, gzipped, etag } = contents.get(path)!
     // Browsers revalidate every time, so an upgrade takes effect on the next reload.
     const caching = { ETag: etag, 'Cache-Control': 'no-cache', Vary: 'Accept-Encoding, Origin' }
@@ -74,8 +63,8 @@ export function fileHandler(): (
   }
 }
 
-async function load(name: string): Promise<Content> {
-  const plain = await readFile(join(UI_DIR, name))
+function load(name: string): Content {
+  const plain = readResource(name)
   const etag = `W/"${createHash('sha256').update(plain).digest('base64url')}"`
-  return { plain, gzipped: await promisify(gzip)(plain), etag }
+  return { plain, gzipped: gzippedResource(name), etag }
 }

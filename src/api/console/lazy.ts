@@ -1,24 +1,22 @@
-import type { ConsoleHandler } from './handler.ts'
+import { type ConsoleHandler, consoleHandler } from './handler.ts'
 import type { ConsoleDeps } from './method.ts'
 import type { PlainRequest, PlainResponse } from '../../rpc/plain-request.ts'
 
 /**
- * Returns a handler that serves console requests and returns false for all others. The console's code is loaded on
+ * Returns a handler that serves console requests and returns false for all others. The console is set up on
  * the first such request, so it costs nothing until it is used.
  */
 export function lazyConsole(
   deps: ConsoleDeps,
 ): (path: string, request: PlainRequest, response: PlainResponse) => boolean {
-  let handler: Promise<ConsoleHandler> | undefined
+  let handler: ConsoleHandler | undefined
   return (path, request, response) => {
     if (path !== '/console' && !path.startsWith('/console/')) return false
-    handler ??= import('./handler.ts').then(({ consoleHandler }) => consoleHandler(deps))
-    handler
-      .then((handle) => handle(path, request, response))
-      .catch((error: Error) => {
-        if (!response.headersSent) response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
-        response.end(`Cannot load the console: ${error.message}\n`)
-      })
+    handler ??= consoleHandler(deps)
+    handler(path, request, response).catch((error: Error) => {
+      if (!response.headersSent) response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
+      response.end(`Cannot load the console: ${error.message}\n`)
+    })
     return true
   }
 }

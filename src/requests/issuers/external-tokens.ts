@@ -6,6 +6,7 @@ import { externalIdentity, type FailedLogin, type Identity, refusedToken } from 
 import { bindingId } from '../../kv/access/issuers.ts'
 import { type ClaimRule, claimsIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/issuers.ts'
 import { IssuerKeys } from './issuer-keys.ts'
+import { verifyJwt } from './verify.ts'
 
 type Claims = Readonly<Record<string, unknown>>
 
@@ -98,7 +99,6 @@ export class ExternalTokens {
   }
 
   async #check(token: string, claims: Claims, source: IssuerKeys): Promise<Verdict> {
-    const { verifyJwt } = await import('./verify.ts')
     const { name } = source.issuer
     let { keys } = source
     let failure = await verifyJwt(token, source.issuer, keys)

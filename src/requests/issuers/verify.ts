@@ -1,6 +1,7 @@
-import { createLocalJWKSet, errors, type JWK, jwtVerify, type JWTVerifyOptions } from 'jose'
+import type { JWK, JWTVerifyGetKey, JWTVerifyOptions } from 'jose'
 import { type FailedLogin, refusedToken } from '../../kv/access/identity.ts'
 import type { Issuer } from '../../wire/issuers.ts'
+import { loadPackage } from '../../resources/load-package.ts'
 
 /** Only asymmetric ones: with any other, knowing a public key would be enough to sign. */
 const ALGORITHMS = [
@@ -13,7 +14,7 @@ const ALGORITHMS = [
 const CLOCK_SKEW_SECONDS = 60
 
 /** Each keeps the keys that it has imported. */
-const KEY_SETS = new WeakMap<readonly JWK[], ReturnType<typeof createLocalJWKSet>>()
+const KEY_SETS = new WeakMap<readonly JWK[], JWTVerifyGetKey>()
 
 /** Resolves to undefined for a valid token. Keys and addresses in the token's header are ignored. */
 export async function verifyJwt(
@@ -21,6 +22,7 @@ export async function verifyJwt(
   { name, url, audience }: Issuer,
   keys: readonly JWK[],
 ): Promise<FailedLogin | 'unknown key' | undefined> {
+  const { createLocalJWKSet, errors, jwtVerify } = loadPackage('jose')
   const options: JWTVerifyOptions = {
     issuer: url,
     audience,
@@ -53,6 +55,7 @@ export async function verifyJwt(
 
 /** Never quotes the token. Claims are checked only after the signature, so only a real token learns the audience. */
 function problemOf(error: unknown, audience: string): string {
+  const { errors } = loadPackage('jose')
   if (error instanceof errors.JWTExpired) return 'it has expired'
   if (error instanceof errors.JOSEAlgNotAllowed)
     return `it must be signed with one of ${ALGORITHMS.join(', ')}`

@@ -1,5 +1,6 @@
 // The build bundles the OpenTelemetry packages into this file. They are not installed in production, so no other file
 // may import them.
+import { createRequire } from 'node:module'
 import * as otel from '@opentelemetry/api'
 import { diagLogLevelFromString, setGlobalErrorHandler, W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
@@ -30,7 +31,11 @@ import { parentOf } from './propagators.ts'
 const EXPORTERS = Object.freeze({
   'http/protobuf': () => import('@opentelemetry/exporter-trace-otlp-proto'),
   'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
-  grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
+  grpc: () => {
+    // The exporter would load this for its first batch, when an upgrade may have removed the files.
+    createRequire(import.meta.url)('@grpc/grpc-js')
+    return import('@opentelemetry/exporter-trace-otlp-grpc')
+  },
 })
 
 /** How long a stopping node waits for the collector to accept the last spans, in milliseconds. */

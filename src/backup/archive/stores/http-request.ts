@@ -1,6 +1,10 @@
-import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
 import { AbortedError, InvalidArgumentError, UnavailableError } from '../../../errors.ts'
+import { loadPackage } from '../../../resources/load-package.ts'
+
+/** An import would also load Node's WebSocket client, which takes 6 MB. */
+const http = process.getBuiltinModule('node:http')
 
 /** Connection settings. */
 export interface Network {
@@ -34,7 +38,7 @@ export async function sendRequest(
   { method, headers, body }: HttpRequest,
   { env, ca, signal, idleTimeoutMs }: Network,
 ): Promise<HttpResponse> {
-  const { HttpsProxyAgent } = await import('./aws-sdk.ts')
+  const { HttpsProxyAgent } = loadPackage('aws')
   const proxy = proxyFor(url, env)
   const bytes = body.reduce((sum, chunk) => sum + chunk.length, 0)
   const length = bytes > 0 ? { 'content-length': String(bytes) } : {}

@@ -1,13 +1,12 @@
 import { createHash, getFips } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
-import { AwsV4Signer } from 'aws4fetch'
-import { XMLParser } from 'fast-xml-parser'
 import { systemClock, type Clock, sleep } from '../../../clock.ts'
 import { UnavailableError } from '../../../errors.ts'
 import { sendRequest, type HttpResponse } from './http-request.ts'
 import { CredentialCache, credentialSource } from './s3-credentials.ts'
 import { rejectsCredentials, responseError, safeToken, type S3Failure } from './s3-errors.ts'
 import { bucketUrl, s3Settings } from './s3-settings.ts'
+import { loadPackage } from '../../../resources/load-package.ts'
 
 export interface S3Options {
   /**
@@ -108,6 +107,7 @@ export class S3Bucket {
 
     for (let isRenewed = false; ; isRenewed = true) {
       const credentials = await this.#credentials.get(settings, network)
+      const { AwsV4Signer } = loadPackage('aws')
       const signer = new AwsV4Signer({
         ...credentials,
         service: 's3',
@@ -138,6 +138,7 @@ export class S3Bucket {
 
 /** Parses an XML document with the given root element. Returns undefined for anything else. */
 export function parseDocument<T>(body: Buffer, root: string): Partial<T> | undefined {
+  const { XMLParser } = loadPackage('aws')
   const isArray = (name: string): boolean => name === 'Contents' || name === 'CommonPrefixes'
   try {
     const parser = new XMLParser({

@@ -4,6 +4,7 @@ import { AbortedError, PermissionDeniedError, UnavailableError } from '../../../
 import { sendRequest, type Network } from './http-request.ts'
 import { safeToken } from './s3-errors.ts'
 import type { Profile, S3Settings } from './s3-settings.ts'
+import { loadPackage } from '../../../resources/load-package.ts'
 
 export interface Credentials {
   readonly accessKeyId: string
@@ -113,7 +114,7 @@ async function fetchCredentials(
   settings: S3Settings,
   network: Network,
 ): Promise<Credentials & { readonly expiration?: Date }> {
-  const sdk = await import('./aws-sdk.ts')
+  const sdk = loadPackage('aws')
   const { env } = network
   const { profileName: profile, region, files } = settings
   const source = credentialSource(env, settings)

@@ -4,6 +4,7 @@ import { devNull, homedir } from 'node:os'
 import { join } from 'node:path'
 import { InvalidArgumentError } from '../../../errors.ts'
 import { encodingOf } from '../../../text.ts'
+import { loadPackage } from '../../../resources/load-package.ts'
 
 export interface S3Settings {
   readonly region: string
@@ -28,7 +29,7 @@ export type Profile = Readonly<Record<string, string | undefined>>
  * after any error, such as a misspelled profile.
  */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
-  const { externalDataInterceptor, parseKnownFiles, partition } = await import('./aws-sdk.ts')
+  const { externalDataInterceptor, parseKnownFiles, partition } = loadPackage('aws')
   ensureHome()
   const config = await readProfileFile(env, env.AWS_CONFIG_FILE, 'config')
   const credentials = await readProfileFile(env, env.AWS_SHARED_CREDENTIALS_FILE, 'credentials')
@@ -120,7 +121,7 @@ async function readProfileFile(
   configured: string | undefined,
   defaultName: string,
 ): Promise<{ path: string; text: string }> {
-  const { getHomeDir } = await import('./aws-sdk.ts')
+  const { getHomeDir } = loadPackage('aws')
   const home = env === process.env ? getHomeDir() : env.HOME
   let path = configured || (home ? join(home, '.aws', defaultName) : devNull)
   if (home && path.startsWith('~/')) path = join(home, path.slice(2))

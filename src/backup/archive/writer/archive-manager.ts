@@ -7,7 +7,7 @@ import type { ArchiveSettings } from '../../../wire/mirroring.ts'
 import type { Archiver, ArchiverDeps } from './archiver.ts'
 import { JournalFile, type JournalPage, type JournalStore } from './journal-file.ts'
 import { Journal } from './journal.ts'
-import type * as Runtime from './runtime.ts'
+import * as realRuntime from './runtime.ts'
 
 const DAY_MS = 86_400_000
 const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
@@ -37,8 +37,8 @@ export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock
   readonly dataDir: string
   /** Default: files in `dataDir`. */
   readonly journal?: JournalStore
-  /** Default: a dynamic import of the runtime. */
-  readonly load?: () => Promise<typeof Runtime>
+  /** Default: real stores, compression and encryption. */
+  readonly load?: () => Promise<typeof realRuntime>
 }
 
 /**
@@ -48,7 +48,7 @@ export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock
 export class ArchiveManager {
   readonly #deps: ArchiveManagerDeps
   readonly #file: JournalStore
-  readonly #load: () => Promise<typeof Runtime>
+  readonly #load: () => Promise<typeof realRuntime>
   #replayEnd = 0
   #journal: Journal | undefined
   /** Closes the journal and removes its listener and the retention hold. Set while the archive is enabled. */
@@ -60,7 +60,7 @@ export class ArchiveManager {
 
   constructor(deps: ArchiveManagerDeps) {
     this.#deps = deps
-    this.#load = deps.load ?? (() => import('./runtime.ts'))
+    this.#load = deps.load ?? (async () => realRuntime)
     this.#file =
       deps.journal ??
       new JournalFile(deps.dataDir, (err) => deps.logger.warn({ err }, 'cannot save the archive journal'))

@@ -1,4 +1,4 @@
-// Loaded lazily, only when a node writes an archive.
+// The parts of writing an archive that a simulation replaces or wraps.
 export { AGE as cipher, checkRecipients } from '../../encryption.ts'
 export { ZLIB as compression } from '../compression.ts'
 export { openStore } from '../stores/open.ts'

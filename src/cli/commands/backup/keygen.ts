@@ -9,8 +9,7 @@ import { UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readIdentities } from '../../backup/key-files.ts'
 import { checkName } from '../../mistakes.ts'
-
-const loadAge = () => import('../../../backup/age.ts')
+import { generateIdentity, recipientOf } from '../../../backup/age.ts'
 
 /** `balsa keygen FILE` writes the same file as `age-keygen`, and prints the public key. */
 export function addKeygen(program: Command, { context }: Invocation): void {
@@ -22,7 +21,6 @@ export function addKeygen(program: Command, { context }: Invocation): void {
   command.action(async (file: string, flags: { public?: boolean }) => {
     const { json } = globalOptions(command, context.env)
     if (!flags.public) await checkName(context, file)
-    const { generateIdentity, recipientOf } = await loadAge()
     const identities = flags.public
       ? await readIdentities({ identity: [file] }, context)
       : [await generateIdentity()]

@@ -1,4 +1,3 @@
-// The build inlines these packages here (see scripts/lib/bundles.mjs), so load this module only with `import()`.
 import { state } from '@aws-sdk/core/client'
 
 export { partition } from '@aws-sdk/core/client'
@@ -8,6 +7,8 @@ export { fromTokenFile } from '@aws-sdk/credential-provider-web-identity'
 export { externalDataInterceptor, getHomeDir, parseKnownFiles } from '@smithy/core/config'
 export { buildQueryString, HttpResponse } from '@smithy/core/protocols'
 export { fromInstanceMetadata } from '@smithy/credential-provider-imds'
+export { AwsV4Signer } from 'aws4fetch'
+export { XMLParser } from 'fast-xml-parser'
 export { HttpsProxyAgent } from 'https-proxy-agent'
 
 // The SDK would warn that its future versions need a newer Node, which is irrelevant to an inlined copy.

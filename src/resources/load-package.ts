@@ -1,0 +1,39 @@
+import { compileFunction } from 'node:vm'
+import { readResource } from './files.ts'
+import type * as Age from './packages/age.ts'
+import type * as Aws from './packages/aws.ts'
+import type * as Grpc from './packages/grpc.ts'
+import type * as Jose from './packages/jose.ts'
+import type * as Prometheus from './packages/prometheus.ts'
+
+/** The build bundles each file in `packages` with everything that it imports, so other code imports only its types. */
+interface Packages {
+  readonly age: typeof Age
+  readonly aws: typeof Aws
+  readonly grpc: typeof Grpc
+  readonly jose: typeof Jose
+  readonly prometheus: typeof Prometheus
+}
+
+type CommonJsModule = (module: { exports: unknown }, require: (id: string) => unknown) => void
+
+const LOADED = new Map<string, unknown>()
+
+/** Evaluates a large package on first use. A node does this instead of `import()`, which would read the disk. */
+export function loadPackage<Name extends keyof Packages>(name: Name): Packages[Name] {
+  if (!LOADED.has(name)) {
+    const filename = `${name}.cjs`
+    const code = readResource(filename).toString()
+    const define = compileFunction(code, ['module', 'require'], { filename }) as CommonJsModule
+    const module = { exports: {} }
+    define(module, requireBuiltin)
+    LOADED.set(name, module.exports)
+  }
+  return LOADED.get(name) as Packages[Name]
+}
+
+function requireBuiltin(id: string): object {
+  const builtin = process.getBuiltinModule(id)
+  if (builtin === undefined) throw new Error(`the optional package ${id} is not part of Balsa`)
+  return builtin
+}

@@ -1,0 +1,1 @@
+export { Client, credentials, Metadata } from '@grpc/grpc-js'
