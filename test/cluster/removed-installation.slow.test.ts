@@ -27,9 +27,16 @@ const APPLICATION = `
     flags[process.argv[i].slice(2).replace(/-(.)/g, (_, letter) => letter.toUpperCase())] = process.argv[i + 1]
   await startNode(resolveConfig({ flags, env: {} }).config, { logger: pino({ level: 'error' }), version: '1', traces: true })`
 
-async function command({ port }: Node, ...args: string[]): Promise<void> {
-  const { exitCode, errors } = await balsa(...args, '--endpoints', `127.0.0.1:${port}`, '--timeout', '30s')
+async function command({ port }: Node, ...args: string[]): Promise<string> {
+  const { exitCode, errors, text } = await balsa(
+    ...args,
+    '--endpoints',
+    `127.0.0.1:${port}`,
+    '--timeout',
+    '30s',
+  )
   assert.equal(exitCode, 0, errors)
+  return text
 }
 
 async function page({ port }: Node, path: string, body?: string): Promise<string> {
@@ -104,7 +111,8 @@ describe('a node whose installation is deleted', () => {
       await command(node, 'backup', join(temporaryDirectory(), 'backup'))
       const encryption = ['--encrypt-to', (await recipientOf(await generateIdentity()))!]
       await command(node, 'archive', 'start', 's3://bucket/archive', '--archive-lag', '100ms', ...encryption)
-      await untilArchived(node, (await node.client.put('archived', 'yes')).revision)
+      const { revision } = await node.client.put('archived', 'yes')
+      await untilArchived({ ...node, balsa: (...args) => command(node, ...args) }, revision)
       await logInWithToken(node)
       await until('a batch of traces', () => traceBatches > 0)
     })
