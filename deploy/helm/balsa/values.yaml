@@ -46,7 +46,7 @@ tls:
 auth:
   # Creates the user root and turns on access control. Its password is generated, in the Secret NAME-root.
   enabled: false
-  # A Secret with the key `password` to use instead.
+  # A Secret with the key `password` to use instead. Requires `enabled`.
   existingSecret: ''
   # Pods that log in with a token for this audience, such as { namespace: shop, name: web, role: web }. Without a name,
   # all accounts of the namespace. A missing role is created without permissions.
@@ -54,7 +54,7 @@ auth:
   audience: balsa
 
 archive:
-  # s3://bucket/path, or /archive with existingClaim. Requires auth.enabled.
+  # s3://bucket/path, or /archive with existingClaim. Requires auth.enabled. To stop, empty it and run `balsa archive stop`.
   target: ''
   keep: 30d
   lag: 5s
