@@ -21,6 +21,7 @@ export interface MemberChange {
   readonly id: string
   /** The member's addresses (`host:port`). Default: unchanged. A new member requires a `peerAddress`. */
   readonly peerAddress?: string | undefined
+  /** Applies until the node connects. For a connected node, anything but its `--advertise` is refused. */
   readonly clientAddress?: string | undefined
 }
 

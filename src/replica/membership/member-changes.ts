@@ -38,6 +38,8 @@ export interface MemberChangesDeps {
     newIdentityOf(id: NodeId): (PeerIdentity & { readonly featureLevel?: number }) | undefined
   }
   readonly clientAddressOf: (id: NodeId) => string
+  /** The peer address that this node advertises, with the port that it is listening on. */
+  readonly ownPeerAddress: () => string
   /** The incarnation that this node has seen for a node, or undefined if it has never seen it. */
   readonly incarnationOf: (id: NodeId) => number | undefined
 }
@@ -87,7 +89,7 @@ export class MemberChanges {
       const resolved = change.action === 'join' ? this.#resolveJoin(change) : change
       if (typeof resolved === 'string') return refusal('UNAVAILABLE', resolved)
       if (resolved === undefined) continue
-      const parsed = this.#parse(resolved)
+      const parsed = this.#clientAddressConflict(resolved) ?? this.#parse(resolved)
       if (typeof parsed === 'string') return invalid(parsed)
       requested.push(parsed, ...this.#removePlaceholders(parsed))
     }
@@ -190,12 +192,19 @@ export class MemberChanges {
     const { leader } = raft.view()
     return members.ids.map((id) => ({
       id,
-      peerAddress: members.contactOf(id)!.peerAddress,
+      peerAddress: this.#peerAddressOf(id),
       clientAddress: clientAddressOf(id),
       voter: members.configuration.voters.includes(id),
       leader: id === leader,
       ...this.#progressOf(id),
     }))
+  }
+
+  /** A single founder may have let the OS pick its port, which the nodes that join it must learn. */
+  #peerAddressOf(id: NodeId): string {
+    const { members, ownPeerAddress } = this.#deps
+    const { peerAddress } = members.contactOf(id)!
+    return id === members.self && peerAddress.endsWith(':0') ? ownPeerAddress() : peerAddress
   }
 
   /**
@@ -228,6 +237,22 @@ export class MemberChanges {
       if (index <= members.index) done()
       else this.#waiters.push({ index, done })
     }
+  }
+
+  /** Clients get the address that a running node advertises, so an operator cannot record another one. */
+  #clientAddressConflict({
+    action,
+    clientAddress,
+    id,
+    incarnation,
+  }: MemberChangeRequest): string | undefined {
+    // Only nodes send an incarnation.
+    if (clientAddress === '' || incarnation !== 0 || action === 'remove') return undefined
+    const { clientAddressOf, peers } = this.#deps
+    const current = this.#progressOf(id).connected ? clientAddressOf(id) : undefined
+    const advertised = action === 'replace' ? peers.newIdentityOf(id)?.clientAddress : current
+    if (!advertised || advertised === clientAddress) return undefined
+    return `${id} is running and advertises ${advertised} to clients: restart it with --advertise ${clientAddress}`
   }
 
   /** Converts a requested change to the core's form, or returns the reason why it is invalid. */

@@ -41,6 +41,10 @@ export class PeerAddresses {
     this.#settle()
   }
 
+  get own(): string {
+    return this.#ownAddress
+  }
+
   /** The address for this node's Hello. Empty if peers should use the one from their own settings. */
   get announced(): string {
     const { memory } = this.#deps
@@ -63,15 +67,24 @@ export class PeerAddresses {
   updates(): readonly MemberChangeRequest[] {
     const { clientAddress, incarnation, members } = this.#deps
     const self = { id: members.self, incarnation, clientAddress, peerAddress: this.announced }
-    return [self, ...this.#connected.values()].flatMap(
-      ({ id, incarnation, peerAddress = '', clientAddress }) => {
-        const contact = members.contactOf(id)
-        if (peerAddress === '' || contact === undefined) return []
-        const isKnown = clientAddress === '' || contact.clientAddress === clientAddress
-        if (isKnown && contact.peerAddress === peerAddress) return []
-        return [{ action: 'update', id, incarnation, peerAddress, clientAddress, featureLevel: 0 }]
-      },
-    )
+    const peers = [...this.#connected.values()].filter((peer) => !this.#repeatsOldRecord(peer))
+    return [self, ...peers].flatMap(({ id, incarnation, peerAddress = '', clientAddress }) => {
+      const contact = members.contactOf(id)
+      if (peerAddress === '' || contact === undefined) return []
+      const isKnown = clientAddress === '' || contact.clientAddress === clientAddress
+      if (isKnown && contact.peerAddress === peerAddress) return []
+      return [{ action: 'update', id, incarnation, peerAddress, clientAddress, featureLevel: 0 }]
+    })
+  }
+
+  /**
+   * A member reconnects as soon as an operator changes its address, before it has that entry. Taking its Hello for a
+   * move would undo the change. If it has really moved, it reports that itself once it has caught up.
+   */
+  #repeatsOldRecord({ id, members: known, peerAddress }: Peer): boolean {
+    const recorded = this.#deps.members.configuration.contacts.get(id)?.peerAddress
+    if (!recorded || recorded === peerAddress) return false
+    return known?.addresses.some((each) => each.id === id && each.peerAddress === peerAddress) ?? false
   }
 
   get #recorded(): string | undefined {

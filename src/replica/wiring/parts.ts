@@ -223,6 +223,7 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
   const memberChanges = new MemberChanges({
     ...parts,
     electionMs,
+    ownPeerAddress: () => addresses.own,
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
   })
   const leadership = new LeadershipTransfer({

@@ -90,6 +90,7 @@ class LeaderFixture {
       newIdentityOf: (id) => (id === 'n3' ? { id, incarnation: 33, clientAddress: 'n3:7001' } : undefined),
     },
     clientAddressOf: (id) => `${id}:7001`,
+    ownPeerAddress: () => 'n1:8001',
     incarnationOf: (id) => this.incarnations.get(id),
   })
 

@@ -62,6 +62,7 @@ class Leader {
       view: () => FIVE.map((id) => ({ id, connected: !this.down.includes(id) }) as PeerView),
       newIdentityOf: (id) => ({ id, incarnation: 2, clientAddress: '' }),
     },
+    ownPeerAddress: () => '',
     clientAddressOf: () => '',
     incarnationOf: () => 1,
   })

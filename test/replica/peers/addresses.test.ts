@@ -58,6 +58,23 @@ describe('the address that a node announces', () => {
 })
 
 describe('the recorded addresses', () => {
+  it("keep an operator's change that the member did not have when it connected", () => {
+    const fixture = new Fixture('n1:8001')
+    fixture.record('n2', 'n2:8001')
+    fixture.record('n2', 'gateway:8001')
+    const n2 = {
+      ...CALLER,
+      id: 'n2',
+      incarnation: 22,
+      clientAddress: 'n2:7001',
+      members: { index: 1, addresses: [{ id: 'n2', peerAddress: 'n2:8001' }] },
+    }
+    fixture.addresses.connected({ ...n2, peerAddress: 'n2:8001' })
+    assert.deepEqual(fixture.addresses.updates(), [])
+    fixture.addresses.connected({ ...n2, peerAddress: 'moved:8001' })
+    assert.equal(fixture.addresses.updates()[0]?.peerAddress, 'moved:8001')
+  })
+
   it('need updating while a connected member announces a different address', () => {
     const fixture = new Fixture('n1:8001')
     const { addresses } = fixture

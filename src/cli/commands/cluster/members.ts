@@ -71,7 +71,10 @@ export function addMembers(program: Command, invocation: Invocation): void {
     }),
   )
     .requiredOption('--peer-address <host:port>', 'address that other nodes connect to')
-    .option('--client-address <host:port>', 'address that clients connect to')
+    .option(
+      '--client-address <host:port>',
+      "address that clients connect to; must match the node's --advertise",
+    )
     .option(...FORCE_OPTION)
   addChangeCommand('promote', 'promote a caught-up learner to a voter', (id) => ({
     action: 'voter',
@@ -87,7 +90,10 @@ export function addMembers(program: Command, invocation: Invocation): void {
     clientAddress: flags.clientAddress,
   }))
     .option('--peer-address <host:port>', 'address that other nodes connect to')
-    .option('--client-address <host:port>', 'address that clients connect to')
+    .option(
+      '--client-address <host:port>',
+      "address that clients connect to; must match the node's --advertise",
+    )
   addChangeCommand(
     'replace',
     'replace a node that has lost its disk; start it with an empty data directory first',
