@@ -69,7 +69,7 @@ export const SETTINGS = Object.freeze({
     'Address that clients connect to.',
     dialAddress,
   ),
-  /** Port 0 stands for the port picked for `peerListen`, and is only possible in a single-node cluster. */
+  /** Port 0 stands for the port picked for `peerListen`, and is only possible without `peers`. */
   peerAdvertise: text(
     'host:port',
     'its `--peers` entry, or `--peer-listen`',

@@ -6,7 +6,8 @@ export {
   type NodeConfig,
   type ResolvedConfig,
 } from '../config/config.ts'
-export { startNode, type NodeOptions, type RunningNode } from './node.ts'
+export { startNode, type EmbeddedNode, type EmbeddedNodeOptions } from './embedded.ts'
+export type { NodeOptions, RunningNode } from './node.ts'
 export {
   BrokenInvariantError,
   ConfigurationError,

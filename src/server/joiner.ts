@@ -309,7 +309,7 @@ function hasMajorityWithout(self: string, { members }: MembersResponse): boolean
 function withRemedy(error: Error, id: string): Error {
   if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) {
     const remedy = 'Restart this node with BALSA_USER or BALSA_TOKEN for a user with the root role'
-    return new Error(`${error.message}. ${remedy}`, { cause: error })
+    return new Error(`${error.message}. ${remedy}, or pass its login to startNode()`, { cause: error })
   }
   // The wording of releases without self-repair.
   if (!error.message.includes('"join" is not a change of members')) return error

@@ -38,6 +38,8 @@ export interface Failure {
 /** Fast elections, and no free space reserve, since other tests may fill the disk. */
 const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
 
+const MEMBERSHIP = ['join', 'voters', 'removeAfterMs']
+
 interface Member {
   readonly clients: StablePort
   readonly peers: StablePort
@@ -68,12 +70,18 @@ async function serve(parent: MessagePort, { ids, directory, settings }: HostOpti
       peerAdvertise: member.peers.address,
       peers: Array.from(members, ([each, { peers }]) => `${each}=${peers.address}`).join(','),
     }
-    const reserved = Object.keys(settings).find((key) => key in managed || key === 'join' || /tls/i.test(key))
+    const reserved = Object.keys(settings).find(
+      (key) => key in managed || MEMBERSHIP.includes(key) || /tls/i.test(key),
+    )
     if (reserved !== undefined)
       throw new ConfigurationError(
         `a test cluster manages its own members, directories and addresses, and has no TLS: remove the setting ${reserved}`,
       )
     const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...managed }, env: {} })
+    if (config.drainMs > 0 || config.stopWaitMs > 0)
+      throw new ConfigurationError(
+        'a test cluster stops its nodes abruptly: remove the settings drainMs and stopWaitMs',
+      )
     const logger = pino({ level: config.logLevel, base: { node: id } }, destination({ dest: 2, sync: true }))
     member.node = await startNode(config, { logger, version })
     member.clients.target = member.node.clientAddress
@@ -88,7 +96,9 @@ async function serve(parent: MessagePort, { ids, directory, settings }: HostOpti
       .then((failure) => reply.postMessage(failure))
   })
   const endpoints = Array.from(members.values(), ({ clients }) => clients.address)
-  parent.postMessage({ endpoints, featureLevel: NEWEST_LEVEL } satisfies HostInfo)
+  // An invalid level is reported when a node starts.
+  const featureLevel = Math.min(NEWEST_LEVEL, Number(settings['maxFeatureLevel']) || Infinity)
+  parent.postMessage({ endpoints, featureLevel } satisfies HostInfo)
 }
 
 async function kill(member: Member): Promise<void> {

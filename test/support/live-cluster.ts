@@ -3,7 +3,7 @@ import { type DestinationStream, pino } from 'pino'
 import { BalsaClient } from '../../src/client/client.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { startNode, type RunningNode } from '../../src/server/node.ts'
+import { startNode, type RunningNode } from '../../src/server/index.ts'
 import { reservePorts } from './ports.ts'
 import { temporaryDirectory } from './temporary-directory.ts'
 import { until } from './until.ts'
@@ -29,8 +29,7 @@ export async function startLiveNode(
   const flags = { id: 'n1', data: temporaryDirectory(), warmUp: 'off', ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
   const logger = pino({ level: 'silent', base: { node: flags.id } }, log)
-  const node = await startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })
-  return Object.assign(node, { [Symbol.asyncDispose]: () => node.stop() })
+  return startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })
 }
 
 /** Identifies a node within its cluster. */

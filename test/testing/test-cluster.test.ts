@@ -32,6 +32,11 @@ describe('a test cluster', () => {
     await assert.rejects(first.restart(), { code: 'ABORTED' })
   })
 
+  it('can hold a feature level', async () => {
+    await using cluster = await startTestCluster({ settings: { maxFeatureLevel: 9 } })
+    assert.equal((await cluster.client().status()).nodes[0]!.featureLevel, 9)
+  })
+
   it('rejects invalid options', async () => {
     for (const [options, message] of [
       [3, /must be an object/],
@@ -40,6 +45,9 @@ describe('a test cluster', () => {
       [{ nodes: '3' }, /not '3'/],
       [{ settings: null }, /settings must be an object/],
       [{ settings: { listen: '127.0.0.1:0' } }, /remove the setting listen/],
+      [{ settings: { voters: 5 } }, /remove the setting voters/],
+      [{ settings: { joinAs: 'learner' } }, /needs --join/],
+      [{ settings: { drainMs: 100 } }, /stops its nodes abruptly/],
     ] as const)
       await assert.rejects(startTestCluster(options as TestClusterOptions), {
         code: 'INVALID_ARGUMENT',

@@ -1,37 +1,11 @@
 import type { Logger } from 'pino'
-import { type ImmediateLogin, loginHeaders } from '../../../client/credentials.ts'
-import { grpcConnector } from '../../../client/runtime.ts'
-import { systemClock } from '../../../clock.ts'
 import type { NodeConfig } from '../../../config/config.ts'
 import { DamagedDataError, OlderCopyError, DiskFullError } from '../../../errors.ts'
-import { loadJoinCredentials } from '../../../server/certificates.ts'
-import { Joiner } from '../../../server/joiner.ts'
+import type { Joiner } from '../../../server/joiner.ts'
 import { setAsideCopies, setDirectoryAside } from '../../../storage/recovery/set-aside.ts'
 
 /** A disk that keeps damaging data needs an operator, and each copy takes as much space as the data. */
 const MAX_DAMAGED_COPIES = 3
-
-/**
- * Creates the joiner of a node with `--join`.
- *
- * @param login a user with the root role, if access control is on
- */
-export async function openJoiner(
-  config: NodeConfig,
-  login: ImmediateLogin | undefined,
-  logger: Logger,
-): Promise<{ readonly joiner: Joiner; close(): void }> {
-  const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
-  const connector = grpcConnector(credentials, loginHeaders(login))
-  const joiner = new Joiner(config, { connector, clock: systemClock({ keepAlive: true }), logger })
-  return {
-    joiner,
-    close() {
-      joiner.stop()
-      credentials?.close()
-    },
-  }
-}
 
 /**
  * Moves the data out of the way if the error says that it is damaged or was replaced, and the other nodes have shown

@@ -1,0 +1,30 @@
+import type { Logger } from 'pino'
+import { type ImmediateLogin, loginHeaders } from '../client/credentials.ts'
+import { grpcConnector } from '../client/runtime.ts'
+import { systemClock } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
+import { loadJoinCredentials } from './certificates.ts'
+import { Joiner } from './joiner.ts'
+
+/**
+ * Creates the joiner of a node with `--join`, with a real clock and network.
+ *
+ * @param login a user with the root role, if access control is on
+ */
+export async function openJoiner(
+  config: NodeConfig,
+  login: ImmediateLogin | undefined,
+  logger: Logger,
+): Promise<{ readonly joiner: Joiner; close(): void }> {
+  const headers = loginHeaders(login)
+  const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
+  const connector = grpcConnector(credentials, headers)
+  const joiner = new Joiner(config, { connector, clock: systemClock({ keepAlive: true }), logger })
+  return {
+    joiner,
+    close() {
+      joiner.stop()
+      credentials?.close()
+    },
+  }
+}
