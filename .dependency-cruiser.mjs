@@ -32,7 +32,7 @@ export const LAYERS = {
 }
 
 const COMMON =
-  '^src/(errors|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|overview)\\.ts$'
+  '^src/(errors|error-handler|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|overview)\\.ts$'
 const RAFT = '^src/raft/'
 
 const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))
@@ -65,6 +65,7 @@ export default {
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
     allow('^src/scheduler\\.ts$', '^src/(clock|fair-queue)\\.ts$'),
+    allow('^src/clock\\.ts$', '^src/error-handler\\.ts$'),
     allow('^src/json\\.ts$', '^src/text\\.ts$'),
     allow('^src/index\\.ts$', '^src/client/'),
     allow('^src/testing/', '^src/index\\.ts$'),

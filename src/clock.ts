@@ -1,6 +1,7 @@
 // Imported explicitly, because jsdom and test runners replace the global timers.
 import { performance } from 'node:perf_hooks'
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers'
+import { type ErrorHandler, guarded } from './error-handler.ts'
 
 /** A cancelable timer. */
 export interface Timer {
@@ -32,6 +33,15 @@ export function systemClock(options: { keepAlive?: boolean } = {}): Clock {
       return { cancel: () => clearTimeout(timer) }
     },
     soon: (run) => void setImmediate(run),
+  }
+}
+
+/** Wraps a clock so that the errors of its callbacks go to `onError`, instead of ending the process. */
+export function guardedClock(clock: Clock, onError: ErrorHandler): Clock {
+  return {
+    ...clock,
+    after: (milliseconds, run) => clock.after(milliseconds, guarded(run, onError)),
+    soon: (run) => clock.soon(guarded(run, onError)),
   }
 }
 

@@ -116,8 +116,15 @@ export class Scheduler {
     const costMs = (source as Partial<Payer> | undefined)?.costMs
     const startedAt = this.clock.now()
     if (this.#depth++ === 0 && startedAt - this.#chargedUntil >= GAP_MS) this.#chargedUntil = startedAt
-    work()
-    this.#depth--
+    try {
+      work()
+    } catch (error) {
+      // The error may end this turn, and the remaining work must not be forgotten.
+      this.#scheduleTurn()
+      throw error
+    } finally {
+      this.#depth--
+    }
     const now = this.clock.now()
     if (costMs !== undefined) {
       const payer = source as Payer

@@ -16,6 +16,7 @@ import { forwardMethod } from '../wire/services.ts'
 import type { Command } from '../wire/types.ts'
 import { type PeerChannels, unreachableError } from './peer-channels.ts'
 import type { Request } from './request.ts'
+import { guarded } from '../error-handler.ts'
 
 /** The trailer that carries the leader's applied index at the time it responded to a forwarded unary write. */
 export const APPLIED_TRAILER = 'balsa-applied'
@@ -107,9 +108,13 @@ export class Forwarder {
         isWaiting = false
         // Check again, because many reads may have been forwarded concurrently.
         if (isRefused()) return request.fail(tooBusy())
+        const finish = (timedOut: boolean): void =>
+          timedOut ? request.fail(LAGGING_ERROR) : respond(response)
         const applied = Number(trailers?.get(APPLIED_TRAILER) ?? 0)
-        whenApplied(this.#deps, applied, (timedOut) =>
-          timedOut ? request.fail(LAGGING_ERROR) : respond(response),
+        whenApplied(
+          this.#deps,
+          applied,
+          guarded(finish, (error) => request.abort(error)),
         )
       },
       failed: (cause, trailers) => {

@@ -5,6 +5,7 @@ import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import type { Admission, CallClass, Ticket } from './admission.ts'
+import { internalStatus } from '../rpc/grpc-errors.ts'
 
 export interface UnaryRoute {
   readonly class: CallClass
@@ -64,7 +65,10 @@ function admitted(
   const proceed = (call: UnaryCall & CountedCall, { account, refusal }: Ticket): void => {
     if (refusal !== undefined) {
       call.request = NO_BYTES
-      return void refusal.then((error) => call.fail(api.statusOf(error)))
+      refusal
+        .then((error) => call.fail(api.statusOf(error)))
+        .catch((error) => call.fail(internalStatus(error)))
+      return
     }
     if (account?.bytes.isLimited) call.onEnd(() => account.bytes.take(call.sentBytes))
     handle(call)
@@ -73,7 +77,8 @@ function admitted(
     // The router authenticates each attempt at a request, so without limits there is nothing to do here.
     if (!admission.limiter.isActive) return handle(call)
     const ticket = admission.admit(call, callClass, call.request.length)
-    if (ticket instanceof Promise) void ticket.then((resolved) => proceed(call, resolved))
+    if (ticket instanceof Promise)
+      ticket.then((resolved) => proceed(call, resolved)).catch((error) => call.fail(internalStatus(error)))
     else proceed(call, ticket)
   }
 }

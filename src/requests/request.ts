@@ -32,8 +32,14 @@ export interface Method<Body, Result> {
   readonly class: CallClass
   /** True for a read whose response can hold many values. */
   readonly mayBeLarge?: boolean
-  /** Runs the request on this node. Fails with NOT_LEADER if it requires the leader and this node is not. */
-  execute(request: Request<Body, Result>, node: { store: Store; callers: Pick<Callers, 'hasToken'> }): void
+  /**
+   * Runs the request on this node. Fails it with NOT_LEADER if it requires the leader and this node is not. Throwing or
+   * rejecting aborts the request.
+   */
+  execute(
+    request: Request<Body, Result>,
+    node: { store: Store; callers: Pick<Callers, 'hasToken'> },
+  ): Promise<void> | void
   /**
    * Returns the error for a write that was applied but did not succeed, or undefined if its result is a normal
    * response.
@@ -62,6 +68,8 @@ export interface Responder<Result> {
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void
   held?(holding: Holding, id: number): void
+  /** Ends the call after an unexpected error, which has been reported. Default: it fails with INTERNAL_ERROR. */
+  aborted?(): void
 }
 
 /** Tracks the delivery of a large response to its client. */
@@ -85,6 +93,7 @@ export interface ReadAdmission {
 export interface Completion {
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void
   failed(request: Request, error: ErrorDetail): void
+  aborted(request: Request, error: unknown): void
 }
 
 /** Sees every request. */
@@ -114,6 +123,8 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   /** The applied index at the time the user was authenticated. */
   authenticatedAt = 0
   attempts = 0
+  /** True once an unexpected error has ended it. The store may still deliver an outcome, which is ignored. */
+  isAborted = false
   /** The node that the current attempt was forwarded to. */
   leader: LeaderHint | undefined
   /** The error returned by the leader, which has already counted it. */
@@ -168,13 +179,27 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     return this.caller.forwarded === true && this.responder.stream !== 'node'
   }
 
+  /** Neither this nor `fail` throws, because the driver calls them, and would stop the node. */
   succeed(result: Result): void {
     this.result = result
-    this.#completion.succeeded(this, result)
+    try {
+      if (!this.isAborted) this.#completion.succeeded(this, result)
+    } catch (error) {
+      this.abort(error)
+    }
   }
 
-  fail(error: ErrorDetail): void {
-    this.#completion.failed(this, error)
+  fail(detail: ErrorDetail): void {
+    try {
+      if (!this.isAborted) this.#completion.failed(this, detail)
+    } catch (error) {
+      this.abort(error)
+    }
+  }
+
+  /** Ends the request because of an unexpected error. */
+  abort(error: unknown): void {
+    this.#completion.aborted(this, error)
   }
 
   failAtLeader(error: ErrorDetail): void {
@@ -183,6 +208,10 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   }
 
   held(holding: Holding): void {
-    this.responder.held?.(holding, this.id)
+    try {
+      if (!this.isAborted) this.responder.held?.(holding, this.id)
+    } catch (error) {
+      this.abort(error)
+    }
   }
 }

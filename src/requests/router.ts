@@ -3,13 +3,14 @@ import type { LeaderHint } from '../errors.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ResponseBudget } from '../rpc/response-budget.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import { type ErrorDetail, INTERNAL_ERROR } from '../wire/error-detail.ts'
 import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderDeps } from './forwarder.ts'
 import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
 import type { Identity } from '../kv/access/identity.ts'
+import { type ErrorHandler, rethrow } from '../error-handler.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
 const RETRY_DELAY_MS = 25
@@ -21,6 +22,7 @@ export interface RouterDeps extends ForwarderDeps {
   readonly clock: Clock
   /** The node's memory budget for large responses. Default: large reads do not wait. */
   readonly budget?: ResponseBudget
+  readonly onError?: ErrorHandler | undefined
 }
 
 /**
@@ -70,12 +72,19 @@ export class Router implements Completion {
     const { callers, replica } = this.#deps
     if (request.caller.authorization !== undefined || request.caller.peerName !== undefined)
       request.authenticatedAt = replica.applied.index
-    const user = callers.userOf(request.caller)
-    if (user instanceof Promise) void user.then((resolvedUser) => this.#route(request, resolvedUser))
-    else this.#route(request, user)
+    try {
+      const user = callers.userOf(request.caller)
+      const running =
+        user instanceof Promise
+          ? user.then((known) => this.#route(request, known))
+          : this.#route(request, user)
+      if (running instanceof Promise) running.catch((error) => request.abort(error))
+    } catch (error) {
+      request.abort(error)
+    }
   }
 
-  #route(request: Request, user: Identity): void {
+  #route(request: Request, user: Identity): Promise<void> | void {
     const { observer, replica } = this.#deps
     request.user = user
     request.leader = undefined
@@ -86,8 +95,8 @@ export class Router implements Completion {
     // instead.
     const isRemote = role !== 'leader' && !transferring && request.method.kind === 'command'
     const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
-    if (leader === undefined) request.method.execute(request, this.#node)
-    else this.#forward(request, leader)
+    if (leader === undefined) return request.method.execute(request, this.#node)
+    this.#forward(request, leader)
   }
 
   #forward(request: Request, leader: LeaderHint): void {
@@ -120,6 +129,21 @@ export class Router implements Completion {
     else this.#finish(request, error)
   }
 
+  aborted(request: Request, error: unknown): void {
+    const { onError = rethrow } = this.#deps
+    onError(error)
+    if (request.isAborted) return
+    request.isAborted = true
+    const { admission, id, responder } = request
+    try {
+      admission?.release()
+      if (responder.aborted === undefined) responder.failed(INTERNAL_ERROR, id)
+      else responder.aborted()
+    } catch (another) {
+      onError(another)
+    }
+  }
+
   #finish(request: Request, error: ErrorDetail): void {
     request.admission?.release()
     this.observer.finished(request, error)
@@ -139,7 +163,8 @@ export class Router implements Completion {
 
   #shouldWaitForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
     const { leaderWaitMs = 0 } = responder
-    if (leaderWaitMs === 0 || !isNoLeaderError(error, method.kind === 'read')) return false
+    if (leaderWaitMs === 0 || error === INTERNAL_ERROR || !isNoLeaderError(error, method.kind === 'read'))
+      return false
     const isOverdue = caller.cancelled === true || (caller.deadline ?? Infinity) <= Date.now()
     return !isOverdue && this.#deps.clock.now() < startedAt + leaderWaitMs
   }

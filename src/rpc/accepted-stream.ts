@@ -29,6 +29,8 @@ import {
   type Metadata,
 } from './trailers.ts'
 import { CountedCall } from './counted-call.ts'
+import type { ErrorHandler } from '../error-handler.ts'
+import { GuardedListener } from './guarded-listener.ts'
 
 const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })
 
@@ -50,6 +52,7 @@ interface StreamContext {
   readonly maxBytes: number
   readonly writer: MessageWriter
   readonly backlog: Backlog
+  readonly onError?: ErrorHandler | undefined
 }
 
 /** The server side of a message stream. */
@@ -65,7 +68,7 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
   readonly #messages: Decompressor
 
   constructor(stream: Http2Stream, context: StreamContext) {
-    super()
+    super(context.onError)
     this.#stream = stream
     this.context = context
     this.#reader = new MessageReader(context.maxBytes, this)
@@ -85,7 +88,7 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
   }
 
   listen(listener: IncomingListener): void {
-    this.#listener = listener
+    this.#listener = new GuardedListener(listener, this)
     if (listener.backlogDrained !== undefined) this.context.backlog.streams.add(this)
   }
 
@@ -163,6 +166,7 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
 
   /** Ends the stream after all queued messages. */
   finish(finalStatus: CallStatus): void {
+    this.reportIfUnexpected(finalStatus)
     if (this.#finalStatus !== undefined) return
     this.#finalStatus = finalStatus
     clearTimeout(this.#timer)

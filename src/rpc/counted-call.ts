@@ -1,4 +1,6 @@
 import type { Span } from './tracer.ts'
+import { type ErrorHandler, rethrow } from '../error-handler.ts'
+import type { StreamStatus } from './message-stream.ts'
 
 const NO_LISTENERS: readonly ((code: number) => void)[] = Object.freeze([])
 
@@ -10,6 +12,11 @@ export class CountedCall {
   /** Set before the handler runs, if the call is traced. */
   span: Span | undefined
   #listeners = NO_LISTENERS
+  readonly #onError: ErrorHandler
+
+  constructor(onError: ErrorHandler = rethrow) {
+    this.#onError = onError
+  }
 
   /** Calls `listener` once, with the gRPC status, however the call ends. It must not have ended yet. */
   onEnd(listener: (code: number) => void): void {
@@ -21,6 +28,17 @@ export class CountedCall {
     const listeners = this.#listeners
     if (listeners === NO_LISTENERS) return
     this.#listeners = NO_LISTENERS
-    for (const listener of listeners) listener(code)
+    for (const listener of listeners) {
+      try {
+        listener(code)
+      } catch (error) {
+        this.#onError(error)
+      }
+    }
+  }
+
+  /** Call with every failure, even if the call has already ended. */
+  protected reportIfUnexpected({ unexpected }: StreamStatus): void {
+    if (unexpected !== undefined) this.#onError(unexpected.error)
   }
 }

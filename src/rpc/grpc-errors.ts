@@ -2,6 +2,7 @@ import { GRPC_STATUS } from '../errors.ts'
 import { encodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
 import { status } from './status.ts'
 import type { CallStatus } from './trailers.ts'
+import { INTERNAL_MESSAGE } from '../error-handler.ts'
 
 /** Longer messages are truncated, because some clients reject headers of 8 KiB or more. */
 const MAX_MESSAGE_LENGTH = 900
@@ -13,4 +14,9 @@ export function grpcError(detail: ErrorDetail): CallStatus {
   const encoded = Buffer.from(encodeErrorDetail({ ...detail, message })).toString('base64')
   const metadata = { toHttp2Headers: () => ({ [ERROR_TRAILER]: encoded }) }
   return { code: status[GRPC_STATUS[detail.code]], details: message, metadata }
+}
+
+/** The status for a call that an unexpected error has ended. Failing a call with it reports the error. */
+export function internalStatus(error: unknown): CallStatus {
+  return { code: status.INTERNAL, details: INTERNAL_MESSAGE, unexpected: { error } }
 }

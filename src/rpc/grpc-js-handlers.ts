@@ -249,7 +249,8 @@ function isMetadata(value: unknown): value is Metadata {
 
 /** Converts a handler's error to a status. */
 function statusOf(error: unknown): CallStatus {
-  const { code, details, message, metadata } = error as Partial<Record<string, unknown>>
+  const { code, details, message, metadata, unexpected } = error as Partial<Record<string, unknown>>
+  if (unexpected !== undefined) return error as CallStatus
   return {
     code: typeof code === 'number' ? code : status.UNKNOWN,
     details: typeof details === 'string' ? details : typeof message === 'string' ? message : 'Unknown Error',

@@ -60,6 +60,8 @@ export interface StreamStatus {
   readonly unprocessed?: boolean
   /** True if the peer reset the stream instead of sending a status. */
   readonly isReset?: boolean
+  /** @internal Set by `internalStatus`. It never leaves this process. */
+  readonly unexpected?: { readonly error: unknown }
 }
 
 /** The status of an accepted stream whose connection was lost. */

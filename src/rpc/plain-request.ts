@@ -6,6 +6,8 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import { INTERNAL_MESSAGE } from '../error-handler.ts'
+import { AbortedError } from '../errors.ts'
 
 /**
  * A non-gRPC request. Node's `IncomingMessage` also fits this type, so handlers are independent of the HTTP version.
@@ -41,7 +43,7 @@ export type PlainHandler = (request: PlainRequest, response: PlainResponse) => v
 /** A request is aborted if its client sends nothing for this many milliseconds partway through. */
 const BODY_IDLE_TIMEOUT_MS = 65_000
 
-/** Reads a request body. Resolves to undefined if it exceeds `maxBytes`. */
+/** Reads a request body. Resolves to undefined if it exceeds `maxBytes`. Rejects with AbortedError if it is cut off. */
 export async function readBody(request: PlainRequest, maxBytes: number): Promise<Buffer | undefined> {
   const chunks: Buffer[] = []
   let size = 0
@@ -54,6 +56,8 @@ export async function readBody(request: PlainRequest, maxBytes: number): Promise
       if (size > maxBytes) return undefined
       chunks.push(chunk as Buffer)
     }
+  } catch (cause) {
+    throw new AbortedError('the request is incomplete', { cause })
   } finally {
     clearTimeout(idleTimer)
   }
@@ -192,4 +196,11 @@ class Http2Response extends Writable implements PlainResponse {
     this.#pendingWrite = undefined
     resume?.()
   }
+}
+
+/** Ends a response after an unexpected error. One that has begun is cut off, so that it does not look complete. */
+export function sendInternalError(response: PlainResponse): void {
+  if (response.headersSent) return void response.destroy()
+  response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
+  response.end(`${INTERNAL_MESSAGE}\n`)
 }

@@ -31,6 +31,8 @@ import { trailersOnly, type CallStatus } from './trailers.ts'
 import { AcceptedCall, type UnaryContext } from './unary-call.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
 import { socketReader } from './socket-reader.ts'
+import { type ErrorHandler, rethrow } from '../error-handler.ts'
+import { internalStatus } from './grpc-errors.ts'
 
 export interface ServerOptions {
   /** Maximum size of a unary request message, in bytes. */
@@ -63,6 +65,8 @@ export interface ServerOptions {
   readonly accounts?: ClientAccounts
   /** Per-connection limits. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
   readonly limits?: ConnectionLimits
+  /** Receives the unexpected errors that end a call or a connection. Default: they are thrown. */
+  readonly onError?: ErrorHandler
 }
 
 type UnaryHandler = UnaryContext['handler']
@@ -296,6 +300,11 @@ class ClientConnection implements AcceptedConnection {
     this.#account?.touch()
   }
 
+  failed(error: unknown): void {
+    const { onError = rethrow } = this.#options
+    onError(error)
+  }
+
   closed(): void {
     this.#keepalive?.stop()
     this.#options.connections.closed(this)
@@ -383,6 +392,7 @@ class ClientConnection implements AcceptedConnection {
       maxBytes: maxRequestBytes,
       writer: this.#writer,
       backlog: this.#backlog,
+      onError: this.#options.onError,
       drop: () => this.#connection.destroy(),
     }
   }
@@ -425,8 +435,13 @@ class ClientConnection implements AcceptedConnection {
       maxBytes: this.#options.maxMessageBytes,
       writer: this.#writer,
       backlog,
+      onError: this.#options.onError,
     })
-    handler(accepted)
+    try {
+      handler(accepted)
+    } catch (error) {
+      accepted.fail(internalStatus(error))
+    }
     return accepted
   }
 

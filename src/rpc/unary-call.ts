@@ -1,7 +1,7 @@
 import type { Backlog } from './backlog.ts'
 import type { ClientAccount } from './client-accounts.ts'
 import { decompress } from './decompression.ts'
-import { grpcError } from './grpc-errors.ts'
+import { grpcError, internalStatus } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import type { Caller } from './message-stream.ts'
@@ -18,6 +18,7 @@ import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus 
 import { refusalFor } from '../wire/error-detail.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 import { CountedCall } from './counted-call.ts'
+import type { ErrorHandler } from '../error-handler.ts'
 
 type Bytes = Uint8Array
 
@@ -79,6 +80,7 @@ export interface UnaryContext {
   readonly maxBytes: number
   readonly writer: MessageWriter
   readonly backlog: Backlog
+  readonly onError?: ErrorHandler | undefined
   /** Closes the connection, because the client is not reading its responses. */
   drop(): void
 }
@@ -102,7 +104,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   #cancelListener: (() => void) | undefined
 
   constructor(stream: Http2Stream, context: UnaryContext) {
-    super()
+    super(context.onError)
     this.#stream = stream
     this.#context = context
     this.address = context.address
@@ -191,6 +193,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   }
 
   fail(failure: CallStatus): void {
+    this.reportIfUnexpected(failure)
     if (!this.#finish(failure.code)) return
     if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
     // Reset the stream, because trailers would queue behind the data that the client is not reading.
@@ -244,7 +247,16 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     if (this.#messages === 0)
       this.#refuse(status.UNIMPLEMENTED, `Received no request message for ${this.path}`)
     else if (this.#isCompressed) this.#decompress()
-    else this.#context.handler(this)
+    else this.#run(this.#context.handler)
+  }
+
+  /** An error in a handler or a listener fails only this call. */
+  #run(callback: ((call: this) => void) | undefined): void {
+    try {
+      callback?.(this)
+    } catch (error) {
+      this.fail(internalStatus(error))
+    }
   }
 
   closed(): void {
@@ -252,7 +264,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     if (!this.#isDone) {
       this.cancelled = true
       this.#markDone(status.CANCELLED)
-      cancelListener?.()
+      this.#run(cancelListener)
     }
   }
 
@@ -264,7 +276,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
       else {
         this.request = decompressed
         this.receivedBytes = decompressed.length
-        handler(this)
+        this.#run(handler)
       }
     })
   }
@@ -277,7 +289,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     const cancelListener = this.#cancelListener
     this.cancelled = true
     this.fail({ code: status.DEADLINE_EXCEEDED, details: 'Deadline exceeded' })
-    cancelListener?.()
+    this.#run(cancelListener)
   }
 
   /**

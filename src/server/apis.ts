@@ -24,7 +24,7 @@ import type { AcceptedStream } from '../rpc/accepted-stream.ts'
 import type { NodeBacklog } from '../rpc/backlog.ts'
 import type { ClientAccounts } from '../rpc/client-accounts.ts'
 import type { CountedCall } from '../rpc/counted-call.ts'
-import { grpcError } from '../rpc/grpc-errors.ts'
+import { grpcError, internalStatus } from '../rpc/grpc-errors.ts'
 import { handlersOf } from '../rpc/grpc-js-handlers.ts'
 import type { ResponseBudget } from '../rpc/response-budget.ts'
 import { status as grpcStatus } from '../rpc/status.ts'
@@ -41,6 +41,7 @@ import type { EtcdNodeDeps } from '../api/etcd/node.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
 import { memoryLedgerOf } from './memory-ledger.ts'
 import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
+import { type ErrorHandler, guarded } from '../error-handler.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -58,6 +59,7 @@ export interface ApiEnvironment {
   /** Default: no TLS. */
   readonly certificates?: Pick<NodeCertificates, 'clients' | 'nodes' | 'status'>
   readonly tracer?: Tracer | undefined
+  readonly onError: ErrorHandler
 }
 
 interface ApiDeps extends ApiEnvironment, FeatureDeps {
@@ -88,10 +90,10 @@ export function wireApis(deps: ApiDeps): Apis {
   const { id } = config
   const exchanges = new ExchangeService({ ...deps, id })
   const clusterChanged = (): void => exchanges.clusterChanged()
-  loaded.members.onChange(clusterChanged)
-  replica.events.cluster.subscribe(clusterChanged)
+  loaded.members.onChange(guarded(clusterChanged, deps.onError))
+  replica.events.cluster.observe(clusterChanged)
   // During a leadership transfer, client requests wait here, so clients need not look for another node yet.
-  replica.events.status.subscribe(({ transferring }) => transferring === true || clusterChanged())
+  replica.events.status.observe(({ transferring }) => transferring === true || clusterChanged())
   const atLeader = {
     members: membersAtLeader(replica, callers, loaded.directory.identity),
     transfer: transferAtLeader(replica, callers),
@@ -224,11 +226,15 @@ function probe<Response>(
   respond: (request: object) => Promise<Response>,
 ): [string, UnaryRoute] {
   const handle: UnaryRoute['handle'] = (call) => {
-    const run = async (): Promise<void> =>
-      call.respond(
-        method.responseSerialize(await respond(method.requestDeserialize(Buffer.from(call.request)))),
-      )
-    run().catch((error: Error) => call.fail({ code: grpcStatus.INTERNAL, details: error.message }))
+    let request: object
+    try {
+      request = method.requestDeserialize(Buffer.from(call.request))
+    } catch (error) {
+      return call.fail({ code: grpcStatus.INTERNAL, details: (error as Error).message })
+    }
+    respond(request)
+      .then((response) => call.respond(method.responseSerialize(response)))
+      .catch((error) => call.fail(internalStatus(error)))
   }
   return [method.path, { class: 'probe', handle }]
 }

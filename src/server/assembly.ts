@@ -90,8 +90,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const apis = wireApis({ ...parts, features: all, status, conditions })
   const health = new NodeHealth(() => replica.view(), env.clock)
   const { events } = replica
-  for (const topic of [events.readiness, events.status, events.cluster])
-    topic.subscribe(() => health.changed())
+  for (const topic of [events.readiness, events.status, events.cluster]) topic.observe(() => health.changed())
 
   const runHooks = (hook: 'drain' | 'releaseDisk' | 'stop'): Promise<unknown> =>
     Promise.all(all.map(async (feature) => feature[hook]?.()))
@@ -183,10 +182,10 @@ function wireRequests(
     hasLease,
   })
   const external = new ExternalTokens(replica, clock, logger)
-  events.ticked.subscribe(() => external.tick())
+  events.ticked.observe(() => external.tick())
   const callers = new (instruments?.Callers ?? Callers)(replica, undefined, external)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
-  const router = new Router({ replica, callers, channels, observer, clock, budget })
+  const router = new Router({ replica, callers, channels, observer, clock, budget, onError: env.onError })
   return { admission, budget, callers, observer, router }
 }

@@ -16,6 +16,7 @@ import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { statusMethod } from '../wire/services.ts'
 import { NodeCertificates } from './certificates.ts'
 import { newPageServer } from './pages.ts'
+import type { ErrorHandler } from '../error-handler.ts'
 
 /**
  * A unary message may exceed the request size limit by this many bytes, to allow for headers and fields from newer
@@ -64,7 +65,11 @@ export interface ClientPort extends Port {
  */
 export async function openClientPort(
   config: NodeConfig,
-  { logger, scheduler }: { readonly logger: Logger; readonly scheduler: Scheduler },
+  {
+    logger,
+    onError,
+    scheduler,
+  }: { readonly logger: Logger; readonly onError: ErrorHandler; readonly scheduler: Scheduler },
   peers: number,
 ): Promise<ClientPort> {
   const { clock } = scheduler
@@ -90,6 +95,7 @@ export async function openClientPort(
     windowBytes: CLIENT_WINDOW_BYTES,
     keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_PING_TIMEOUT_MS, clock },
     pages,
+    onError,
     scheduler,
     tls: certificates.clients?.acceptor,
   })
@@ -110,7 +116,7 @@ export async function openClientPort(
 /** Creates the peer port, which is not listening yet. Its requests are those that other nodes forward. */
 export function newPeerPort(
   { electionMs }: NodeConfig,
-  logger: Logger,
+  { logger, onError }: { readonly logger: Logger; readonly onError: ErrorHandler },
   peerGuard: PeerGuard,
   { backlog, certificates }: ClientPort,
 ): Port {
@@ -120,6 +126,7 @@ export function newPeerPort(
     connections,
     backlog,
     forwarded: true,
+    onError,
     maxRequestBytes: MAX_MESSAGE_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,
     refusalOf: (headers, connection) => peerGuard.refusalOf(headers, connection),

@@ -3,6 +3,7 @@ import { type Duplex, Transform } from 'node:stream'
 import { status } from '../rpc/status.ts'
 import { bytes, list, message, optional, string, uint } from '../wire/codec.ts'
 import { FileDescriptors } from './descriptors.ts'
+import { internalStatus } from '../rpc/grpc-errors.ts'
 
 /** Exactly one of these fields is set. */
 interface ReflectionRequest {
@@ -79,7 +80,7 @@ export function addReflection(server: Server): void {
           .then((bytes) => done(null, bytes), done)
       },
     })
-    responses.on('error', (error) => call.emit('error', error))
+    responses.on('error', (error) => call.emit('error', internalStatus(error)))
     call.pipe(responses).pipe(call as unknown as Duplex)
   }
   // The two versions differ only in name. Many clients support only the older one.

@@ -38,9 +38,9 @@ type ExpiringLease = AuditRecord & { readonly lease: string; readonly isLarge?: 
  */
 export function startAuditLog(replica: Pick<Replica, 'events' | 'machine'>, logger: Logger): void {
   let auditor = auditorOf(replica.machine, logger)
-  replica.events.replaced.subscribe(() => (auditor = auditorOf(replica.machine, logger)))
-  replica.events.applying.subscribe((entry) => auditor.applying(entry))
-  replica.events.applied.subscribe((entry, result) => auditor.applied(entry, result))
+  replica.events.replaced.observe(() => (auditor = auditorOf(replica.machine, logger)))
+  replica.events.applying.observe((entry) => auditor.applying(entry))
+  replica.events.applied.observe((entry, result) => auditor.applied(entry, result))
 }
 
 interface Auditor {

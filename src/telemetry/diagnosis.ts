@@ -50,7 +50,7 @@ export class Diagnosis {
   constructor(deps: DiagnosisDeps) {
     this.#deps = deps
     // The log level may change at any time.
-    deps.events.ticked.subscribe(() => this.#updateSubscriptions())
+    deps.events.ticked.observe(() => this.#updateSubscriptions())
     this.#updateSubscriptions()
   }
 
@@ -69,9 +69,9 @@ export class Diagnosis {
     if (!isNeeded) return
     this.#cpuMs = cpuMs()
     this.#subscriptions = [
-      events.stepped.subscribe((inputs, output, now) => this.#stepped(inputs, output, now)),
-      events.synced.subscribe((ms) => this.#synced(ms)),
-      events.ticked.subscribe((lateMs) => this.#ticked(lateMs)),
+      events.stepped.observe((inputs, output, now) => this.#stepped(inputs, output, now)),
+      events.synced.observe((ms) => this.#synced(ms)),
+      events.ticked.observe((lateMs) => this.#ticked(lateMs)),
     ]
   }
 

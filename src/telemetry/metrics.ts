@@ -152,6 +152,7 @@ export interface Reading {
     readonly showsPrefixes: boolean
   }
   readonly replica: Replica
+  readonly internalErrors: number
   readonly meter: RequestMeter
   readonly limiter: Pick<RateLimiter, 'exceeded' | 'usage'>
   /** Computed once for all metrics, because it is expensive. */
@@ -301,6 +302,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
         [notExecuted, code, 'not_executed'],
         [unknown, code, 'unknown'],
       ]),
+  },
+  {
+    name: 'balsa_internal_errors_total',
+    type: 'counter',
+    help: 'Unexpected errors that the node survived; the log has the details',
+    read: ({ internalErrors }) => internalErrors,
   },
   // ---- the disk and the data ----
   {

@@ -28,11 +28,11 @@ export class QuotaMonitor {
     this.#logger = logger
     const { events } = replica
     // A follower only has to discard them now and then.
-    events.checkpointed.subscribe(() => this.#collect())
-    events.status.subscribe(({ role }) => {
+    events.checkpointed.observe(() => this.#collect())
+    events.status.observe(({ role }) => {
       this.#collect()
       this.#unsubscribe?.()
-      this.#unsubscribe = role === 'leader' ? events.ticked.subscribe(() => this.#collect()) : undefined
+      this.#unsubscribe = role === 'leader' ? events.ticked.observe(() => this.#collect()) : undefined
     })
   }
 

@@ -33,6 +33,7 @@ import {
 } from './codec.ts'
 import { WireError } from './protobuf.ts'
 import { reasonFromMessage } from './legacy-reasons.ts'
+import { INTERNAL_MESSAGE } from '../error-handler.ts'
 
 /**
  * An error as sent on the wire (message ErrorDetail of kv.proto). Refusals are created in this form and keep it
@@ -72,6 +73,14 @@ export function refusalFor(reason: ErrorReason, message: string): ErrorDetail {
 export function invalid(message: string): ErrorDetail {
   return refusalFor('INVALID_REQUEST', message)
 }
+
+/** For a request that an unexpected error has ended. It may have been executed, and another node may do better. */
+export const INTERNAL_ERROR: ErrorDetail = Object.freeze({
+  code: 'UNAVAILABLE',
+  message: INTERNAL_MESSAGE,
+  notExecuted: false,
+  leader: undefined,
+})
 
 /** The error codes in wire order, numbered from 1 (enum ErrorCode of kv.proto). */
 const CODES: readonly ErrorCode[] = Object.freeze([

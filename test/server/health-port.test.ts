@@ -7,7 +7,11 @@ import { until } from '../support/until.ts'
 
 describe('the health port', () => {
   it('serves probes however many connections other clients leave open, and keeps the one in use', async (t) => {
-    const sources = { health: { live: () => [], ready: () => [] }, metrics: async () => 'up 1\n' }
+    const sources = {
+      health: { live: () => [], ready: () => [] },
+      metrics: async () => 'up 1\n',
+      onError: assert.ifError,
+    }
     const port = await openHealthPort('127.0.0.1:0', sources, { warn() {} })
     t.after(() => port.close())
     const open = () => connect(Number(port.address.split(':')[1]), '127.0.0.1').on('error', () => {})

@@ -24,7 +24,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 const bytes = (text: string): Buffer => Buffer.from(text)
 const text = (key: Uint8Array): string => Buffer.from(key).toString()
 const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
-const IGNORED = { succeeded() {}, failed() {} }
+const IGNORED = { succeeded() {}, failed() {}, aborted() {} }
 
 function rangeRead(from: string, to?: string): ReadRequest {
   return { ...LATEST, range: { ...WHOLE_RANGE, from: bytes(from), to: to === undefined ? to : bytes(to) } }

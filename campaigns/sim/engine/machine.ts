@@ -18,6 +18,7 @@ import { simulatedChannel } from './channel.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network, type PortHandler } from './network.ts'
 import type { Process } from './process.ts'
 import { serveCalls } from './unary.ts'
+import { rethrow } from '../../../src/error-handler.ts'
 
 /** The logger of simulated processes. */
 export const SILENT = pino({ level: 'silent' })
@@ -36,6 +37,7 @@ export function environmentOf(
     clock,
     scheduler: new Scheduler(clock),
     logger: SILENT,
+    onError: rethrow,
     version: 'simulated',
     machineTime: () => clock.now(),
     cpuMs: () => 0,

@@ -1,6 +1,6 @@
 import type { Metadata, ServerWritableStream } from '@grpc/grpc-js'
 import type { Clock } from '../../clock.ts'
-import { BalsaError, DamagedDataError, UnavailableError } from '../../errors.ts'
+import { BalsaError, DamagedDataError, UnavailableError, StopError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { detailFrom, refusal } from '../../wire/error-detail.ts'
 import type { BackupHead, BackupResponse } from '../../wire/cluster.ts'
@@ -10,7 +10,7 @@ import { WHOLE_RANGE } from '../../wire/range.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
 import { rangeRequest, rangeResponse } from '../../wire/unary/reads.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
-import { grpcError } from '../../rpc/grpc-errors.ts'
+import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
@@ -153,8 +153,8 @@ function failureOf(error: unknown): CallStatus {
   if (error instanceof DamagedDataError) return grpcError(refusal('DAMAGED', error.message))
   if (error instanceof BalsaError) return grpcError(detailFrom(error))
   if (isServiceError(error)) return error
-  const detail = error instanceof Error ? error.message : String(error)
-  return grpcError(refusal('UNAVAILABLE', `this node cannot continue the backup: ${detail}`))
+  if (!(error instanceof StopError)) return internalStatus(error)
+  return grpcError(refusal('UNAVAILABLE', `this node cannot continue the backup: ${error.message}`))
 }
 
 /** True for a gRPC error, either from a read that this node refused or from the leader. */

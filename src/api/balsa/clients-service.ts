@@ -1,6 +1,5 @@
 import type { Logger } from 'pino'
 import type { Clock } from '../../clock.ts'
-import { BalsaError } from '../../errors.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Members } from '../../replica/membership/members.ts'
@@ -19,9 +18,9 @@ import {
   killClientResponse,
   type KillClientResponse,
 } from '../../wire/clients.ts'
-import { detailFrom, type ErrorDetail, refusal, toError } from '../../wire/error-detail.ts'
+import { type ErrorDetail, refusal, toError } from '../../wire/error-detail.ts'
 import type { Callers } from '../../requests/callers.ts'
-import { operatorRefusal } from './operator-method.ts'
+import { operatorRefusal, expectedDetail } from './operator-method.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Method } from '../../requests/request.ts'
 import type { ClientActivity } from '../../telemetry/clients/client-activity.ts'
@@ -140,12 +139,9 @@ function method<Body, Result>(
     kind: 'other',
     class: 'control',
     execute(request) {
-      run(request.body, request.caller).then(
+      return run(request.body, request.caller).then(
         (result) => request.succeed(result),
-        (error: unknown) =>
-          request.fail(
-            error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
-          ),
+        (error: unknown) => request.fail(expectedDetail(error)),
       )
     },
   }

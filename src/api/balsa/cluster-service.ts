@@ -1,6 +1,5 @@
 import { resolve } from 'node:path'
 import { waitAtMost, type Clock } from '../../clock.ts'
-import { BalsaError } from '../../errors.ts'
 import {
   transferRequest,
   transferResponse,
@@ -11,7 +10,6 @@ import {
   type TransferLeadershipRequest,
   type TransferLeadershipResponse,
 } from '../../wire/cluster.ts'
-import { detailFrom, type ErrorDetail } from '../../wire/error-detail.ts'
 import { transferMethod } from '../../wire/services.ts'
 import { ActivityRecorder } from '../../telemetry/activity.ts'
 import type { Callers } from '../../requests/callers.ts'
@@ -23,6 +21,7 @@ import type { Members } from '../../replica/membership/members.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../../replica/replica.ts'
 import { healthOf, type NodeCondition } from '../../replica/health/conditions.ts'
+import { expectedDetail } from './operator-method.ts'
 
 /** Information about this node that the replica does not have. */
 export interface NodeDescription {
@@ -98,20 +97,15 @@ export function transferAtLeader(
         request.fail(notLeader(replica.status, () => leader.clientAddress))
         return
       }
-      void callers.refusalOf(request.caller).then((refusal) => {
+      return callers.refusalOf(request.caller).then((refusal) => {
         if (refusal !== undefined) return request.fail(refusal)
         return replica.leadership.transferTo(to === '' ? undefined : to).then(
           (newLeader) => request.succeed(newLeader),
-          (error: unknown) => request.fail(detailOf(error)),
+          (error: unknown) => request.fail(expectedDetail(error)),
         )
       })
     },
   }
-}
-
-function detailOf(error: unknown): ErrorDetail {
-  if (!(error instanceof BalsaError)) throw error
-  return detailFrom(error)
 }
 
 function statusOf(

@@ -27,6 +27,7 @@ import {
 } from '../../wire/usage.ts'
 import type { Method, Request } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
+import { guarded } from '../../error-handler.ts'
 
 /** How long a call from within this node waits for a leader, in milliseconds. */
 const LEADER_WAIT_MS = 3000
@@ -203,7 +204,7 @@ function readFor(
     set confirmedAt(time: number) {
       request.confirmedAt = time
     },
-    succeed,
+    succeed: guarded(succeed, (error) => request.abort(error)),
     fail: (error) => request.fail(error),
   })
 }

@@ -27,7 +27,7 @@ export function localLogLevel(
     execute(request) {
       const { level, node } = request.body
       if (node !== '' && node !== id) return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
-      void callers.refusalOf(request.caller).then((denied) => {
+      return callers.refusalOf(request.caller).then((denied) => {
         if (denied !== undefined) return request.fail(denied)
         const previous = logger.level
         if (level !== '' && level !== previous) {

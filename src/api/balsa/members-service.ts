@@ -43,7 +43,7 @@ export function membersAtLeader(
         wildcardRefusal(request.body) ??
         (await memberChanges.change(request.body))
       const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
-      void changed.then((error) => {
+      return changed.then((error) => {
         if (error !== undefined) return request.fail(error)
         const history = { lineage: replica.machine.lineage.encoded, configurationIndex: memberChanges.index }
         request.succeed({ ...cluster, ...history, members: memberChanges.list() })

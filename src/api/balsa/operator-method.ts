@@ -1,4 +1,4 @@
-import { BalsaError } from '../../errors.ts'
+import { BalsaError, StopError } from '../../errors.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { detailFrom, type ErrorDetail, refusal } from '../../wire/error-detail.ts'
@@ -30,14 +30,23 @@ export function operatorMethod<Request, Result extends object>(
     ...method,
     kind: 'other',
     class: 'control',
-    execute(request) {
-      void handle(request.body, request.caller)
-        .catch((error: unknown) =>
-          error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
-        )
-        .then((result) => ('notExecuted' in result ? request.fail(result) : request.succeed(result)))
+    async execute(request) {
+      const result = await handle(request.body, request.caller).catch(expectedDetail)
+      if ('notExecuted' in result) request.fail(result)
+      else request.succeed(result)
     },
   }
+}
+
+/**
+ * Describes the error of an administrative call, or throws it again if it is unexpected. Damage and disk errors here
+ * concern other files, such as an archive, and so must not stop the node.
+ */
+export function expectedDetail(error: unknown): ErrorDetail {
+  if (error instanceof BalsaError) return detailFrom(error)
+  const isSystemError = error instanceof Error && 'syscall' in error
+  if (error instanceof StopError || isSystemError) return refusal('UNAVAILABLE', String(error))
+  throw error
 }
 
 /** Resolves to an error unless the caller has the root role or, with access control off, is on this machine. */

@@ -1,6 +1,6 @@
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import { unauthenticated, bindingsOf } from '../../kv/access/identity.ts'
-import { grpcError } from '../../rpc/grpc-errors.ts'
+import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
 import { WireError } from '../../wire/protobuf.ts'
@@ -32,11 +32,13 @@ export function tokenHandler(
   failed: (error: ErrorDetail) => void,
 ): UnaryHandler {
   return (call) => {
-    void issue(call, source, callers).then((outcome) => {
-      if ('token' in outcome) return call.respond(issueTokenResponse.encode(outcome))
-      failed(outcome)
-      call.fail(grpcError(outcome))
-    })
+    issue(call, source, callers)
+      .then((outcome) => {
+        if ('token' in outcome) return call.respond(issueTokenResponse.encode(outcome))
+        failed(outcome)
+        call.fail(grpcError(outcome))
+      })
+      .catch((error) => call.fail(internalStatus(error)))
   }
 }
 

@@ -1,5 +1,5 @@
 import type { AppliedLog } from '../../replica/applied-log.ts'
-import { grpcError } from '../../rpc/grpc-errors.ts'
+import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import { encodeHeaders } from '../../rpc/http2/hpack.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
@@ -59,7 +59,7 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
     }
     const drained = body?.write(response)
     if (drained === undefined) end()
-    else void drained.then(end)
+    else drained.then(end).catch((error) => this.call.fail(internalStatus(error)))
   }
 
   whenGone(run: () => void): () => void {

@@ -10,6 +10,7 @@ import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch
 import type { Callers } from '../../requests/callers.ts'
 import type { Admission } from '../../requests/admission.ts'
 import { type Identity, bindingsOf } from '../../kv/access/identity.ts'
+import { internalStatus } from '../../rpc/grpc-errors.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
@@ -52,7 +53,8 @@ class WatchStream implements IncomingListener, WatchSink {
     try {
       const request = watchRequest.decode(bytes)
       const problem = rangeProblem(request, this.#deps.limits)
-      if (problem === undefined) void this.#open(request)
+      if (problem === undefined)
+        this.#open(request).catch((error) => this.#client.fail(internalStatus(error)))
       else this.#refuse(problem.message)
     } catch (error) {
       if (!(error instanceof WireError)) throw error

@@ -10,6 +10,7 @@ import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
 import type { ConsoleCaller, ConsoleDeps } from './method.ts'
 import { CLASSES, consoleMethods } from './methods.ts'
+import { INTERNAL_MESSAGE } from '../../error-handler.ts'
 
 const API = '/console/api/'
 
@@ -68,8 +69,9 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       span?.end(grpcStatus.OK)
     } catch (error) {
       const code = error instanceof BalsaError ? GRPC_STATUS[error.code] : 'INTERNAL'
+      if (code === 'INTERNAL' && !response.destroyed) deps.onError(error)
       span?.end(grpcStatus[response.destroyed ? 'CANCELLED' : code])
-      fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: String(error) })
+      fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: INTERNAL_MESSAGE })
     }
   }
 }

@@ -1,6 +1,6 @@
 import { type ConsoleHandler, consoleHandler } from './handler.ts'
 import type { ConsoleDeps } from './method.ts'
-import type { PlainRequest, PlainResponse } from '../../rpc/plain-request.ts'
+import { type PlainRequest, type PlainResponse, sendInternalError } from '../../rpc/plain-request.ts'
 
 /**
  * Returns a handler that serves console requests and returns false for all others. The console is set up on
@@ -13,9 +13,9 @@ export function lazyConsole(
   return (path, request, response) => {
     if (path !== '/console' && !path.startsWith('/console/')) return false
     handler ??= consoleHandler(deps)
-    handler(path, request, response).catch((error: Error) => {
-      if (!response.headersSent) response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
-      response.end(`Cannot load the console: ${error.message}\n`)
+    handler(path, request, response).catch((error: unknown) => {
+      deps.onError(error)
+      sendInternalError(response)
     })
     return true
   }

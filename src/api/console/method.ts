@@ -13,6 +13,7 @@ import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 import type { Admission } from '../../requests/admission.ts'
 import type { Identity } from '../../kv/access/identity.ts'
+import type { ErrorHandler } from '../../error-handler.ts'
 
 /** The node components that the console's methods depend on. */
 export interface ConsoleDeps {
@@ -29,6 +30,7 @@ export interface ConsoleDeps {
   readonly clients: ClientDirectory
   readonly channels: PeerChannels
   readonly clock: Clock
+  readonly onError: ErrorHandler
   readonly tracer?: Tracer | undefined
 }
 

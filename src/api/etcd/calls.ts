@@ -8,6 +8,7 @@ import type { Method } from './messages.ts'
 import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../../rpc/message-stream.ts'
 import type { Admission, CallClass } from '../../requests/admission.ts'
+import { internalStatus } from '../../rpc/grpc-errors.ts'
 
 /**
  * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
@@ -23,20 +24,22 @@ export type MethodHandler<Request = never> = (
 /** Creates the handler for a unary method. */
 export function unaryHandler(method: Method, handle: MethodHandler): UnaryHandler {
   return (call) => {
-    let request: unknown
-    try {
-      request = method.requestDeserialize(call.request as Buffer)
-    } catch (error) {
-      call.fail({ code: status.INTERNAL, details: `cannot decode the request: ${(error as Error).message}` })
-      return
-    }
     // A failure to encode the response, such as one too large for JSON, also affects only this call.
     const respond = async (): Promise<void> => {
-      const response = await handle(request as never, call, call.request.length)
+      const response = await handle(decodeRequest<never>(method, call.request), call, call.request.length)
       if (response instanceof PacedResponse) await response.send(call)
       else call.respond(encodeResponse(method, response))
     }
     respond().catch((error: unknown) => call.fail(statusOf(error)))
+  }
+}
+
+/** Throws EtcdError if the message is malformed. */
+export function decodeRequest<Request>(method: Method, bytes: Uint8Array): Request {
+  try {
+    return method.requestDeserialize(bytes as Buffer) as Request
+  } catch (error) {
+    throw new EtcdError(status.INTERNAL, `cannot decode the request: ${(error as Error).message}`)
   }
 }
 
@@ -50,7 +53,7 @@ export function encodeResponse(method: Method, response: object): OutgoingMessag
 /** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */
 export function statusOf(error: unknown): CallStatus {
   if (error instanceof EtcdError) return { code: error.code, details: error.message }
-  return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) }
+  return internalStatus(error)
 }
 
 /** The server side of a stream, backed by either a gRPC stream or a JSON request. */
@@ -104,7 +107,7 @@ export function serverStreamHandler<Request>(
         if (isClosed) return
         account = ticket.account
       }
-      await respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
+      await respond(decodeRequest<Request>(method, bytes), caller, send)
     }
     stream.listen({
       message(bytes) {

@@ -8,7 +8,7 @@ import { EtcdError, errors } from './errors.ts'
 import type { EtcdNode } from './node.ts'
 import type { Method } from './messages.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import { encodeResponse, statusOf, type MethodHandler, type EtcdStream } from './calls.ts'
+import { encodeResponse, statusOf, type MethodHandler, type EtcdStream, decodeRequest } from './calls.ts'
 
 /** TTL bounds, in seconds. */
 const MIN_TTL = 2n
@@ -100,7 +100,7 @@ export function keepAliveHandler(node: EtcdNode, method: Method): (stream: EtcdS
       needsLeader: needsLeader(stream.context.headers),
     }
     const renew = async (bytes: Uint8Array): Promise<void> => {
-      const request = method.requestDeserialize(bytes as Buffer) as LeaseRequest
+      const request = decodeRequest<LeaseRequest>(method, bytes)
       // Take the revision before renewing, so that a client that sees the lease end later can tell which came first.
       const header = node.header()
       const query = { leases: [idOf(request)], keys: false, renew: true }

@@ -5,7 +5,7 @@ import type { Callers } from '../../requests/callers.ts'
 import { methodOfRead, methodOfWrite } from '../../requests/kv-methods.ts'
 import type { Method } from '../../requests/request.ts'
 import { isNoLeaderError, type Router } from '../../requests/router.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import { type ErrorDetail, INTERNAL_ERROR } from '../../wire/error-detail.ts'
 import type { ReadResponse } from '../../wire/reads.ts'
 import type { CommandResult, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
@@ -66,7 +66,8 @@ export class EtcdStore {
     const leaderWaitMs =
       method.kind === 'other' ? 0 : caller.needsLeader ? SHORT_LEADER_WAIT_MS : LEADER_WAIT_MS
     const failed = (error: ErrorDetail): void => {
-      if (!isNoLeaderError(error, method.kind === 'read')) reject(errorOf(error, hasCredentials(caller)))
+      if (error === INTERNAL_ERROR) reject(new EtcdError(status.INTERNAL, error.message))
+      else if (!isNoLeaderError(error, method.kind === 'read')) reject(errorOf(error, hasCredentials(caller)))
       else if (leaderWaitMs > 0) reject(caller.needsLeader ? errors.noLeader : errors.timedOut)
       else reject(new EtcdError(status.UNAVAILABLE, error.message))
     }

@@ -9,7 +9,7 @@ import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue 
 import type { EtcdNode } from './node.ts'
 import { keyRangeOf, uint } from './kv/ranges.ts'
 import { hasCredentials } from './store.ts'
-import { encodeResponse, statusOf, type EtcdStream } from './calls.ts'
+import { encodeResponse, statusOf, type EtcdStream, decodeRequest } from './calls.ts'
 import type { EventFormat } from '../../watch/events.ts'
 import type { OpenWatch, WatchSink } from '../../watch/watches.ts'
 import { Writer, NO_BYTES, bytesFieldSize } from '../../wire/protobuf.ts'
@@ -140,7 +140,7 @@ export class WatchStream implements IncomingListener {
     this.#isClosed = true
     for (const timer of this.#timers) timer.cancel()
     // Deferred, because this may be called while a change is being delivered.
-    queueMicrotask(() => void this.#closeWatchers())
+    queueMicrotask(() => void this.#closeWatchers().catch((error) => this.#fail(error)))
   }
 
   async #closeWatchers(): Promise<void> {
@@ -168,7 +168,7 @@ export class WatchStream implements IncomingListener {
     const { admission, node, method, scheduler } = this.#deps
     const connection = this.#stream.account ?? this.#stream.connection
     const create = await scheduler.result(Priority.Input, connection, () => {
-      const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
+      const request = decodeRequest<WatchRequest>(method, bytes)
       if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
       else if (request.progress_request && !request.create_request) this.#requestProgress()
       return request.create_request

@@ -1,10 +1,12 @@
 import { Priority, type Scheduler } from '../../scheduler.ts'
 import { FairQueue } from '../../fair-queue.ts'
 import type { PastRead, RangeRead } from '../../kv/types.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import { type ErrorDetail, INTERNAL_ERROR } from '../../wire/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
+import { type ErrorHandler, rethrow } from '../../error-handler.ts'
+import { StopError } from '../../errors.ts'
 
 /** How many bytes of history a read scans before yielding to the next read. */
 const SLICE_BYTES = 256 * 1024
@@ -38,6 +40,14 @@ export interface LongReadsDeps {
   scanned(revision: number): void
   /** Called if history cannot be read. The node must then stop. */
   failed(error: unknown): void
+  readonly onError?: ErrorHandler
+}
+
+/** A read changes nothing, so an unexpected error fails only that read. Damage and disk errors are thrown again. */
+export function readFailureOf(error: unknown, { onError = rethrow }: LongReadsDeps): ErrorDetail {
+  if (error instanceof StopError) throw error
+  onError(error)
+  return INTERNAL_ERROR
 }
 
 /**
@@ -155,8 +165,7 @@ export class LongReads {
       }
       let result: ReturnType<typeof read.advance>
       try {
-        // Read nothing for a client that has disconnected or could not receive the response.
-        result = request.congested ? tooBusy() : read.advance(SLICE_BYTES, true)
+        result = this.#advance(next)
       } catch (error) {
         // Put it back: stopping the node fails all queued reads.
         running.push(request.connection, next)
@@ -176,6 +185,15 @@ export class LongReads {
       if (!scheduler.spend(Priority.Background, startedAt)) break
     }
     this.#schedule()
+  }
+
+  #advance({ read, request }: ActiveRead): ReturnType<(PastRead | RangeRead)['advance']> {
+    try {
+      // Read nothing for a client that has disconnected or could not receive the response.
+      return request.congested ? tooBusy() : read.advance(SLICE_BYTES, true)
+    } catch (error) {
+      return readFailureOf(error, this.#deps)
+    }
   }
 
   /** Responds if the read has finished, and returns whether it has. */

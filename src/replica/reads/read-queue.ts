@@ -1,7 +1,7 @@
 import { FairQueue } from '../../fair-queue.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
-import { LongReads, type LongReadsDeps } from './long-reads.ts'
+import { LongReads, type LongReadsDeps, readFailureOf } from './long-reads.ts'
 import { stateReplaced } from '../refusals.ts'
 import { Priority } from '../../scheduler.ts'
 import { executeRead, type ReadExecutorDeps } from './executor.ts'
@@ -102,7 +102,11 @@ export class ReadQueue {
           continue
         }
         const isQueued = request !== ready[next - 1]
-        executeRead(request, this.#deps, this.#longReads, isBusy)
+        try {
+          executeRead(request, this.#deps, this.#longReads, isBusy)
+        } catch (error) {
+          request.fail(readFailureOf(error, this.#deps))
+        }
         const now = scheduler.clock.now()
         if (isQueued) backlog.charge(now - last)
         const { account, body } = request

@@ -54,6 +54,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     state,
     scheduler,
     failed,
+    onError: events.onError,
     leases: wireLeaderEntries(parts, config, { responses, clusterClock }, () => driver),
     maxResponseBytes: config.maxRequestBytes,
     entryBefore: (body) => fastWrites.entryBefore(body),

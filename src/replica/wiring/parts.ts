@@ -34,6 +34,7 @@ import { ReplicaEvents } from '../events.ts'
 import type { Scheduler } from '../../scheduler.ts'
 import { coreOptions, tickMsOf } from './core-options.ts'
 import { wireDriver } from './driver.ts'
+import type { ErrorHandler } from '../../error-handler.ts'
 
 export interface ReplicaDeps {
   readonly transport: Transport
@@ -50,6 +51,8 @@ export interface ReplicaDeps {
   readonly clientAddress: string
   /** Called when the connection to a peer is lost. */
   readonly peerLost?: (id: NodeId) => void
+  /** Receives the errors of reads and observers. Default: they stop the node. */
+  readonly onError?: ErrorHandler
 }
 
 type Core = ReturnType<typeof coreParts>
@@ -72,7 +75,7 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   const { directory, initial, members, recovered } = loaded
   const { clock } = deps
   const state = { machine: loaded.machine }
-  const events = new ReplicaEvents()
+  const events = new ReplicaEvents(deps.onError)
   const fastWrites = new FastWrites({
     id: config.id,
     state,

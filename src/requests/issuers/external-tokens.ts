@@ -86,13 +86,14 @@ export class ExternalTokens {
     if (source === undefined) return UNKNOWN_ISSUER
     if (!this.#checks.has(hash)) {
       if (this.#checks.size >= MAX_CHECKS) return THROTTLED
-      const check = this.#check(token, claims, source).then((result) => {
-        this.#checks.delete(hash)
-        if (this.#verdicts.size >= MAX_CACHED) this.#verdicts.delete(this.#verdicts.keys().next().value!)
-        this.#verdicts.set(hash, result)
-        // The settings may have changed in the meantime.
-        return this.identityOf(authorization, hash)
-      })
+      const check = this.#check(token, claims, source)
+        .finally(() => this.#checks.delete(hash))
+        .then((result) => {
+          if (this.#verdicts.size >= MAX_CACHED) this.#verdicts.delete(this.#verdicts.keys().next().value!)
+          this.#verdicts.set(hash, result)
+          // The settings may have changed in the meantime.
+          return this.identityOf(authorization, hash)
+        })
       this.#checks.set(hash, check)
     }
     return this.#checks.get(hash)

@@ -50,7 +50,7 @@ export class RateLimiter {
     this.#deps = deps
     this.clock = deps.clock
     this.#refresh()
-    deps.replica.events.ticked.subscribe(this.#refresh)
+    deps.replica.events.ticked.observe(this.#refresh)
   }
 
   readonly #refresh = (): void => {

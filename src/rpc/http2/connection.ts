@@ -52,6 +52,8 @@ export interface ConnectionListener {
   onActivity?(): void
   /** The last open stream has ended. */
   idle?(): void
+  /** Processing the input threw an unexpected error, so the connection is closed next. Default: the error propagates. */
+  failed?(error: unknown): void
   /** The connection and its socket are closed. `Connection.closeReason` may say why. */
   closed(): void
 }
@@ -240,7 +242,11 @@ export class Connection implements StreamOwner, FrameHandler {
         throw new ConnectionError(ErrorCode.EnhanceYourCalm, 'too many unread responses')
       }
     } catch (error) {
-      if (!(error instanceof ConnectionError)) throw error
+      if (!(error instanceof ConnectionError)) {
+        if (this.#listener.failed === undefined) throw error
+        this.#listener.failed(error)
+        return this.destroy('internal error', ErrorCode.InternalError)
+      }
       this.#closeReason ??= error.message
       this.#terminate(error.message, error.code, { patient: true })
     }

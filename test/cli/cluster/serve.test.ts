@@ -23,6 +23,7 @@ function fakeNode() {
     peerAddress: '127.0.0.1:4243',
     incarnation: 1,
     isNew: true,
+    onError: assert.ifError,
     standing: () => assert.fail('only a node with --join is asked'),
     learnMembers: () => assert.fail('only a node with --join is told'),
     kill: () => assert.fail('serve never kills its node'),

@@ -8,6 +8,7 @@ import { FrameResponder } from './frame-responder.ts'
 import { submit } from './submit.ts'
 import { StreamKeepalive } from './keepalive.ts'
 import { SHORT_FRAME_BYTES, splitFrame } from './slices.ts'
+import { guarded } from '../../../error-handler.ts'
 
 /** The client protocol versions that this node supports. */
 const PROTOCOL = Object.freeze({ min: 1, max: 1 })
@@ -74,7 +75,7 @@ export class ExchangeStream implements IncomingListener {
     const user = this.#host.admission.callers.userOf(this.#caller)
     if (user instanceof Promise) {
       this.#pause([bytes])
-      void user.then(() => this.#resume())
+      user.then(() => this.#resume()).catch(this.#responder.abort)
     } else if (this.#protocol === undefined) this.#greet(bytes)
     else if (bytes.length > SHORT_FRAME_BYTES) this.#serveInTurns([bytes])
     else this.#serve(bytes)
@@ -130,15 +131,17 @@ export class ExchangeStream implements IncomingListener {
       return this.#responder.refuseMalformed(error)
     }
     if (slices.length === 1) return this.#serve(slices[0]!)
+    const { abort } = this.#responder
     let next = 0
     const serveNext = (): void => {
       const slice = slices[next++]!
       if (!this.#responder.isClosed) this.#serve(slice)
       // Resume outside this turn, which would otherwise include the next frame's turns.
-      if (next === slices.length && this.#pausedFrames !== undefined) queueMicrotask(() => this.#resume())
+      if (next === slices.length && this.#pausedFrames !== undefined)
+        queueMicrotask(guarded(() => this.#resume(), abort))
     }
     const source = this.#caller.account ?? this.#caller.connection
-    slices.forEach(() => this.#host.scheduler.run(Priority.Input, source, serveNext))
+    slices.forEach(() => this.#host.scheduler.run(Priority.Input, source, guarded(serveNext, abort)))
     if (next < slices.length) this.#pause([])
   }
 

@@ -13,6 +13,8 @@ import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../.
 import type { CommandResult } from '../../../wire/types.ts'
 import type { Pacing, Request, Responder } from '../../../requests/request.ts'
 import type { ExchangeHost } from './host.ts'
+import { internalStatus } from '../../../rpc/grpc-errors.ts'
+import { guarded, INTERNAL_MESSAGE } from '../../../error-handler.ts'
 
 /** A frame is flushed early once it reaches this many bytes. */
 const FRAME_BYTES = 256 * 1024
@@ -78,10 +80,22 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
     this.#client.fail({ code: status.INVALID_ARGUMENT, details })
   }
 
+  /** Ends the stream because of an unexpected error, and reports that. */
+  readonly abort = (error: unknown): void => {
+    this.#client.fail(internalStatus(error))
+    this.#owner.closed()
+  }
+
+  /** The whole stream ends, because the frame may hold half a response. Clients resend their requests. */
+  aborted(): void {
+    this.#client.fail({ code: status.INTERNAL, details: INTERNAL_MESSAGE })
+    this.#owner.closed()
+  }
+
   /** Call once no more requests can arrive. */
   endWhenDone(): void {
     this.#endsWhenDone = true
-    if (this.pendingCount === 0) queueMicrotask(this.#flush)
+    if (this.pendingCount === 0) queueMicrotask(this.#flushOrAbort)
   }
 
   /** Call when bytes have left this process. */
@@ -146,7 +160,7 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
     if (this.#responses.size >= FRAME_BYTES) this.#flush()
     if (this.#flushing || this.#responses.empty) return
     this.#flushing = true
-    queueMicrotask(this.#flush)
+    queueMicrotask(this.#flushOrAbort)
   }
 
   readonly #flush = (): void => {
@@ -164,6 +178,8 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
     }
     if (this.#endsWhenDone && this.pendingCount === 0 && !this.isClosed) this.#client.end()
   }
+
+  readonly #flushOrAbort = guarded(this.#flush, this.abort)
 
   /** Disconnects a client that has too much unread data. */
   send(frame: Uint8Array): void {

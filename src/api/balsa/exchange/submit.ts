@@ -6,6 +6,7 @@ import type { Command } from '../../../wire/types.ts'
 import { KV_METHODS, methodOfRead, methodOfWrite } from '../../../requests/kv-methods.ts'
 import type { ExchangeHost } from './host.ts'
 import type { FrameResponder } from './frame-responder.ts'
+import { guarded } from '../../../error-handler.ts'
 
 /** Passes a request from a frame to the router, or holds it if it is the copy of a fast write. */
 export function submit(
@@ -29,7 +30,12 @@ export function submit(
         return router.submit(methodOfWrite(command.operation), command, caller, responder, id, body.command)
       const user = host.admission.callers.userOf(caller)
       if (user instanceof Promise) return responder.held(undefined, id)
-      return host.replica.store.hold(command, body.command, user, (holding) => responder.held(holding, id))
+      return host.replica.store.hold(
+        command,
+        body.command,
+        user,
+        guarded((holding) => responder.held(holding, id), responder.abort),
+      )
     }
     case 'read':
       return router.submit(methodOfRead(body), body, caller, responder, id)

@@ -55,7 +55,7 @@ export class RaftRecorder {
     this.#steps = events.stepped
     this.now = now
     this.#status = view
-    events.election.subscribe((input, output) => this.#recordElection(input, output))
+    events.election.observe((input, output) => this.#recordElection(input, output))
   }
 
   #recordElection(input: Input, output: Output): void {
@@ -82,7 +82,7 @@ export class RaftRecorder {
 
   #updateSubscription(): void {
     if (this.#watch !== undefined || this.#newestTerm > this.#status.term)
-      this.#unsubscribe ??= this.#steps.subscribe(this.#onStep)
+      this.#unsubscribe ??= this.#steps.observe(this.#onStep)
     else {
       this.#unsubscribe?.()
       this.#unsubscribe = undefined

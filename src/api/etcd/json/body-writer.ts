@@ -1,6 +1,7 @@
 import type { PlainResponse } from '../../../rpc/plain-request.ts'
 import { Priority, type Scheduler } from '../../../scheduler.ts'
 import type { Chunk } from './responses.ts'
+import type { ErrorHandler } from '../../../error-handler.ts'
 
 /** Small chunks are coalesced into writes of up to this many bytes. */
 const WRITE_BYTES = 64 * 1024
@@ -16,6 +17,7 @@ const SMALL_BACKLOG_BYTES = 16 * 1024
 /** State shared by all response bodies on a node. */
 export interface BodyPool {
   readonly scheduler: Scheduler
+  readonly onError?: ErrorHandler
   /** Total size of all queued messages, in bytes. */
   waitingBytes: number
 }
@@ -86,8 +88,12 @@ export class BodyWriter {
   }
 
   #start(): void {
-    // The status has already been sent, so the only way to signal an error is to drop the connection.
-    if (!this.#isWriting) this.#writeAll().catch(() => this.#response.destroy())
+    if (this.#isWriting) return
+    this.#writeAll().catch((error: unknown) => {
+      this.#pool.onError?.(error)
+      // The status has already been sent, so the only way to signal an error is to drop the connection.
+      this.#response.destroy()
+    })
   }
 
   async #writeAll(): Promise<void> {

@@ -19,6 +19,9 @@ import type { EtcdStream } from '../calls.ts'
 import { CountedCall } from '../../../rpc/counted-call.ts'
 import type { Handlers } from '../../../requests/interceptors.ts'
 import { unhealthyReason } from '../admin/health.ts'
+import { type ErrorHandler, guarded, INTERNAL_MESSAGE } from '../../../error-handler.ts'
+import { GuardedListener } from '../../../rpc/guarded-listener.ts'
+import { AbortedError } from '../../../errors.ts'
 
 /** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
@@ -73,13 +76,14 @@ export type JsonGateway = (path: string, request: PlainRequest, response: PlainR
 export function jsonGateway(
   { protos, node }: EtcdServices,
   services: Handlers<EtcdStream & CountedCall>,
+  onError: ErrorHandler,
 ): JsonGateway {
   const codec = new JsonCodec(protos)
   // Leave room for base64 and field names.
   const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.deps.maxRequestBytes + 1024 * node.deps.maxTxnOps)
   const routes = routesOf(protos)
   const responses = new JsonResponses(codec)
-  const pool: BodyPool = { scheduler: node.replica.scheduler, waitingBytes: 0 }
+  const pool: BodyPool = { scheduler: node.replica.scheduler, waitingBytes: 0, onError }
 
   /** Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError. */
   async function parseRequests(text: string, route: Route, { account }: Caller): Promise<Uint8Array[]> {
@@ -137,9 +141,11 @@ export function jsonGateway(
         respond: (message) => respond(response, responseType, message, caller),
         respondInSlices: (length) => respondInSlices(response, responseType, length, caller),
         fail: (failure) => sendError(response, failure),
+        onError,
       })
       services.unary.get(method.path)!(local)
     } catch (error) {
+      if (error instanceof AbortedError) return void response.destroy()
       if (!(error instanceof JsonError)) throw error
       sendError(response, { code: status.INVALID_ARGUMENT, details: error.message })
     }
@@ -188,9 +194,10 @@ export function jsonGateway(
     else if (method !== 'POST')
       sendError(response, { code: status.UNIMPLEMENTED, details: 'Method Not Allowed' })
     else
-      call(route, request, response).catch((error: unknown) =>
-        sendError(response, { code: status.INTERNAL, details: (error as Error).message }),
-      )
+      call(route, request, response).catch((error: unknown) => {
+        onError(error)
+        sendError(response, { code: status.INTERNAL, details: INTERNAL_MESSAGE })
+      })
     return true
   }
 }
@@ -295,7 +302,7 @@ class JsonStream extends CountedCall implements EtcdStream {
     pool: BodyPool,
     toLine: (message: OutgoingMessage) => Iterator<Chunk, void>,
   ) {
-    super()
+    super(pool.onError)
     this.traceHeaders = headersOf(request)
     this.context = { headers: this.traceHeaders }
     this.authorization = authorization
@@ -328,7 +335,7 @@ class JsonStream extends CountedCall implements EtcdStream {
   }
 
   listen(listener: IncomingListener): void {
-    this.#listener = listener
+    this.#listener = new GuardedListener(listener, this)
   }
 
   get unsentBytes(): number {
@@ -365,7 +372,9 @@ class JsonStream extends CountedCall implements EtcdStream {
     this.finish(failure)
   }
 
-  finish({ code, details }: CallStatus): void {
+  finish(finalStatus: CallStatus): void {
+    const { code, details } = finalStatus
+    this.reportIfUnexpected(finalStatus)
     this.reportEnd(code)
     this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
@@ -389,7 +398,9 @@ class JsonStream extends CountedCall implements EtcdStream {
   }
 }
 
-type CallCallbacks = Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>
+type CallCallbacks = Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'> & {
+  readonly onError: ErrorHandler
+}
 
 /** A unary call made in-process on behalf of a caller that used another protocol. */
 class LocalCall extends CountedCall implements UnaryCall {
@@ -413,7 +424,7 @@ class LocalCall extends CountedCall implements UnaryCall {
 
   /** @param callbacks the functions that complete the call */
   constructor(path: string, request: Uint8Array, caller: Caller, callbacks: CallCallbacks) {
-    super()
+    super(callbacks.onError)
     this.receivedBytes = request.length
     this.path = path
     this.request = request
@@ -455,6 +466,7 @@ class LocalCall extends CountedCall implements UnaryCall {
   }
 
   fail(failure: CallStatus): void {
+    this.reportIfUnexpected(failure)
     this.reportEnd(failure.code)
     this.#callbacks.fail(failure)
   }
@@ -464,6 +476,6 @@ class LocalCall extends CountedCall implements UnaryCall {
   }
 
   onCancel(listener: () => void): void {
-    this.#cancelListener = listener
+    this.#cancelListener = guarded(listener, this.#callbacks.onError)
   }
 }

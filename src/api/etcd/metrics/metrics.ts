@@ -68,9 +68,9 @@ export class EtcdMetrics {
     this.#deps = deps
     this.calls = new EtcdCallMeter(deps.clock)
     const { events } = deps.replica
-    events.synced.subscribe((ms) => this.#logSyncs.add(ms))
-    events.checkpointed.subscribe((ms, batches) => this.#stateWrites.add(ms / batches, batches))
-    events.stepped.subscribe((inputs, { messages, messagesAfterWrite }) => {
+    events.synced.observe((ms) => this.#logSyncs.add(ms))
+    events.checkpointed.observe((ms, batches) => this.#stateWrites.add(ms / batches, batches))
+    events.stepped.observe((inputs, { messages, messagesAfterWrite }) => {
       for (const input of inputs) if (input.type === 'message') this.#received(input.message)
       for (const message of messages) this.#sent(message)
       for (const message of messagesAfterWrite) this.#sent(message)
