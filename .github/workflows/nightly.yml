@@ -25,11 +25,11 @@ jobs:
         with:
           node-version: 24
       - uses: mamba-org/setup-micromamba@v2
-      # Root installs packages and mounts disk images. The Kubernetes lab needs Debian 12 and cgroup v1, and the
-      # other two checks read test data that is not in this repository.
+      # Root installs packages and mounts disk images. The exclusions are generated from scripts/checks/table.mjs:
+      # UPDATE_GOLDEN=1 npm test -- test/scripts/checks
       - run: >-
           sudo --preserve-env env "PATH=$PATH" npm run campaign -- all --node ${{ matrix.node }}
-          --skip kubernetes,rollouts,restores --allow-skips test,compat
+          --skip kubernetes,rollouts,restores,accounts --allow-skips test,compat
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -9,15 +9,17 @@
  * @property {import('./needs.mjs').Need[]} needs
  * @property {'always' | 'share' | 'never'} gate whether every gate runs it, one share does, or only the full run
  * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
+ * @property {boolean} readsShared whether it skips parts without test data from outside this repository
  * @property {boolean} isCampaign whether `campaigns` has a program of this name
  */
 
-/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode'>>} Traits */
+/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'readsShared'>>} Traits */
 
 /** @type {(name: string, seconds: number, summary: string, command: string, traits?: Traits) => Check} */
-function check(name, seconds, summary, command, { needs = [], gate = 'share', usesOwnNode = false } = {}) {
+function check(name, seconds, summary, command, traits = {}) {
+  const { needs = [], gate = 'share', usesOwnNode = false, readsShared = false } = traits
   const isCampaign = `${command} `.startsWith(campaign(`${name} `))
-  return { name, seconds, summary, command, needs, gate, usesOwnNode, isCampaign }
+  return { name, seconds, summary, command, needs, gate, usesOwnNode, readsShared, isCampaign }
 }
 
 /** @param {string} args */
@@ -31,7 +33,7 @@ const KUBERNETES = { usesOwnNode: true }
 /** @type {readonly Check[]} */
 // prettier-ignore
 export const CHECKS = [
-  check('test', 250, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'] }),
+  check('test', 250, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'], readsShared: true }),
   check('slow', 310, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
   check('releases', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
@@ -65,7 +67,7 @@ export const CHECKS = [
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
-  check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'] }),
+  check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'never', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
@@ -78,6 +80,17 @@ export const CHECKS = [
   check('accounts', 760, 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), KUBERNETES),
   check('mutants', 740, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
 ]
+
+/**
+ * The options with which the full run can pass on GitHub's runners. They have no shared test data, and the Kubernetes
+ * lab needs Debian 12 and cgroup v1.
+ */
+export function nightlyExclusions() {
+  const namesOf = (/** @type {Check[]} */ checks) => checks.map(({ name }) => name).join(',')
+  const inLab = CHECKS.filter(({ command }) => command.includes(campaign('kubernetes')))
+  const withShared = CHECKS.filter(({ readsShared }) => readsShared)
+  return `--skip ${namesOf(inLab)} --allow-skips ${namesOf(withShared)}`
+}
 
 /** The time for one share, in seconds. With the checks that always run and the installations, a gate has 45 minutes. */
 export const SHARE_SECONDS = 1075

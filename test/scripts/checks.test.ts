@@ -7,7 +7,7 @@ import { STEPS } from '../../campaigns/kubernetes/steps.ts'
 import { nodeVersions, ROOT } from '../../scripts/checks/needs.mjs'
 import { type Entry, hasPassed, toMarkdown } from '../../scripts/checks/report.mjs'
 import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
-import { CHECKS, secondsOf, SHARE_SECONDS, sharesOf } from '../../scripts/checks/table.mjs'
+import { CHECKS, nightlyExclusions, secondsOf, SHARE_SECONDS, sharesOf } from '../../scripts/checks/table.mjs'
 import { SUITES } from '../../scripts/test.mjs'
 
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
@@ -40,6 +40,14 @@ describe('the table of checks', () => {
     if (process.env.UPDATE_GOLDEN === '1')
       writeFileSync(join(ROOT, 'docs/testing.md'), page.replace(table, rows))
     else assert.equal(table.replaceAll(/ +/g, ' '), rows.replaceAll(/ +/g, ' '))
+  })
+
+  it('decides what the nightly workflow excludes', () => {
+    const file = '.github/workflows/nightly.yml'
+    const [exclusions] = /--skip .*/.exec(read(file))!
+    if (process.env.UPDATE_GOLDEN === '1')
+      writeFileSync(join(ROOT, file), read(file).replace(exclusions, nightlyExclusions()))
+    else assert.equal(exclusions, nightlyExclusions())
   })
 
   it('runs on the versions of Node.js that the nightly workflow names', () => {
