@@ -116,6 +116,11 @@ export abstract class BalsaError extends Error {
   }
 }
 
+/** True if a rate limit refused a request, which may be repeated after a pause. */
+export function isRateLimited(error: unknown): boolean {
+  return error instanceof BalsaError && error.reason === 'RATE_LIMITED'
+}
+
 /** There is no known leader, no reachable majority, or no reachable node. */
 export class UnavailableError extends BalsaError {
   readonly code = 'UNAVAILABLE'

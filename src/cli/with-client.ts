@@ -17,7 +17,16 @@ export interface Call {
 }
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
-const BULK_COMMANDS: ReadonlySet<string> = new Set(['copy', 'delete', 'du', 'export', 'import', 'ls', 'move'])
+const BULK_COMMANDS: ReadonlySet<string> = new Set([
+  'copy',
+  'delete',
+  'du',
+  'export',
+  'history',
+  'import',
+  'ls',
+  'move',
+])
 
 /**
  * Runs an action with a client, always closes the client, and stores the exit code in the invocation. Reports early
@@ -34,7 +43,9 @@ export async function withClient(
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
   if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
   await checkPrefixes(command, context)
-  const bulk = BULK_COMMANDS.has(command.name()) && !options.isTimeoutGiven && { waitForRateLimit: true }
+  const isRangeRead = command.name() === 'get' && command.getOptionValue('prefix') !== undefined
+  const isBulk = isRangeRead || BULK_COMMANDS.has(command.name())
+  const bulk = isBulk && !options.isTimeoutGiven && { waitForRateLimit: true }
   const client =
     context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name, ...bulk }))
   const finished = new AbortController()

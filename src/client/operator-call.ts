@@ -10,7 +10,7 @@ import {
   setLimitMethod,
   type UnaryMethod,
 } from '../wire/services.ts'
-import { PermissionDeniedError, UnavailableError } from '../errors.ts'
+import { isRateLimited, PermissionDeniedError, UnavailableError } from '../errors.ts'
 import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
 import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
@@ -41,16 +41,16 @@ export function callFollow(request: FollowRequest, options: OperatorOptions): Pr
 
 /** Sets or removes a quota or a rate limit. Rejects like `unaryCall`. */
 export async function setLimit(change: LimitChange, options: OperatorOptions): Promise<void> {
-  await retryDuringElection(options, () => callAsOperator(setLimitMethod, toRightsChange(change), options))
+  await retryWhileRefused(options, () => callAsOperator(setLimitMethod, toRightsChange(change), options))
 }
 
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
 export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
-  return retryDuringElection(options, () => callAsOperator(limitsMethod, {}, options, false))
+  return retryWhileRefused(options, () => callAsOperator(limitsMethod, {}, options, false))
 }
 
-/** Repeats a call that a node has refused for lack of a leader, until the timeout. */
-async function retryDuringElection<Response>(
+/** Repeats a call that a node has refused for lack of a leader or because of a rate limit, until the timeout. */
+async function retryWhileRefused<Response>(
   { timeoutMs }: OperatorOptions,
   call: () => Promise<Response>,
 ): Promise<Response> {
@@ -59,7 +59,8 @@ async function retryDuringElection<Response>(
       return await call()
     } catch (error) {
       const isRefused =
-        error instanceof UnavailableError && !error.outcomeUnknown && error.reason === undefined
+        isRateLimited(error) ||
+        (error instanceof UnavailableError && !error.outcomeUnknown && error.reason === undefined)
       const isFinal = error instanceof UnreachedError || error instanceof UnknownMethodError
       if (!isRefused || isFinal || performance.now() + RETRY_MS > deadline) throw error
     }

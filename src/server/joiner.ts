@@ -7,6 +7,7 @@ import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
   ConfigurationError,
+  isRateLimited,
   NotReadyError,
   PermissionDeniedError,
   UnauthenticatedError,
@@ -97,7 +98,7 @@ export class Joiner {
       if (!(found instanceof Error)) return clusterToJoin(found)
       const traces = await mayExist
       if (mayFound && traces === undefined && !this.#hasSeenCluster && !this.#stopped) return undefined
-      const isTransient = found instanceof UnavailableError
+      const isTransient = found instanceof UnavailableError || isRateLimited(found)
       const givesUp = !foundsOrJoins(this.#config) && (!isTransient || this.#deps.clock.now() >= deadline)
       if (givesUp || this.#stopped) {
         const message = `Cannot join the cluster: ${found.message}. Check --join, or try again later.`
@@ -165,7 +166,7 @@ export class Joiner {
         outsideSince = clock.now()
       } catch (error) {
         const { message } = error as Error
-        const isTransient = error instanceof UnavailableError
+        const isTransient = error instanceof UnavailableError || isRateLimited(error)
         if (!isTransient && !selfRepair) throw new ConfigurationError(message, { cause: error })
         this.#log(isTransient ? 'info' : 'warn', `this node is not a ${this.#config.joinAs} yet`, message)
         if (!isTransient) await this.#sleep(SLOW_RETRY_MS)

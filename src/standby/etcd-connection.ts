@@ -2,9 +2,10 @@ import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import type { Client, ClientDuplexStream, Metadata, ServiceError } from '@grpc/grpc-js'
 import { dialTls } from '../client/credentials.ts'
-import { timeOfDay } from '../clock.ts'
+import { type Clock, sleep, timeOfDay } from '../clock.ts'
 import {
   CompactedError,
+  isRateLimited,
   PermissionDeniedError,
   ResourceExhaustedError,
   UnauthenticatedError,
@@ -20,6 +21,9 @@ import { status } from '../rpc/status.ts'
 /** The default timeout for a call, in milliseconds. */
 const DEFAULT_TIMEOUT_MS = 8000
 
+/** The pause after `too many requests`, which comes without a hint, in milliseconds. */
+const RATE_LIMIT_PAUSE_MS = 250
+
 const CHANNEL_OPTIONS = Object.freeze({
   'grpc.max_receive_message_length': 64 * 1024 * 1024,
   // A new attempt must not inherit the previous one's dead socket or backoff.
@@ -33,11 +37,12 @@ export class EtcdConnection {
   readonly #address: string
   readonly #client: Client
   readonly #login: SourceAccess['login']
+  readonly #clock: Clock
   readonly #calls = new Set<{ cancel(): void }>()
   #token: Promise<string | undefined> | undefined
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
-  constructor(address: string, { tls, login }: SourceAccess) {
+  constructor(address: string, { tls, login }: SourceAccess, clock: Clock) {
     const { Client, credentials } = loadPackage('grpc')
     const { host } = splitAddress(address)
     // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
@@ -51,6 +56,7 @@ export class EtcdConnection {
     this.#address = address
     this.#client = new Client(`dns:${address}`, security, { ...CHANNEL_OPTIONS, ...nameOverride })
     this.#login = login
+    this.#clock = clock
   }
 
   /** Calls a unary method, such as `KV.Range`. */
@@ -118,7 +124,24 @@ export class EtcdConnection {
     }
   }
 
-  #call<Response>(
+  /** Waits out a rate limit until the connection is closed. Starting over would run into it again. */
+  async #call<Response>(
+    method: string,
+    request: object,
+    token: string | undefined,
+    timeoutMs: number,
+  ): Promise<Response> {
+    for (;;) {
+      try {
+        return await this.#attempt(method, request, token, timeoutMs)
+      } catch (error) {
+        if (!isRateLimited(error)) throw error
+        await sleep(this.#clock, RATE_LIMIT_PAUSE_MS)
+      }
+    }
+  }
+
+  #attempt<Response>(
     method: string,
     request: object,
     token: string | undefined,
@@ -155,6 +178,8 @@ export class EtcdConnection {
     )
       return new UnauthenticatedError(message)
     if (code === status.PERMISSION_DENIED) return new PermissionDeniedError(message)
+    if (details === errors.tooManyRequests.message)
+      return new ResourceExhaustedError(message, { reason: 'RATE_LIMITED' })
     if (code === status.RESOURCE_EXHAUSTED) return new ResourceExhaustedError(message)
     return new UnavailableError(message, { cause })
   }

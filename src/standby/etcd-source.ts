@@ -40,7 +40,7 @@ export class EtcdSource implements Source {
   /** Throws InvalidArgumentError if the certificates are unusable. */
   constructor(access: SourceAccess, prefix: Uint8Array, clock: Clock) {
     const unbounded = Uint8Array.of(0)
-    this.#members = access.endpoints.map((address) => new EtcdConnection(address, access))
+    this.#members = access.endpoints.map((address) => new EtcdConnection(address, access, clock))
     this.#range = { key: prefix.length > 0 ? prefix : unbounded, range_end: prefixEnd(prefix) ?? unbounded }
     this.#clock = clock
   }

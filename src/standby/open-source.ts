@@ -34,7 +34,8 @@ export async function openSource(
   const tls = access.tls ?? (usesTls(endpoints) ? {} : undefined)
   const quotas = async () =>
     (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)
-  return new BalsaSource(new BalsaClient({ ...access, name: 'balsa standby' }), prefix, clock, quotas)
+  const client = new BalsaClient({ ...access, name: 'balsa standby', waitForRateLimit: true })
+  return new BalsaSource(client, prefix, clock, quotas)
 }
 
 function etcdAddressOf(endpoint: string): string {

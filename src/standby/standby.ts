@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { type Clock, timeOfDay, sleep } from '../clock.ts'
-import { BalsaError } from '../errors.ts'
+import { BalsaError, UnavailableError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { revisionAfter, revisionOfNow } from '../kv/succession.ts'
 import type { Replica } from '../replica/replica.ts'
@@ -25,6 +25,8 @@ const RETRY_MS = 1000
 const MAX_HEADS = 4096
 /** `balsa follow` compares this many keys, to reject a wrong address immediately. The puller compares all of them. */
 const SAMPLE_KEYS = 1000
+/** The time limit for checking a source that an operator names, in milliseconds. `balsa follow` waits 20 seconds. */
+const CHECK_TIMEOUT_MS = 18_000
 
 export interface StandbyDeps {
   readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
@@ -115,7 +117,7 @@ export class Standby {
     let head: Head
     try {
       opened = await openSource(source, following?.prefix ?? prefix)
-      head = await this.#checkSource(opened, recopy)
+      head = await this.#withinCheckTimeout(this.#checkSource(opened, recopy))
     } catch (error) {
       const message = `cannot follow ${source}: ${describeError(error)}`
       return error instanceof BalsaError && error.retryable
@@ -135,6 +137,16 @@ export class Standby {
       this.start()
     }
     return { revision: head.revision, lastRevision: 0 }
+  }
+
+  /** A source waits out rate limits, but the request must not take effect long after the operator has given up. */
+  #withinCheckTimeout(check: Promise<Head>): Promise<Head> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#deps.clock.after(CHECK_TIMEOUT_MS, () =>
+        reject(new UnavailableError('the source is too slow to respond: check its load and its rate limits')),
+      )
+      void check.then(resolve, reject).then(() => timer.cancel())
+    })
   }
 
   /** A quick check of an address given by an operator. A mistake in it must not stop a working standby. */

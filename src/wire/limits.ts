@@ -119,3 +119,6 @@ export const limitsResponse: Codec<LimitsResponse> = message<LimitsResponse>({
 
 /** The request of Cluster.Limits, and the response of Cluster.SetLimit. */
 export const emptyMessage: Codec<object> = message<object>({})
+
+/** The longest that a client waits to pay for a large response under a byte limit, in milliseconds. */
+export const MAX_DEBT_MS = 5 * 60_000

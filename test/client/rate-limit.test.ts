@@ -46,6 +46,16 @@ describe('a rate-limited client', () => {
     assert.ok(n1.requests.length < 2300, `${n1.requests.length} requests`)
   })
 
+  it('waits on request, even if each pause is longer than its timeout', async () => {
+    const { clock, cluster, n1 } = await warmCluster()
+    n1.handler = () => limited(1000)
+    const get = new Outcome(cluster.client({ timeoutMs: 500, waitForRateLimit: true }).get('warm'))
+    await clock.advance(5000)
+    n1.handler = (request) => n1.serve(request)
+    await clock.advance(1500)
+    assert.ok(get.value)
+  })
+
   it('times out with the reason, even if the call was never sent', async () => {
     const { clock, client, n1 } = await warmCluster(500)
     n1.handler = () => limited(1000)

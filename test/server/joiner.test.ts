@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { resolveConfig } from '../../src/config/config.ts'
-import { InvalidArgumentError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
+import {
+  InvalidArgumentError,
+  ResourceExhaustedError,
+  UnauthenticatedError,
+  UnavailableError,
+} from '../../src/errors.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
@@ -150,6 +155,21 @@ describe('Joiner', () => {
     fixture.join()
     await fixture.clock.advance(1000)
     assert.equal(fixture.logged.at(-1), 'this node is now a voter')
+  })
+
+  it('keeps trying under a rate limit, also without self-repair', async () => {
+    const { config } = resolveConfig({ flags: { id: 'n4', join: 'n2:7001' } })
+    const refuse = (): Promise<never> =>
+      Promise.reject(new ResourceExhaustedError('slow down', { reason: 'RATE_LIMITED' }))
+    const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
+    const joiner = new Joiner(config, { connector: { askMembers: refuse, status: refuse }, clock, logger })
+    const own = { identity: FOUNDER, lineage: Lineage.NONE, configurationIndex: 0, isEmpty: false }
+    const state = { ...own, isStopping: false, hasLeader: false, role: undefined }
+    const node = { clientAddress: 'n4:7001', peerAddress: 'n4:8001', featureLevel: 1, learnMembers() {} }
+    const found = new Outcome(joiner.findCluster())
+    const joined = new Outcome(joiner.join({ ...node, standing: () => state }))
+    await clock.advance(10_000)
+    assert.deepEqual([found.error, joined.error], [undefined, undefined])
   })
 
   it('reaches its own node on [::] over IPv4, which also works where IPv6 is turned off', async () => {

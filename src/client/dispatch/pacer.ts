@@ -19,8 +19,8 @@ export class Pacer {
   refusal: ErrorDetail | undefined = undefined
   /** The number of calls that may still be sent before the next tick. */
   allowance = 0
-  /** The time of the latest refusal. */
-  refusedAt = -Infinity
+  /** When the pause after the latest refusal ends. */
+  resumesAt = -Infinity
   readonly #clock: Clock
   readonly #random: () => number
   readonly #ready: () => void
@@ -36,7 +36,6 @@ export class Pacer {
   }
 
   refused(refusal: ErrorDetail): void {
-    this.refusedAt = this.#clock.now()
     if (this.#isPaused) return
     const isFirst = this.refusal === undefined
     this.#window = isFirst ? INITIAL_WINDOW : Math.max(1, this.#window / 2)
@@ -45,6 +44,7 @@ export class Pacer {
     this.#isPaused = true
     this.#timer?.cancel()
     const pauseMs = Math.max(TICK_MS, refusal.retryAfterMs ?? 0) * (1 + this.#random() / 2)
+    this.resumesAt = this.#clock.now() + pauseMs
     this.#timer = this.#clock.after(pauseMs, this.#tick)
   }
 

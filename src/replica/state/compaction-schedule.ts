@@ -1,6 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
+import { MAX_DEBT_MS } from '../../wire/limits.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { CurrentState } from './current-state.ts'
 
@@ -82,8 +83,9 @@ export class CompactionSchedule {
   /** Retains a revision for a while, because a client is paging through it. */
   hold(revision: number): void {
     const now = this.#clock.now()
+    const cutoff = now - this.#extraHoldMs()
     for (const [old, until] of this.#held) {
-      if (until >= now) break
+      if (until >= cutoff) break
       this.#held.delete(old)
     }
     // Delete first, so that the map stays ordered by time.
@@ -145,10 +147,17 @@ export class CompactionSchedule {
     return this.#limit.isPressed && now - this.#latest.since >= COMPACTION_INTERVAL_MS
   }
 
+  /** Under a byte limit, a client may have to wait longer than `HOLD_MS` for its next page. */
+  #extraHoldMs(): number {
+    const { rateLimits } = this.#state.machine.accessControl.limits
+    const isLimited = rateLimits.some(({ bytesPerSecond, mode }) => mode === 'enforce' && bytesPerSecond > 0)
+    return isLimited && !this.#limit.isPressed ? MAX_DEBT_MS : 0
+  }
+
   #oldestHeld(): number {
-    const now = this.#clock.now()
+    const cutoff = this.#clock.now() - this.#extraHoldMs()
     let oldest = Infinity
-    for (const [revision, until] of this.#held) if (until >= now) oldest = Math.min(oldest, revision)
+    for (const [revision, until] of this.#held) if (until >= cutoff) oldest = Math.min(oldest, revision)
     return oldest
   }
 }

@@ -1,10 +1,7 @@
-import type { RateLimit } from '../../wire/limits.ts'
+import { MAX_DEBT_MS, type RateLimit } from '../../wire/limits.ts'
 
 /** A bucket holds one second's worth of tokens, which is the largest burst. */
 const BURST_MS = 1000
-
-/** The largest debt, as the time that it takes to repay it. */
-const MAX_DEBT_MS = 5 * 60_000
 
 /** The time constant of the moving average of usage. */
 const USAGE_WINDOW_MS = 10_000

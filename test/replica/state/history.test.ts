@@ -153,6 +153,7 @@ describe('compaction by the leader', () => {
     const machine = {
       target: 7 as number | undefined,
       revision: 8,
+      accessControl: { limits: { rateLimits: [] as object[] } },
       compactedRevision: 0,
       compactionTarget: (policy: RetentionPolicy) =>
         policy.historyMs === Infinity ? undefined : machine.target,
@@ -220,6 +221,20 @@ describe('compaction by the leader', () => {
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 6, '5 was asked for too long ago')
     await clock.advance(HOLD_MS + 1)
+    assert.equal(compaction.due(), 7)
+  })
+
+  it('keeps that revision while a byte limit may delay the next page, unless space is short', async () => {
+    const { clock, limit, machine, schedule: compaction } = schedule()
+    machine.accessControl.limits.rateLimits.push({ bytesPerSecond: 1024, mode: 'enforce' })
+    compaction.hold(5)
+    await clock.advance(5 * HOLD_MS)
+    compaction.hold(6)
+    assert.equal(compaction.due(), 5)
+    await clock.advance(2 * HOLD_MS)
+    assert.equal(compaction.due(), 6)
+    limit.isPressed = true
+    await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 7)
   })
 
