@@ -126,7 +126,7 @@ export const CONDITIONS: Readonly<Record<ConditionKind, { effect: string; remedy
     },
     'no writes': { effect: 'Writes that need space fail, because too many voters are low on disk space.' },
     'memory low': {
-      effect: 'New keys and leases are refused. A read replica that is too small serves nothing.',
+      effect: 'New keys and leases are refused.',
       remedy: 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
     },
     'disk slow': {

@@ -1,4 +1,10 @@
-import { DamagedDataError, DiskError, DiskFullError, OlderCopyError } from '../../src/errors.ts'
+import {
+  ConfigurationError,
+  DamagedDataError,
+  DiskError,
+  DiskFullError,
+  OlderCopyError,
+} from '../../src/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
 import { membersOf } from '../../src/raft/configuration.ts'
@@ -30,6 +36,7 @@ import { joinerConnector } from './self-repair/connector.ts'
 import type { Shadow } from './shadow.ts'
 import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
+import { AMPLE_MEMORY } from './swarm/plan.ts'
 import { WatchedMachine, WatchedTransport } from './watched.ts'
 import {
   type AssembledNode,
@@ -554,11 +561,15 @@ export class SimulatedNode {
     const why =
       reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
+    const isSmallLearner = this.memoryBytes < AMPLE_MEMORY && this.replica?.standing().role === 'learner'
     this.#die(process, false)
     this.stopReason = why
     if (why instanceof OlderCopyError && this.#latestImage !== undefined) {
       this.disk.restore(this.#latestImage)
       this.#latestImage = undefined
+    } else if (why instanceof ConfigurationError && isSmallLearner) {
+      // The operator does what the message says.
+      this.memoryBytes = AMPLE_MEMORY
     } else if (why !== undefined && !isDiskFailure(why) && !(this.mayBeRetired && isRetired(why)))
       this.#world.broken('nodes stay up', `${this.id} stopped: ${why.stack ?? why.message}`)
     this.startIn(this.#rng.between(100, 1500))

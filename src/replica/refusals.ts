@@ -75,12 +75,6 @@ export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): Erro
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
 }
 
-/** A learner's memory limit is too low for the index. */
-export function tooSmall(id: NodeId, limitBytes: number): ErrorDetail {
-  const message = `${id}'s ${mebibytes(limitBytes)} cannot hold the cluster's keys: use another node, and give this one as much memory as the voters`
-  return refusal('UNAVAILABLE', message)
-}
-
 /** Formats a byte count in MiB. */
 export function mebibytes(bytes: number): string {
   return `${(bytes / (1024 * 1024)).toFixed(1)} MiB`

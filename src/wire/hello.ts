@@ -55,6 +55,8 @@ export interface Hello {
   readonly diskBytes?: number | undefined
   /** The sender's memory limit in bytes. Undefined if unknown or not reported. */
   readonly memoryBytes?: number | undefined
+  /** The size of the sender's index in bytes. Undefined if it is empty or not reported. */
+  readonly indexBytes?: number | undefined
   /** True if its data directory was created to join a running cluster. */
   readonly joined?: boolean | undefined
   /** The index of the newest committed configuration that it knows of, if that records its incarnation. */
@@ -124,6 +126,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   leaderPriority: [21, optional(uint)],
   lineage: [22, optional(ownBytes)],
   admittedAt: [23, unlessZero(uint)],
+  indexBytes: [24, unlessZero(uint)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

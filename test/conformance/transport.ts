@@ -22,6 +22,7 @@ const SILENT_GREETING: Greeting = {
   ...{ starts: [], inMajority: false, isNew: false, peerAddress: '', featureLevel: 0 },
   members: undefined,
   diskBytes: undefined,
+  indexBytes: undefined,
   memoryBytes: undefined,
   joined: undefined,
   recordedAt: undefined,

@@ -48,9 +48,9 @@ export const GUARDS: readonly Mutant[] = [
     mistake: 'Leadership moves to a node that is low on disk space, and stays there',
     edits: [
       {
-        file: 'src/replica/lifecycle/leader-priority.ts',
-        find: `        if (notes.replies.get(id)?.lowSpaceBytes !== undefined) return false\n`,
-        replace: ``,
+        file: 'src/replica/lifecycle/follower-health.ts',
+        find: `lowSpaceBytes === undefined ? undefined : 'lowDisk'`,
+        replace: `lowSpaceBytes !== 0 ? undefined : 'lowDisk'`,
       },
       {
         file: 'src/replica/lifecycle/leader-priority.ts',

@@ -15,7 +15,6 @@ const GUARDS: readonly Guard[] = [
   { name: 'low disk', pattern: /low on disk space/, conditions: ['disk low', 'no writes'] },
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
-  { name: 'too small a learner', pattern: /cannot hold the cluster's keys/, conditions: ['memory low'] },
   { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
   { name: 'quota', pattern: /^QUOTA_EXCEEDED/, conditions: ['quota'] },
   { name: 'rate limit', pattern: /^RATE_LIMITED/, conditions: ['rate limit'] },

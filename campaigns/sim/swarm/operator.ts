@@ -95,9 +95,8 @@ export class SwarmOperator {
     const world = this.#world
     const { features, memoryRemedy } = world.plan.swarm!
     for (const node of low) {
-      const { isTooSmall, node: smallest } = node.replica?.view().memory ?? {}
-      if (isTooSmall) this.#addMemory(node)
-      else if (smallest !== undefined && memoryRemedy === 'add memory') this.#addMemory(world.node(smallest))
+      const smallest = node.replica?.view().memory?.node
+      if (smallest !== undefined && memoryRemedy === 'add memory') this.#addMemory(world.node(smallest))
     }
     if (memoryRemedy === 'add memory' || !low.some(({ replica }) => replica?.view().memory!.isLow)) return
     if (!this.mayDeleteKeys) return

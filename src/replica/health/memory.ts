@@ -1,10 +1,12 @@
 import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
+import { ConfigurationError } from '../../errors.ts'
 import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
+import { MIB } from '../../units.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Step } from '../../wire/types.ts'
-import { lowMemory, tooSmall } from '../refusals.ts'
+import { lowMemory, mebibytes } from '../refusals.ts'
 
 /** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
@@ -12,11 +14,16 @@ const WARNING_RATIO = 0.8
 /** A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap. */
 const RESUME_RATIO = 0.95
 
+/** The memory that a node is told it needs is a multiple of this. */
+const ADVICE_STEP_BYTES = 64 * MIB
+
+type IndexSize = Pick<IndexUsage, 'liveBytes' | 'totalBytes'>
+
 export interface MemoryGaugeDeps {
   readonly id: NodeId
   readonly state: {
     readonly machine: Pick<StateMachine, 'keysFrom'> & {
-      readonly indexUsage: Pick<IndexUsage, 'liveBytes' | 'totalBytes'>
+      readonly indexUsage: IndexSize
     }
   }
   /** The other members, with their memory limits in bytes (0 or undefined if unknown). */
@@ -24,6 +31,7 @@ export interface MemoryGaugeDeps {
     readonly id: NodeId
     readonly connected: boolean
     readonly memoryBytes?: number | undefined
+    readonly indexBytes?: number | undefined
   }[]
   readonly isVoter: (id: NodeId) => boolean
   readonly logger: Pick<Logger, 'info' | 'warn'>
@@ -37,8 +45,6 @@ export interface MemoryStatus {
   /** When this reaches 1, writes that grow the index are refused. */
   readonly usedRatio: number
   readonly isLow: boolean
-  /** True if this node is a learner with less memory than the voters, and the index has outgrown it. */
-  readonly isTooSmall: boolean
 }
 
 /**
@@ -48,7 +54,7 @@ export interface MemoryStatus {
  *
  * Every member has the same index, so each only needs to know the others' limits. Unlike with disks, the smallest
  * voter decides even if it is in the minority: only writes fill its memory, and once killed it could not restart. A
- * learner never stops the voters.
+ * learner never stops the voters: if it is too small, it exits.
  */
 export class MemoryGauge {
   readonly #deps: MemoryGaugeDeps
@@ -57,30 +63,27 @@ export class MemoryGauge {
   /** True if history has used up its reserve, so that even overwrites are unsafe. */
   #isFull = false
   #hasWarned = false
+  #failed: ((error: ConfigurationError) => void) | undefined
 
   /** @param limitBytes this node's memory limit, or Infinity if unknown */
   constructor(deps: MemoryGaugeDeps, limitBytes: number) {
     this.#deps = deps
     this.#ownLimitBytes = limitBytes
-    this.status = { node: deps.id, limitBytes, usedRatio: 0, isLow: false, isTooSmall: false }
+    this.status = { node: deps.id, limitBytes, usedRatio: 0, isLow: false }
   }
 
   /** Updates `status`. */
   check(): void {
     const { logger, state } = this.#deps
     const [node, limitBytes] = this.#smallestVoter()
-    const budgets = indexBudgetsFor(limitBytes)
     const { liveBytes, totalBytes } = state.machine.indexUsage
-    const totalRatio = totalBytes / budgets.totalBytes
-    const usedRatio = Math.max(liveBytes / budgets.liveBytes, totalRatio)
-    const { isLow: wasLow, isTooSmall: wasTooSmall } = this.status
+    const totalRatio = totalBytes / indexBudgetsFor(limitBytes).totalBytes
+    const usedRatio = usedRatioOf({ liveBytes, totalBytes }, limitBytes)
+    const wasLow = this.status.isLow
     const isLow = usedRatio >= (wasLow ? RESUME_RATIO : 1)
     this.#isFull = totalRatio >= (this.#isFull ? RESUME_RATIO : 1)
-    const ownRatio =
-      this.#ownLimitBytes < limitBytes ? totalBytes / indexBudgetsFor(this.#ownLimitBytes).totalBytes : 0
-    const isTooSmall = ownRatio >= (wasTooSmall ? RESUME_RATIO : 1)
-    this.status = { node, limitBytes, usedRatio, isLow, isTooSmall }
-    if (isTooSmall && !wasTooSmall) logger.warn({ liveBytes, totalBytes }, this.servingRefusal!.message)
+    this.status = { node, limitBytes, usedRatio, isLow }
+    if (!this.#deps.isVoter(this.#deps.id)) this.#checkLearner(totalBytes)
 
     const fields = { member: node, limitBytes, liveBytes, totalBytes }
     const hadWarned = this.#hasWarned
@@ -91,9 +94,30 @@ export class MemoryGauge {
     if (wasLow && !isLow) logger.info(fields, 'memory recovered: new keys and leases are allowed again')
   }
 
-  /** The error for all requests to a learner that is too small, because it may be killed at any time. */
-  get servingRefusal(): ErrorDetail | undefined {
-    return this.status.isTooSmall ? tooSmall(this.#deps.id, this.#ownLimitBytes) : undefined
+  /** Calls `listener` if this node is a learner that cannot hold the index, and must stop before it is killed. */
+  onFailure(listener: (error: ConfigurationError) => void): void {
+    this.#failed = listener
+  }
+
+  #checkLearner(ownIndexBytes: number): void {
+    const { id, isVoter, peers } = this.#deps
+    const { limitBytes } = this.status
+    const budgetBytes = indexBudgetsFor(this.#ownLimitBytes).totalBytes
+    // A learner of about the voters' size fills up with them, and they then stop the writes.
+    if (budgetBytes >= RESUME_RATIO * indexBudgetsFor(limitBytes).totalBytes) return
+    // Loading a snapshot could get this node killed before its own index shows the size.
+    const announced = peers().flatMap((peer) =>
+      peer.connected && isVoter(peer.id) ? [peer.indexBytes ?? 0] : [],
+    )
+    const indexBytes = Math.max(ownIndexBytes, Math.min(...announced))
+    if (indexBytes < budgetBytes) return
+    const ofVoters = limitBytes === Infinity ? '' : ` (${mebibytes(limitBytes)})`
+    this.#failed?.(
+      new ConfigurationError(
+        `The learner ${id} ${describeShortfall(this.#ownLimitBytes, indexBytes)}. ` +
+          `Restart it with a higher --memory or container limit, preferably that of the voters${ofVoters}.`,
+      ),
+    )
   }
 
   /** A learner that reaches no voter can only go by its own limit. */
@@ -142,4 +166,30 @@ export class MemoryGauge {
     const [next] = this.#deps.state.machine.keysFrom(key, 1)
     return next === undefined || Buffer.compare(next, key) !== 0
   }
+}
+
+/**
+ * Says what a node with this limit lacks, if making it a voter would cause new keys to be refused.
+ *
+ * @param status with the current voters. Undefined if their memory is not guarded
+ */
+export function voterShortfall(
+  limitBytes: number,
+  index: IndexSize,
+  status: MemoryStatus | undefined,
+): string | undefined {
+  if (status?.isLow || usedRatioOf(index, limitBytes) < 1) return undefined
+  return describeShortfall(limitBytes, index.totalBytes)
+}
+
+function usedRatioOf({ liveBytes, totalBytes }: IndexSize, limitBytes: number): number {
+  const budgets = indexBudgetsFor(limitBytes)
+  return Math.max(liveBytes / budgets.liveBytes, totalBytes / budgets.totalBytes)
+}
+
+/** Names a limit that also leaves the usual room for history. */
+function describeShortfall(limitBytes: number, indexBytes: number): string {
+  let neededBytes = ADVICE_STEP_BYTES
+  while (indexBudgetsFor(neededBytes).liveBytes <= indexBytes) neededBytes += ADVICE_STEP_BYTES
+  return `has ${mebibytes(limitBytes)} of memory, but needs ${neededBytes / MIB} MiB for the cluster's keys`
 }

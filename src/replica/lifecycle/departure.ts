@@ -2,7 +2,14 @@ import type { Logger } from 'pino'
 import type { NodeConfig } from '../../config/config.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { LIFECYCLE_FEATURE } from '../../transport/hello.ts'
-import type { FollowerHealth, FollowerStatus } from './follower-health.ts'
+import {
+  describeImpaired,
+  type FollowerHealth,
+  type ImpairmentOf,
+  IMPAIRMENTS,
+  type MemberReport,
+  spareVoters,
+} from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
 import { sleep } from '../../clock.ts'
 
@@ -99,12 +106,12 @@ export class Departure {
     for (const { condition } of replies.values()) isNeeded ||= isDeparting(condition)
     if (!isNeeded || driver.status.role !== 'leader') return this.#queue.clear()
 
-    const own = { condition: notes.departure, problem: notes.departure === 'leaving' ? STOPPING : undefined }
-    const nodes = new Map<NodeId, Status>(followers.observe()).set(members.self, own)
+    const nodes = new Map<NodeId, MemberReport>(followers.observe())
+    nodes.set(members.self, followers.reportOf(members.self))
     for (const id of this.#queue) if (!isDeparting(nodes.get(id)?.condition)) this.#queue.delete(id)
     for (const [id, { condition }] of nodes) if (isDeparting(condition)) this.#queue.add(id)
-    const problemOf = (id: NodeId): string | undefined =>
-      !nodes.has(id) ? DISCONNECTED : verdicts.get(id) === '' ? STOPPING : nodes.get(id)!.problem
+    const problemOf: ImpairmentOf = (id) =>
+      !nodes.has(id) ? 'disconnected' : verdicts.get(id) === '' ? 'stopping' : nodes.get(id)!.problem
     const isShutdown = members.configuration.voters.every(
       (id) => !nodes.has(id) || isDeparting(nodes.get(id)!.condition),
     )
@@ -126,10 +133,10 @@ export class Departure {
 
     const { leader, term } = driver.status
     if (leader === undefined) return 'no leader is known'
-    if (!isConnected(leader)) return `${leader} ${DISCONNECTED}`
+    if (!isConnected(leader)) return `${leader} ${IMPAIRMENTS.disconnected}`
     // A leader of an older release does not decide, which leaves only what this node can see.
     if (leader !== self && !peers.has(leader, LIFECYCLE_FEATURE))
-      return this.#shortfallWithout(self, (id) => (isConnected(id) ? undefined : DISCONNECTED))
+      return this.#shortfallWithout(self, (id) => (isConnected(id) ? undefined : 'disconnected'))
     if (leader === self) this.decide()
     const received = notes.verdict?.term === term ? notes.verdict.stopVerdict : undefined
     const verdict = leader === self ? notes.verdicts.get(self) : received
@@ -137,25 +144,23 @@ export class Departure {
   }
 
   /** Describes the voters that are missing for a majority without `leaver`. Undefined if there are enough. */
-  #shortfallWithout(leaver: NodeId, problemOf: (id: NodeId) => string | undefined): string | undefined {
+  #shortfallWithout(leaver: NodeId, problemOf: ImpairmentOf): string | undefined {
     const { learners, outgoing, voters } = this.#deps.members.configuration
+    // A node that is low on space does not help to accept writes, and may be stopping to get a larger disk.
+    const ignored = problemOf(leaver) === 'lowDisk' ? 'lowDisk' : undefined
+    const afterward: ImpairmentOf = (id) =>
+      id === leaver ? 'stopping' : problemOf(id) === ignored ? undefined : problemOf(id)
     for (const group of [voters, outgoing]) {
-      if (!group.includes(leaver)) continue
+      if (!group.includes(leaver) || spareVoters(group, afterward) >= 0) continue
       const others = group.filter((id) => id !== leaver)
-      const missing = others.filter((id) => problemOf(id) !== undefined)
-      if (2 * (others.length - missing.length) > group.length) continue
-      if (missing.length > 0) return missing.map((id) => `${id} ${problemOf(id)}`).join(', ')
+      const missing = describeImpaired(others, afterward)
+      if (missing !== '') return missing
       return `${learners.join(' or ') || 'a third node'} is not a voter yet`
     }
     return undefined
   }
 }
 
-type Status = Pick<FollowerStatus, 'condition' | 'problem'>
-
-const STOPPING = 'is stopping'
-const DISCONNECTED = 'is not connected'
-
-function isDeparting(condition: FollowerStatus['condition']): boolean {
+function isDeparting(condition: MemberReport['condition']): boolean {
   return condition === 'stopping' || condition === 'leaving'
 }

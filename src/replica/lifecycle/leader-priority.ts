@@ -3,7 +3,7 @@ import type { NodeConfig } from '../../config/config.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { TRANSFER_FEATURE } from '../../transport/hello.ts'
 import { type LeadershipTransfer, priorityOf } from './leadership-transfer.ts'
-import type { FollowerHealth } from './follower-health.ts'
+import { type FollowerHealth, impairmentIn } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
 
@@ -55,8 +55,7 @@ export class LeaderPriority {
       .sort((a, b) => priorityOf(b) - priorityOf(a))
       .find(({ id }) => {
         const follower = health.get(id)
-        if (follower === undefined || (follower.problem ?? follower.condition) !== undefined) return false
-        if (notes.replies.get(id)?.lowSpaceBytes !== undefined) return false
+        if (follower === undefined || impairmentIn(follower) !== undefined) return false
         const canLead = members.configuration.voters.includes(id) && peers.has(id, TRANSFER_FEATURE)
         return canLead && now - follower.healthySince >= this.#stableMs(id, now, isLow)
       })

@@ -7,6 +7,7 @@ import { TRANSFER_FEATURE } from '../../transport/hello.ts'
 import type { Driver } from '../driver.ts'
 import type { Members } from '../membership/members.ts'
 import type { PeerView } from '../peers/peers.ts'
+import { describeImpaired, type ImpairmentOf } from './follower-health.ts'
 
 /**
  * The maximum time a stopping node waits for a new leader, and then again for in-flight requests, in milliseconds.
@@ -24,8 +25,8 @@ export interface LeadershipTransferDeps {
   readonly clock: Clock
   /** The election timeout, in milliseconds. */
   readonly electionMs: number
-  /** False for a node that is known to be behind, stopping or low on disk space. */
-  readonly isFit: (id: NodeId) => boolean
+  /** As far as the node itself has reported. */
+  readonly impairmentOf: ImpairmentOf
   /** This node's `--leader-priority`. */
   readonly priority: number
   readonly logger: Pick<Logger, 'warn'>
@@ -61,10 +62,10 @@ export class LeadershipTransfer {
    * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
   async transferTo(to?: NodeId): Promise<NewLeader> {
-    const { isFit, logger, members, peers, priority } = this.#deps
-    const result = await this.#transfer(to, (successors) => this.#preferred(successors))
+    const { impairmentOf, logger, members, peers, priority } = this.#deps
+    const result = await this.#transfer(to, (successors) => this.#preferred(this.#harmless(successors)))
     const successor = peers().find(({ id }) => id === result.leader)
-    if (successor !== undefined && priorityOf(successor) < priority && isFit(members.self))
+    if (successor !== undefined && priorityOf(successor) < priority && !impairmentOf(members.self))
       logger.warn(
         `${successor.id} has a lower --leader-priority than ${members.self}, so it will not stay the leader`,
       )
@@ -129,9 +130,22 @@ export class LeadershipTransfer {
     for (const resolve of this.#waiters.splice(0)) resolve()
   }
 
+  /**
+   * Leaves out the nodes that would refuse writes or stop, unless this node is no better. One that is behind does no
+   * harm, because it takes over only once it has caught up.
+   */
+  #harmless(successors: readonly PeerView[]): readonly PeerView[] {
+    const { impairmentOf, members } = this.#deps
+    if (impairmentOf(members.self) !== undefined) return successors
+    const harmless = successors.filter(({ id }) => [undefined, 'behind'].includes(impairmentOf(id)))
+    if (harmless.length > 0) return harmless
+    const ids = successors.map(({ id }) => id)
+    throw new UnavailableError(`${members.self} stays the leader: ${describeImpaired(ids, impairmentOf)}`)
+  }
+
   #preferred(successors: readonly PeerView[]): readonly PeerView[] {
-    const { isFit, members } = this.#deps
-    const fit = successors.filter(({ id }) => members.configuration.voters.includes(id) && isFit(id))
+    const { impairmentOf, members } = this.#deps
+    const fit = successors.filter(({ id }) => members.configuration.voters.includes(id) && !impairmentOf(id))
     const highest = Math.max(...fit.map(priorityOf))
     return fit.length === 0 ? successors : fit.filter((peer) => priorityOf(peer) === highest)
   }

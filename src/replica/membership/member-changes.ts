@@ -20,6 +20,12 @@ import {
   type MemberStatus,
 } from '../../wire/members.ts'
 import type { Driver } from '../driver.ts'
+import {
+  describeImpaired,
+  type FollowerHealth,
+  type ImpairmentOf,
+  spareVoters,
+} from '../lifecycle/follower-health.ts'
 import { NO_CONTACT, type Members } from './members.ts'
 import type { FeatureLevels } from '../peers/feature-levels.ts'
 import type { PeerView } from '../peers/peers.ts'
@@ -31,6 +37,9 @@ export interface MemberChangesDeps {
   readonly driver: Pick<Driver, 'reconfigure'>
   readonly levels: Pick<FeatureLevels, 'allows' | 'lacking' | 'refusalOf'>
   readonly members: Members
+  readonly followers: Pick<FollowerHealth, 'survey'>
+  /** Says why a node with this memory limit is too small to vote, in words that follow its id. */
+  readonly memoryShortfall: (limitBytes: number) => string | undefined
   readonly raft: { view(): NodeView }
   readonly peers: {
     view(): readonly PeerView[]
@@ -80,8 +89,14 @@ export class MemberChanges {
     return result
   }
 
-  async #change({ changes, force }: MembersRequest, minVoters: number): Promise<ErrorDetail | undefined> {
-    const { clock, driver, members } = this.#deps
+  /** @param surveyed set on the second pass. A survey takes time, so everything is checked again after it. */
+  async #change(
+    request: MembersRequest,
+    minVoters: number,
+    surveyed?: ImpairmentOf,
+  ): Promise<ErrorDetail | undefined> {
+    const { clock, driver, followers, members } = this.#deps
+    const { changes, force } = request
     const requested: MemberChange[] = []
     for (const change of changes) {
       if (change.action === 'voter' && members.configuration.learners.includes(change.id))
@@ -105,8 +120,14 @@ export class MemberChanges {
     const safetyError = force
       ? undefined
       : (checkSafety(isJoin ? { ...before, learners: [] } : before, after, this.#progressOf) ??
-        this.#checkPromotions(before, after))
+        this.#checkPromotions(before, after) ??
+        this.#checkMemory(before, after))
     if (safetyError !== undefined) return safetyError
+    if (!force && this.#needsSurvey(before, after)) {
+      if (surveyed === undefined) return this.#change(request, minVoters, await followers.survey())
+      const risk = checkImpairments(before.voters, after.voters, surveyed)
+      if (risk !== undefined) return risk
+    }
     const index = driver.reconfigure([...requested, ...this.#recordIncarnations(after)])
     if (index instanceof Refusal) return toErrorDetail(index)
     return new Promise((done) => {
@@ -165,7 +186,24 @@ export class MemberChanges {
         ({ id, matchIndex }) =>
           after.voters.includes(id) && !before.voters.includes(id) && matchIndex < members.index,
       )
-    return lagging && refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${lagging.id} has not caught up yet`)
+    return lagging && notReady(`${lagging.id} has not caught up yet`)
+  }
+
+  /** The smallest voter sets the memory budget, so promoting a small learner could stop the writes. */
+  #checkMemory(before: Configuration, after: Configuration): ErrorDetail | undefined {
+    for (const { id, memoryBytes } of this.#deps.peers.view()) {
+      if (!memoryBytes || before.voters.includes(id) || !after.voters.includes(id)) continue
+      const shortfall = this.#deps.memoryShortfall(memoryBytes)
+      if (shortfall !== undefined) return notReady(`${id} ${shortfall}`)
+    }
+    return undefined
+  }
+
+  /** True if a connected member gains or loses its vote. A node that is not the leader refuses the change anyway. */
+  #needsSurvey(before: Configuration, after: Configuration): boolean {
+    const { members, raft } = this.#deps
+    const changed = members.ids.filter((id) => before.voters.includes(id) !== after.voters.includes(id))
+    return raft.view().role === 'leader' && changed.some((id) => this.#progressOf(id).connected)
   }
 
   /** Call when this node loses leadership. The next leader may complete or discard the pending changes. */
@@ -360,6 +398,34 @@ function toErrorDetail({ reason, retryable }: Refusal): ErrorDetail {
 
 const UNSAFE_PREFIX = 'that would endanger the cluster'
 
+function notReady(detail: string): ErrorDetail {
+  return refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${detail}`)
+}
+
+function atRisk(detail: string): ErrorDetail {
+  return refusalFor('CLUSTER_AT_RISK', `${UNSAFE_PREFIX}: ${detail}`)
+}
+
+/**
+ * Refuses a set of voters whose majority counts on an impaired member. A change that makes nothing worse passes,
+ * because it may be the repair.
+ */
+function checkImpairments(
+  before: readonly NodeId[],
+  after: readonly NodeId[],
+  impairmentOf: ImpairmentOf,
+): ErrorDetail | undefined {
+  const spareOf = (voters: readonly NodeId[]): number => spareVoters(voters, impairmentOf)
+  if (spareOf(after) >= spareOf(before)) return undefined
+  const promoted = after.filter((id) => !before.includes(id))
+  const unfit = describeImpaired(promoted, impairmentOf)
+  if (unfit !== '') return notReady(unfit)
+  if (spareOf(after) >= 0) return undefined
+  return atRisk(
+    `the voters ${after.join(', ')} would have no working majority: ${describeImpaired(after, impairmentOf)}`,
+  )
+}
+
 /** A learner is promoted only if it is at most this many entries behind the leader. */
 const MAX_LEARNER_LAG = 1000
 
@@ -379,9 +445,6 @@ export function checkSafety(
   after: Configuration,
   progressOf: (id: NodeId) => MemberProgress,
 ): ErrorDetail | undefined {
-  const notReady = (detail: string): ErrorDetail =>
-    refusalFor('LEARNER_NOT_READY', `${UNSAFE_PREFIX}: ${detail}`)
-  const atRisk = (detail: string): ErrorDetail => refusalFor('CLUSTER_AT_RISK', `${UNSAFE_PREFIX}: ${detail}`)
   for (const id of after.voters) {
     if (before.voters.includes(id)) continue
     if (!membersOf(before).includes(id)) return notReady(`${id} has nothing yet: add it as a learner first`)

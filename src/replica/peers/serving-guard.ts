@@ -9,7 +9,6 @@ interface ServingGuardDeps {
   readonly state: CurrentState
   /** The configuration to use until the log contains one. */
   readonly initial: Configuration
-  readonly memory?: { readonly servingRefusal: ErrorDetail | undefined } | undefined
 }
 
 /**
@@ -63,7 +62,7 @@ export class ServingGuard {
       this.#leader === undefined ? this.#rejectedBy.size > 0 : this.#rejectedBy.has(this.#leader)
     const { voters, outgoing, learners } = configuration
     if (!isRejected && (voters.includes(id) || learners.includes(id) || outgoing.includes(id)))
-      return this.#deps.memory?.servingRefusal
+      return undefined
     return refusal('UNAVAILABLE', `${id} is not a member of the cluster: use another node`)
   }
 }

@@ -10,14 +10,14 @@ import type { NodeConfig } from '../../config/config.ts'
 import { CompactionSchedule } from '../state/compaction-schedule.ts'
 import { HistoryLimit } from '../state/history-limit.ts'
 import { SpaceGuard } from '../health/disk-space.ts'
-import { MemoryGauge } from '../health/memory.ts'
+import { MemoryGauge, voterShortfall } from '../health/memory.ts'
 import { AppliedLog } from '../applied-log.ts'
 import { leaseLimitWarning } from '../leases/lease-limit.ts'
 import { FastWrites } from '../writes/fast-writes.ts'
 import { LeadershipTransfer } from '../lifecycle/leadership-transfer.ts'
 import { LifecycleNotes } from '../lifecycle/heartbeat-notes.ts'
 import { Departure } from '../lifecycle/departure.ts'
-import { FollowerHealth } from '../lifecycle/follower-health.ts'
+import { FollowerHealth, impairmentIn } from '../lifecycle/follower-health.ts'
 import { LeaderPriority } from '../lifecycle/leader-priority.ts'
 import { Readiness } from '../lifecycle/readiness.ts'
 import { Store } from '../store.ts'
@@ -137,7 +137,6 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
     incarnation: directory.identity.incarnation,
     state,
     initial,
-    memory,
   })
   // A level cannot be held below the one that the state has reached.
   const heldLevel = Math.max(config.maxFeatureLevel || Infinity, parts.state.machine.featureLevel)
@@ -206,6 +205,7 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
   const checkLeases = leaseLimitWarning(logger)
   events.ticked.subscribe(() => checkLeases(state.machine.leases.size))
   parts.peers.onFailure((error) => driver.fail(error))
+  parts.memory?.onFailure((error) => driver.fail(error))
   const snapshotReceiver = new ReplicaSnapshotReceiver({ ...parts, driver })
   const store = new Store(driver, config, compaction)
   return { applied, checkpointer, compaction, driver, snapshotReceiver, snapshotSender, store, watches }
@@ -223,8 +223,11 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     incarnation,
     failed: (error) => driver.fail(error),
   })
+  const followers = new FollowerHealth(electionMs, parts)
   const memberChanges = new MemberChanges({
     ...parts,
+    followers,
+    memoryShortfall: (bytes) => voterShortfall(bytes, parts.state.machine.indexUsage, parts.memory?.status),
     electionMs,
     ownPeerAddress: () => addresses.own,
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
@@ -233,14 +236,9 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     ...parts,
     electionMs,
     peers: () => peers.view(),
-    isFit(node) {
-      if (node === id) return spaceGuard.lowSpaceBytes === undefined
-      const { condition, lowSpaceBytes } = notes.replies.get(node) ?? {}
-      return (condition ?? lowSpaceBytes) === undefined
-    },
+    impairmentOf: (node) => impairmentIn(followers.reportOf(node)),
     priority: config.leaderPriority,
   })
-  const followers = new FollowerHealth(electionMs, parts)
   const readiness = new Readiness(config, parts)
   const departure = new Departure(config, { ...parts, followers })
   const priority = new LeaderPriority(config, { ...parts, followers, leadership })

@@ -52,7 +52,7 @@ it('the quota is the size at which the disk or memory would stop writes', () => 
     quotaOf(
       {
         disk: { stateBytes: 900, freeBytes: 5000, lowOnSpace: false, ...disk } as DiskStatus,
-        view: { memory: { node: 'n1', limitBytes: 1, usedRatio, isLow, isTooSmall: false } },
+        view: { memory: { node: 'n1', limitBytes: 1, usedRatio, isLow } },
       },
       1000,
     )

@@ -5,7 +5,7 @@ import { conditionOf } from '../../../src/overview.ts'
 import { conditionsOf, healthOf, type HealthView } from '../../../src/replica/health/conditions.ts'
 
 const HEALTHY: HealthView = { alarm: undefined, leader: 'n2', notServing: undefined, peers: [] }
-const MEMORY = { node: 'n1', limitBytes: 2 ** 28, usedRatio: 1, isLow: true, isTooSmall: false }
+const MEMORY = { node: 'n1', limitBytes: 2 ** 28, usedRatio: 1, isLow: true }
 
 const CASES: readonly (readonly [Partial<HealthView>, kind: string, alarms: string[]])[] = [
   [{ alarm: 'the state differs from that of n3' }, 'alarm', ['CORRUPT']],
@@ -14,11 +14,6 @@ const CASES: readonly (readonly [Partial<HealthView>, kind: string, alarms: stri
   [{ notServing: "n1 does not have the cluster's data yet" }, 'connected', []],
   [{ lowSpaceBytes: 1 }, 'disk low', ['NOSPACE']],
   [{ memory: MEMORY }, 'memory low', ['NOSPACE']],
-  [
-    { memory: { ...MEMORY, isLow: false, isTooSmall: true }, notServing: 'too small' },
-    'memory low',
-    ['NOSPACE'],
-  ],
 ]
 
 const reasonFor = (view: Partial<HealthView>, query: string): string =>

@@ -12,7 +12,7 @@ describe('the responses that sessions keep', () => {
   it('are limited by closing idle sessions, whose retries are then refused', async () => {
     const replica = await Replica.create()
     const clock = new ManualClock()
-    const status = { node: 'n1', limitBytes: 16 * MIB, usedRatio: 0, isLow: false, isTooSmall: false }
+    const status = { node: 'n1', limitBytes: 16 * MIB, usedRatio: 0, isLow: false }
     const responses = new KeptResponses({ state: replica, clock, memory: { status } })
     replica.put('k', 'x'.repeat(100 * KIB))
     const swap = (session: number) =>

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { resolveConfig } from '../../../src/config/config.ts'
 import { indexBudgetsFor } from '../../../src/config/memory.ts'
+import type { StopError } from '../../../src/errors.ts'
 import type { Operation } from '../../../src/kv/types.ts'
 import { SpaceGuard } from '../../../src/replica/health/disk-space.ts'
 import { MemoryGauge } from '../../../src/replica/health/memory.ts'
@@ -18,13 +19,15 @@ async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2
   const clock = new ManualClock()
   const messages: string[] = []
   const logger = pino({}, { write: (line) => void messages.push((JSON.parse(line) as { msg: string }).msg) })
-  const peer = { id: 'n2', connected: true, memoryBytes: peerBytes }
+  const peer = { id: 'n2', connected: true, memoryBytes: peerBytes, indexBytes: 0 }
   const machine = { indexUsage: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
   const isVoter = (id: string): boolean => voters.includes(id)
   const memory = new MemoryGauge(
     { id: 'n1', isVoter, state: { machine }, peers: () => [peer], logger },
     ownBytes,
   )
+  const failures: StopError[] = []
+  memory.onFailure((error) => failures.push(error))
   const disk = { space: async () => ({ freeBytes: 1, totalBytes: 1 }) }
   const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', isVoter, memory }, { minFreeBytes: 0 })
   await guard.start()
@@ -33,7 +36,7 @@ async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2
     await clock.advance(100)
   }
   const refusal = (operation?: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)
-  return { memory, messages, peer, use, refusal }
+  return { failures, memory, messages, peer, use, refusal }
 }
 
 describe('the memory guard', () => {
@@ -75,15 +78,33 @@ describe('the memory guard', () => {
     assert.equal(refusal(put('new')), undefined)
   })
 
-  it('stops a learner from serving only while it is smaller than the voters, and full', async () => {
-    const { memory, peer, use } = await guarded(256 * MIB, 4096 * MIB, ['n2'])
+  it('stops a learner that the index has outgrown, and names a limit that is enough', async () => {
+    const { failures, use } = await guarded(256 * MIB, 4096 * MIB, ['n2'])
     await use(SMALL.liveBytes)
-    assert.deepEqual([memory.servingRefusal, memory.status.isLow], [undefined, false])
+    assert.equal(failures.length, 0)
     await use(SMALL.totalBytes)
-    assert.match(memory.servingRefusal?.message ?? '', /n1's 256.0 MiB cannot hold the cluster's keys/)
-    peer.memoryBytes = 256 * MIB
-    await use(SMALL.totalBytes)
-    assert.deepEqual([memory.servingRefusal, memory.status.isLow], [undefined, true])
+    assert.equal(failures[0]?.exitCode, 2)
+    assert.match(
+      failures[0].message,
+      /n1 has 256.0 MiB of memory, but needs 320 MiB .* voters \(4096.0 MiB\)/,
+    )
+    const larger = await guarded(320 * MIB, 4096 * MIB)
+    await larger.use(SMALL.totalBytes)
+    assert.equal(larger.refusal(put('new')), undefined)
+  })
+
+  it("stops an empty learner before it loads the voters' index", async () => {
+    const { failures, peer, use } = await guarded(256 * MIB, undefined, ['n2'])
+    peer.indexBytes = 500 * MIB
+    await use(0)
+    assert.match(failures[0]!.message, /needs 1600 MiB/)
+  })
+
+  it("never stops a voter, or a learner of about the voters' size", async () => {
+    for (const node of [await guarded(256 * MIB, 4096 * MIB), await guarded(256 * MIB, 257 * MIB, ['n2'])]) {
+      await node.use(1.1 * SMALL.totalBytes)
+      assert.deepEqual([node.failures, node.memory.status.isLow], [[], true])
+    }
   })
 
   it('respects the smallest connected voter', async () => {

@@ -37,7 +37,7 @@ class Fixture {
       peers: () => this.#peers,
       clock: this.clock,
       electionMs: ELECTION_MS,
-      isFit: () => true,
+      impairmentOf: () => undefined,
       priority: 1,
       logger: { warn() {} },
     })

@@ -42,6 +42,8 @@ class Leader {
   readonly members = new Members('n1', recorded(FIVE), new Map())
   readonly proposed: MemberChange[] = []
   readonly #changes = new MemberChanges({
+    followers: { survey: async () => () => undefined },
+    memoryShortfall: () => undefined,
     members: this.members,
     clock: { now: () => this.now },
     electionMs: ELECTION_MS,

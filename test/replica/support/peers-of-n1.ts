@@ -42,7 +42,7 @@ export class Fixture {
   /** The nodes that n1 keeps streams to, as of the last change. */
   followed: readonly string[] = []
   /** What n1 has applied. */
-  readonly machine = { featureLevel: 0, lineage: Lineage.NONE }
+  readonly machine = { featureLevel: 0, lineage: Lineage.NONE, indexUsage: { totalBytes: 0 } }
   /** The nodes of other clusters, by address. */
   readonly foreignNodes = new Map<string, ForeignNode>()
   readonly members = new Members('n1', configurationOf(['n1', 'n2', 'n3']), new Map())

@@ -80,6 +80,10 @@ export class SimulatedCluster {
     this.#disks.get(id)!.behavior.freeBytes = isLow ? 1000 : 2 ** 40
   }
 
+  hangDisk(id: string): void {
+    this.#disks.get(id)!.behavior.hangs = true
+  }
+
   write(value = 'v'): void {
     const write = new RecordedWrite('k', value)
     this.replica(this.leader).store.write(decodeCommand(write.data), write)
