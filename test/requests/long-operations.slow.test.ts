@@ -1,12 +1,13 @@
 // Every guard that refuses requests, against every operation that takes many. None may start over forever.
 import assert from 'node:assert/strict'
-import fs, { writeFile } from 'node:fs/promises'
-import { syncBuiltinESMExports } from 'node:module'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { it, mock } from 'node:test'
+import { it, type TestContext } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import { listLimits } from '../../src/client/operator-call.ts'
 import { RateLimiter } from '../../src/requests/rate-limits/limiter.ts'
+import { SpaceProbe } from '../../src/storage/disk-space.ts'
+import { GIB } from '../../src/units.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { allFeatures, type LiveNode, type Settings, startLiveNode } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -65,7 +66,7 @@ const SLOWING: Record<string, () => Promise<LiveNode>> = {
   'a request limit': () => limited('--requests', '2'),
 }
 
-const REFUSING: Record<string, { error: RegExp; open: () => Promise<LiveNode> }> = {
+const REFUSING: Record<string, { error: RegExp; open: (t: TestContext) => Promise<LiveNode> }> = {
   'a full quota': {
     error: /quota/,
     async open() {
@@ -76,15 +77,14 @@ const REFUSING: Record<string, { error: RegExp; open: () => Promise<LiveNode> }>
   },
   'a low disk': {
     error: /low on disk space/,
-    async open() {
+    async open(t) {
       const data = temporaryDirectory()
       await (await filled({ data })).stop()
-      const { statfs } = fs
-      mock.method(fs, 'statfs', async (path: string) =>
-        Object.assign(await statfs(path), path.startsWith(data) && { bavail: 10_000 }),
-      )
-      syncBuiltinESMExports()
-      return start({ data })
+      t.mock.method(SpaceProbe.prototype, 'space', async () => ({
+        freeBytes: 10 * GIB,
+        totalBytes: 100 * GIB,
+      }))
+      return start({ data, minFreeBytes: '20GiB' })
     },
   },
   'low memory': {
@@ -168,7 +168,7 @@ async function catchUp(node: LiveNode): Promise<void> {
 
 for (const [guard, { error, open }] of Object.entries(REFUSING)) {
   it(`with ${guard}`, async (t) => {
-    await using node = await open()
+    await using node = await open(t)
     for (const [name, write] of Object.entries(WRITES))
       await t.test(`${name} says why it fails`, () => assert.rejects(write(node), error))
     for (const [name, read] of Object.entries(READS))

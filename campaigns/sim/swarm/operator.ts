@@ -1,4 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
+import { indexBudgetsFor } from '../../../src/config/memory.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import type { ConditionKind } from '../../../src/overview.ts'
 import { AMPLE_SPACE } from '../engine/disk.ts'
@@ -48,9 +49,14 @@ export class SwarmOperator {
 
   /** Describes a condition that some node still has. */
   get problem(): string | undefined {
-    for (const { id, up, conditions } of [...this.#world.nodes, ...this.#standbyNodes]) {
+    for (const { id, up, conditions, memoryBytes, replica } of [
+      ...this.#world.nodes,
+      ...this.#standbyNodes,
+    ]) {
       if (!up) return `${id} is down`
       if (conditions.length > 0) return `${id}: ${conditions[0]!.message}`
+      if (replica!.machine.indexUsage.totalBytes > indexBudgetsFor(memoryBytes).totalBytes)
+        return `${id} keeps running, although it is too small for the keys`
     }
     return undefined
   }

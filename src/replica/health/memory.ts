@@ -114,7 +114,7 @@ export class MemoryGauge {
     const ofVoters = limitBytes === Infinity ? '' : ` (${mebibytes(limitBytes)})`
     this.#failed?.(
       new ConfigurationError(
-        `The learner ${id} ${describeShortfall(this.#ownLimitBytes, indexBytes)}. ` +
+        `The learner ${id} ${describeShortfall(this.#ownLimitBytes, indexBytes, limitBytes)}. ` +
           `Restart it with a higher --memory or container limit, preferably that of the voters${ofVoters}.`,
       ),
     )
@@ -179,7 +179,7 @@ export function voterShortfall(
   status: MemoryStatus | undefined,
 ): string | undefined {
   if (status?.isLow || usedRatioOf(index, limitBytes) < 1) return undefined
-  return describeShortfall(limitBytes, index.totalBytes)
+  return describeShortfall(limitBytes, index.totalBytes, status?.limitBytes)
 }
 
 function usedRatioOf({ liveBytes, totalBytes }: IndexSize, limitBytes: number): number {
@@ -187,9 +187,10 @@ function usedRatioOf({ liveBytes, totalBytes }: IndexSize, limitBytes: number): 
   return Math.max(liveBytes / budgets.liveBytes, totalBytes / budgets.totalBytes)
 }
 
-/** Names a limit that also leaves the usual room for history. */
-function describeShortfall(limitBytes: number, indexBytes: number): string {
+/** Names a limit that also leaves the usual room for history. That of the voters is always enough. */
+function describeShortfall(limitBytes: number, indexBytes: number, ofVotersBytes = Infinity): string {
   let neededBytes = ADVICE_STEP_BYTES
   while (indexBudgetsFor(neededBytes).liveBytes <= indexBytes) neededBytes += ADVICE_STEP_BYTES
-  return `has ${mebibytes(limitBytes)} of memory, but needs ${neededBytes / MIB} MiB for the cluster's keys`
+  const needed = Math.ceil(Math.min(neededBytes, ofVotersBytes) / MIB)
+  return `has ${mebibytes(limitBytes)} of memory, but needs ${needed} MiB for the cluster's keys`
 }
