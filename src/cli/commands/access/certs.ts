@@ -1,3 +1,4 @@
+import { readdirSync } from 'node:fs'
 import { basename } from 'node:path'
 import { Option, type Command } from 'commander'
 import {
@@ -9,6 +10,7 @@ import {
 import { parseClient, parseNode, type Subject } from '../../certs/subject.ts'
 import { quote } from '../../input/shell-words.ts'
 import { write, type Invocation } from '../../context.ts'
+import { warn } from '../../mistakes.ts'
 import { withOptionErrors, parseCount, parseDirectory } from '../../input/option-values.ts'
 
 const DIR_OPTION = [
@@ -62,18 +64,17 @@ export function addCerts(program: Command, invocation: Invocation): void {
         repeatable(parseClient),
       ),
     )
-  init.action(
-    async ({ dir, days, node = [], client = [] }: Flags & { node?: Subject[]; client?: Subject[] }) => {
-      const directory = await CertificateDirectory.init(dir)
-      const requested = [...node, ...client]
-      const issued = await ensureCertificates(
-        directory,
-        requested.length === 0 ? DEFAULT_SUBJECTS : requested,
-        days,
-      )
-      await report(init, directory, { issued, words: formatInitSummary(directory, issued) })
-    },
-  )
+  init.action(async ({ dir, node = [], client = [] }: Flags & { node?: Subject[]; client?: Subject[] }) => {
+    const directory = await CertificateDirectory.init(dir)
+    const requested = [...node, ...client]
+    const issued = await ensureCertificates(
+      directory,
+      requested.length === 0 ? DEFAULT_SUBJECTS : requested,
+      init,
+      invocation,
+    )
+    await report(init, directory, { issued, words: formatInitSummary(directory, issued) })
+  })
 
   const addIssueCommand = (
     name: string,
@@ -84,9 +85,9 @@ export function addCerts(program: Command, invocation: Invocation): void {
     const command = add(name, description).argument(argument, '', (text: string) =>
       withOptionErrors(() => parse(text)),
     )
-    command.action(async (subject: Subject, { dir, days }: Flags) => {
+    command.action(async (subject: Subject, { dir }: Flags) => {
       const directory = CertificateDirectory.open(dir)
-      const issued = await ensureCertificates(directory, [subject], days)
+      const issued = await ensureCertificates(directory, [subject], command, invocation)
       await report(command, directory, {
         issued,
         words: `${formatCertificates(issued)}\n${formatExamples(directory, issued)}`,
@@ -130,10 +131,19 @@ interface Outcome {
 async function ensureCertificates(
   directory: CertificateDirectory,
   subjects: readonly Subject[],
-  days: number,
+  command: Command,
+  { context }: Invocation,
 ): Promise<CertificateFiles[]> {
+  const { days } = command.opts<Flags>()
+  const existing = readdirSync(directory.path)
   const files: CertificateFiles[] = []
   for (const subject of subjects) files.push(await directory.ensure(subject, days))
+  const kept = files.map(({ certificate }) => basename(certificate)).filter((name) => existing.includes(name))
+  if (kept.length > 0 && command.getOptionValueSource('days') === 'cli')
+    await warn(
+      context,
+      `--days does not change the existing ${kept.join(', ')}: see \`balsa help certs renew\``,
+    )
   return files
 }
 

@@ -68,7 +68,7 @@ export function addRecover(program: Command, invocation: Invocation): void {
       new Option(
         '--force-new-cluster',
         'if a majority of nodes is permanently lost, turn this directory into a new single-node cluster',
-      ),
+      ).conflicts(['setAside', 'rebuild']),
     )
     .option(
       '--root-password <password>',
