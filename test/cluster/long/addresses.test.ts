@@ -80,6 +80,7 @@ describe('nodes that move to other addresses', () => {
     for (const node of cluster.nodes) await node.move()
     const peers = cluster.nodes.map(({ id, peerAddress }) => `${id}=${peerAddress}`).join(',')
     for (const node of cluster.nodes) node.start({ '--peers': peers })
+    await recorded(cluster)
     await cluster.client().put('a', '2')
     await cluster.converged()
   })
