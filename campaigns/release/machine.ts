@@ -13,6 +13,7 @@ export const RELEASE = join(ROOT, 'release')
 
 export const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
 export const executable = (arch: string): string => join(RELEASE, `balsa-${version}-linux-${arch}`)
+export const DEBIAN_PACKAGE = join(RELEASE, `balsa_${version}_amd64.deb`)
 export const work = mkdtempSync(join(tmpdir(), 'balsa-artifacts-'))
 process.once('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }))
 
@@ -70,11 +71,13 @@ export function statusWhen(
   return until('the cluster', look, { timeoutMs: 120_000 })
 }
 
-/** Installs the Debian package under a new root directory, and returns that. */
-export async function installPackage(): Promise<string> {
-  const root = mkdtempSync(join(work, 'system-'))
+/** Installs a Debian package under a root directory, by default a new one, and returns that. */
+export async function installPackage(
+  file = DEBIAN_PACKAGE,
+  root = mkdtempSync(join(work, 'system-')),
+): Promise<string> {
   for (const name of ['info', 'updates']) mkdirSync(join(root, 'var/lib/dpkg', name), { recursive: true })
   const dpkg = ['dpkg', `--root=${root}`, `--log=${root}/log`, '--force-depends', '--force-not-root'] as const
-  await run([...dpkg, '--install', join(RELEASE, `balsa_${version}_amd64.deb`)])
+  await run([...dpkg, '--install', file])
   return root
 }

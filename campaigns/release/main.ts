@@ -3,7 +3,6 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { dirname, join, resolve } from 'node:path'
 import { Command } from 'commander'
 import { quote } from '../../src/cli/input/shell-words.ts'
-import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { clusterFile } from '../../test/cli/support/local-cluster.ts'
 import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
@@ -25,8 +24,8 @@ import {
   work,
 } from './machine.ts'
 import { bootObstacle, runUnit, verifyUnit } from './systemd.ts'
+import { PREVIOUS, upgrade } from './upgrade.ts'
 
-const PREVIOUS = { commit: '20f94b7f', level: 9 }
 /** Later versions need a newer Node.js than 20. */
 const PNPM = 'pnpm@10'
 const ARM_LIBRARIES = '/usr/aarch64-linux-gnu'
@@ -92,7 +91,11 @@ const STEPS: readonly Step[] = [
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
   { name: 'pnpm', title: "a node has LevelDB's second thread, or warns", run: installWithPnpm },
-  { name: 'upgrade', title: 'an upgrade and a rollback', run: upgrade },
+  {
+    name: 'upgrade',
+    title: 'an upgrade and a rollback of the Debian package, under writes',
+    run: () => upgrade(flags.old),
+  },
   {
     name: 'arm64-node',
     title: 'a node on arm64',
@@ -232,70 +235,6 @@ function emulateTutorial(): Promise<void> {
   const env = { ...BARE, BALSA_WARM_UP: 'off', BALSA_ELECTION_MS: '5000' }
   const program = [...EMULATOR, executable('arm64'), '--timeout', '60s']
   return followTutorial({ program, env, timeoutMs: 300_000 })
-}
-
-async function previousRelease(): Promise<Program> {
-  const tree = flags.old ?? join(work, PREVIOUS.commit)
-  if (flags.old === undefined) {
-    await run(
-      ['git', 'archive', `--prefix=${PREVIOUS.commit}/`, '--output', `${tree}.tar`, PREVIOUS.commit],
-      process.env,
-      ROOT,
-    )
-    await run(['tar', '-xf', `${tree}.tar`])
-    await run(['npm', 'run', 'build'], process.env, tree)
-  }
-  return [process.execPath, join(tree, 'dist', 'cli', 'main.js')]
-}
-
-/** Upgrades with the level held, rolls back, and upgrades for good, with a write after each restart. */
-async function upgrade(): Promise<void> {
-  const [old, current] = [await previousRelease(), [executable('x64')] as const]
-  const addresses = (await reservePorts(6)).map((port) => `127.0.0.1:${port}`)
-  const peers = [0, 1, 2].map((i) => `n${i}=${addresses[3 + i]}`).join(',')
-  const balsa = (...args: string[]) =>
-    run([...current, '--endpoints', addresses.slice(0, 3).join(','), ...args], BARE)
-  const start = (i: number, program: Program, ...more: string[]) =>
-    new Background(
-      [
-        ...program,
-        'serve',
-        '--id',
-        `n${i}`,
-        '--data',
-        `upgrade-${i}`,
-        '--peers',
-        peers,
-        '--listen',
-        addresses[i]!,
-        '--peer-listen',
-        addresses[3 + i]!,
-        ...more,
-      ],
-      BARE,
-    )
-  const reach = (level: number) =>
-    statusWhen(balsa, ({ nodes }) => nodes.every(({ featureLevel }) => featureLevel === level))
-  const nodes = [0, 1, 2].map((i) => start(i, old))
-  let writes = 0
-  const roll = async (level: number, program: Program, ...more: string[]): Promise<void> => {
-    for (const i of nodes.keys()) {
-      await nodes[i]![Symbol.asyncDispose]()
-      nodes[i] = start(i, program, ...more)
-      await statusWhen(balsa, () => true)
-      await balsa('put', `written/${writes++}`, 'yes')
-    }
-    await reach(level)
-    assert.equal(await balsa('count', 'written/'), `${writes}\n`)
-  }
-  try {
-    await reach(PREVIOUS.level)
-    await roll(PREVIOUS.level, current, '--max-feature-level', `${PREVIOUS.level}`)
-    await roll(PREVIOUS.level, old)
-    await roll(NEWEST_LEVEL, current)
-  } finally {
-    for (const node of nodes) await node[Symbol.asyncDispose]()
-  }
 }
 
 async function buildTwice(): Promise<void> {

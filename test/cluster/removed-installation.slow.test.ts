@@ -112,7 +112,7 @@ describe('a node whose installation is deleted', () => {
       const encryption = ['--encrypt-to', (await recipientOf(await generateIdentity()))!]
       await command(node, 'archive', 'start', 's3://bucket/archive', '--archive-lag', '100ms', ...encryption)
       const { revision } = await node.client.put('archived', 'yes')
-      await untilArchived({ ...node, balsa: (...args) => command(node, ...args) }, revision)
+      await untilArchived({ balsa: (...args) => command(node, ...args) }, revision)
       await logInWithToken(node)
       await until('a batch of traces', () => traceBatches > 0)
     })

@@ -197,7 +197,7 @@ export async function untilCopied({ client }: Node, key: string, value: string):
 }
 
 /** Waits until the archive has a base and reaches this revision. */
-export async function untilArchived(node: Node, revision: number): Promise<void> {
+export async function untilArchived(node: Pick<Node, 'balsa'>, revision: number): Promise<void> {
   let status = ''
   const isDone = async (): Promise<boolean> => {
     status = await node.balsa('archive', 'status', '--json').catch(String)

@@ -1,0 +1,152 @@
+// Three machines whose Debian package is upgraded and rolled back, while a client with external tokens writes.
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { cpSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { programFiles } from '../../scripts/release/contents.mjs'
+import { BalsaClient } from '../../src/index.ts'
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { untilArchived } from '../../test/recorded/installation.ts'
+import { AUDIENCE, IdentityProvider } from '../../test/support/identity-provider.ts'
+import { reservePorts } from '../../test/support/ports.ts'
+import { until } from '../../test/support/until.ts'
+import {
+  Background,
+  BARE,
+  DEBIAN_PACKAGE,
+  executable,
+  installPackage,
+  ROOT,
+  run,
+  statusWhen,
+  work,
+} from './machine.ts'
+
+export const PREVIOUS = { commit: 'c1ab673b', level: 11 }
+
+/**
+ * Upgrades with the level held, rolls back, and upgrades for good. No write may fail or be repeated.
+ *
+ * @param oldTree a build of the previous release. Default: it is built from Git.
+ */
+export async function upgrade(oldTree: string | undefined): Promise<void> {
+  const oldPackage = await packageOf(oldTree ?? (await buildPrevious()))
+  await using provider = await IdentityProvider.start()
+  await using cluster = await Machines.start(oldPackage)
+  const { balsa, endpoints, roots } = cluster
+  await cluster.reach(PREVIOUS.level)
+  const [archive, identity] = [join(work, 'upgrade-archive'), join(work, 'upgrade-identity')]
+  const recipient = (await balsa('keygen', identity)).trim()
+  await balsa('archive', 'start', archive, '--archive-lag', '1s', '--encrypt-to', recipient)
+  await balsa('user', 'add', 'root', 'secret')
+  await balsa('issuer', 'add', 'ci', '--url', provider.url, '--audience', AUDIENCE)
+  await balsa('issuer', 'bind', 'ci', '--claim', 'sub=web', '--role', 'root')
+  await balsa('auth', 'enable')
+
+  const getToken = () => provider.sign({ jti: randomUUID() })
+  await using client = new BalsaClient({ endpoints, login: { getToken }, timeoutMs: 30_000 })
+  let [writes, isDone] = [0, false]
+  const write = async (): Promise<void> => {
+    while (!isDone) assert.equal(await client.increment('writes'), ++writes)
+  }
+  const operate = async (): Promise<void> => {
+    // The previous release needs its files, so each node stops first, as the changelog says.
+    await cluster.roll(DEBIAN_PACKAGE, '--max-feature-level', `${PREVIOUS.level}`)
+    // This one does not: every machine gets another package while its node runs.
+    for (const root of roots) await installPackage(oldPackage, root)
+    for (const [i, endpoint] of endpoints.entries()) {
+      assert.ok((await fetch(`http://${endpoint}/console`)).ok)
+      await balsa('transfer-leader', `n${i}`)
+      await untilArchived({ balsa }, (await client.put('leader', `n${i}`)).revision)
+    }
+    await cluster.roll(undefined)
+    await cluster.reach(PREVIOUS.level)
+    await cluster.roll(DEBIAN_PACKAGE)
+    await cluster.reach(NEWEST_LEVEL)
+    const before = writes
+    await until('a write after the upgrade', () => writes > before)
+  }
+  await Promise.all([write(), operate().finally(() => (isDone = true))])
+  await untilArchived({ balsa }, (await client.put('upgraded', 'yes')).revision)
+  await balsa('archive', 'verify', '--from', archive, '--identity', identity)
+  console.log(`${writes} increments, each applied once, through nine restarts.`)
+}
+
+/** Three nodes, each from a package under its own root directory. */
+class Machines implements AsyncDisposable {
+  readonly roots: readonly string[]
+  readonly endpoints: string[]
+  readonly #peers: readonly string[]
+  readonly #nodes: Background[]
+
+  private constructor(roots: readonly string[], addresses: readonly string[]) {
+    this.roots = roots
+    this.endpoints = addresses.slice(0, 3)
+    this.#peers = addresses.slice(3)
+    this.#nodes = roots.map((_, i) => this.#serve(i, []))
+  }
+
+  static async start(file: string): Promise<Machines> {
+    const roots = await Promise.all([0, 1, 2].map(() => installPackage(file)))
+    return new Machines(
+      roots,
+      (await reservePorts(6)).map((port) => `127.0.0.1:${port}`),
+    )
+  }
+
+  readonly balsa = (...args: string[]): Promise<string> =>
+    run([executable('x64'), '--endpoints', this.endpoints.join(), ...args], {
+      ...BARE,
+      BALSA_USER: 'root:secret',
+    })
+
+  async reach(level: number): Promise<void> {
+    await statusWhen(this.balsa, ({ nodes }) => nodes.every(({ featureLevel }) => featureLevel === level))
+  }
+
+  /** Restarts the nodes one at a time, and installs a package, if one is given, while each is down. */
+  async roll(file: string | undefined, ...flags: string[]): Promise<void> {
+    for (const [i, node] of this.#nodes.entries()) {
+      await node[Symbol.asyncDispose]()
+      assert.equal(node.child.exitCode, 0, node.output)
+      assert.doesNotMatch(node.output, /internal error/)
+      if (file !== undefined) await installPackage(file, this.roots[i])
+      this.#nodes[i] = this.#serve(i, flags)
+      await statusWhen(this.balsa, () => true)
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const node of this.#nodes) await node[Symbol.asyncDispose]()
+  }
+
+  #serve(i: number, flags: readonly string[]): Background {
+    const peers = this.#peers.map((address, n) => `n${n}=${address}`).join()
+    const member = ['--id', `n${i}`, '--data', `upgrade-${i}`, '--peers', peers]
+    const addresses = ['--listen', this.endpoints[i]!, '--peer-listen', this.#peers[i]!]
+    return new Background(
+      [join(this.roots[i]!, 'usr/bin/balsa'), 'serve', ...member, ...addresses, ...flags],
+      BARE,
+    )
+  }
+}
+
+async function buildPrevious(): Promise<string> {
+  const { commit } = PREVIOUS
+  const tree = join(work, commit)
+  await run(['git', 'archive', `--prefix=${commit}/`, '--output', `${tree}.tar`, commit], process.env, ROOT)
+  await run(['tar', '-xf', `${tree}.tar`])
+  await run(['npm', 'run', 'build'], process.env, tree)
+  return tree
+}
+
+/** This release's package with the program of another build, which is much quicker than building that whole release. */
+async function packageOf(tree: string): Promise<string> {
+  const contents = join(work, 'previous-package')
+  const program = join(contents, 'usr/lib/balsa')
+  await run(['dpkg-deb', '--raw-extract', DEBIAN_PACKAGE, contents])
+  for (const part of ['dist', 'protos', 'node_modules']) rmSync(join(program, part), { recursive: true })
+  for (const file of programFiles(tree, 'x64')) cpSync(join(tree, file), join(program, file))
+  await run(['dpkg-deb', '-Znone', '--build', contents])
+  return `${contents}.deb`
+}
