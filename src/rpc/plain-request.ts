@@ -6,7 +6,7 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
-import { INTERNAL_MESSAGE } from '../error-handler.ts'
+import { INTERNAL_MESSAGE, type ErrorHandler } from '../error-handler.ts'
 import { AbortedError } from '../errors.ts'
 
 /**
@@ -195,6 +195,19 @@ class Http2Response extends Writable implements PlainResponse {
     const resume = this.#pendingWrite
     this.#pendingWrite = undefined
     resume?.()
+  }
+}
+
+/** Wraps a handler, so that an error that it throws or rejects with fails only its request. */
+export function guardedHandler(
+  handle: (request: PlainRequest, response: PlainResponse) => Promise<void> | void,
+  onError: ErrorHandler,
+): PlainHandler {
+  return (request, response) => {
+    new Promise((resolve) => resolve(handle(request, response))).catch((error: unknown) => {
+      onError(error)
+      sendInternalError(response)
+    })
   }
 }
 

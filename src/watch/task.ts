@@ -18,7 +18,7 @@ export class Task {
   #steps: Steps | undefined
   #shouldRerun = false
 
-  /** @param onError called if the job throws. The task never runs again. */
+  /** @param onError called if the job throws. The next run starts the job anew. */
   constructor(scheduler: Scheduler, priority: Priority, job: () => Steps, onError: (error: unknown) => void) {
     this.#scheduler = scheduler
     this.#priority = priority
@@ -66,6 +66,7 @@ export class Task {
         if (mustCheck && !this.#scheduler.spend(this.#priority, startedAt)) return this.#continueLater()
       }
     } catch (error) {
+      this.#steps = undefined
       this.#onError(error)
     }
   }

@@ -12,6 +12,8 @@ import { NEXT_TURN, type Steps, Task } from './task.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
 import { partitionPoint } from '../binary-search.ts'
 import type { Identity } from '../kv/access/identity.ts'
+import { type ErrorHandler, guarded } from '../error-handler.ts'
+import { StopError } from '../errors.ts'
 
 /** A step for live watchers reads about this many bytes. Only a large deletion produces more in one step. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
@@ -39,6 +41,8 @@ export interface WatchesDeps {
   mayServe(): boolean
   /** Called if the state cannot be read. The node must then stop. */
   failed(error: unknown): void
+  /** Receives all other errors. Default: `failed` does. */
+  readonly onError?: ErrorHandler | undefined
 }
 
 /** The output stream to a watcher. */
@@ -125,7 +129,7 @@ export class Watches {
     this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
     this.#accessControl = deps.state.machine.accessControl
     const task = (job: () => Steps, priority: Priority = Priority.Response): Task =>
-      new Task(deps.scheduler, priority, job, (error) => deps.failed(error))
+      new Task(deps.scheduler, priority, job, (error) => this.#recover(error))
     this.#tasks = {
       live: task(() => this.#deliverLive()),
       catchUp: task(() => this.#catchUp(), Priority.Background),
@@ -211,6 +215,17 @@ export class Watches {
   /** Ends all watches because the node is stopping. Their clients resume on another node. */
   close(): void {
     for (const watcher of this.#all()) this.#end(watcher)
+  }
+
+  /** A pass that failed halfway may have skipped changes, so all watches end. Clients resume after their last event. */
+  #recover(error: unknown): void {
+    const { onError } = this.#deps
+    if (onError === undefined || error instanceof StopError) return this.#deps.failed(error)
+    onError(error)
+    for (const watcher of this.#all()) {
+      this.#remove(watcher)
+      guarded(() => watcher.sink.end(), onError)()
+    }
   }
 
   // ---- individual watchers ----

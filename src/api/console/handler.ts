@@ -158,7 +158,7 @@ function fail(
   { code, reason, message, outcomeUnknown }: Failure,
   status = HTTP_STATUS[code] ?? 503,
 ): void {
-  send(response, status, { code, reason, message, outcomeUnknown })
+  if (!response.headersSent) send(response, status, { code, reason, message, outcomeUnknown })
 }
 
 /** Returns the length of the body. */

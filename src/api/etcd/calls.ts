@@ -114,10 +114,9 @@ export function serverStreamHandler<Request>(
         // A second request would violate the protocol.
         if (hasRequest) return
         hasRequest = true
-        handle(bytes).then(
-          () => stream.end(),
-          (error: unknown) => stream.finish(statusOf(error)),
-        )
+        handle(bytes)
+          .then(() => stream.end())
+          .catch((error: unknown) => stream.finish(statusOf(error)))
       },
       left() {
         if (stream.unsentBytes <= HIGH_WATER_BYTES) resume()

@@ -113,13 +113,13 @@ export function keepAliveHandler(node: EtcdNode, method: Method): (stream: EtcdS
       message(bytes) {
         pending++
         if (isBusy()) stream.pause()
-        void renew(bytes)
-          .catch((error: unknown) => stream.finish(statusOf(error)))
+        renew(bytes)
           .then(() => {
             pending--
             maybeResume()
             if (hasEnded && pending === 0) stream.end()
           })
+          .catch((error: unknown) => stream.finish(statusOf(error)))
       },
       left: maybeResume,
       ended() {

@@ -79,6 +79,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     clock,
     scheduler,
     failed,
+    onError: events.onError,
     maxWatches: config.maxWatches,
     isCurrent: () => driver.status.leader !== undefined,
     mayServe: () => guard.notServing === undefined,

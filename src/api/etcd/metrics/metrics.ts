@@ -191,13 +191,13 @@ export class EtcdMetrics {
       if (hasResponded) peer.roundTrips.add(clock.now() - startedAt)
       else peer.failures++
     }
-    const timer = clock.after(PROBE_TIMEOUT_MS, () => {
-      call.abort()
-      ended(false)
-    })
     const call = channels.to(id).call(PROBE_PATH, NO_BYTES, Infinity, {
       succeeded: () => ended(true),
       failed: ({ code }) => ended(code === status.UNIMPLEMENTED),
+    })
+    const timer = clock.after(PROBE_TIMEOUT_MS, () => {
+      call.abort()
+      ended(false)
     })
   }
 }
