@@ -561,7 +561,7 @@ export class SimulatedNode {
     const why =
       reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
-    const isSmallLearner = this.memoryBytes < AMPLE_MEMORY && this.replica?.standing().role !== 'voter'
+    const isSmallLearner = this.memoryBytes < AMPLE_MEMORY && this.#node?.replica.standing().role !== 'voter'
     this.#die(process, false)
     this.stopReason = why
     if (why instanceof OlderCopyError && this.#latestImage !== undefined) {
