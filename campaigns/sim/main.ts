@@ -30,6 +30,8 @@
 // - Quotas match a model after every entry. No write may take a prefix over a quota that was in force when it was sent,
 //   and none may be refused without exceeding one.
 // - Permissions come and go, and no entry may change a key that its user cannot write.
+// - The leader closes idle sessions that keep too many responses, even those of a deleted user.
+// - An abandoned lease ends within its TTL, two checks and the time of a write, even during a long entry.
 // - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
 //
 // Low disks do not fill up, and nodes do not run out of memory: only the guards' view of both is simulated.

@@ -22,6 +22,7 @@ import {
 } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
+import { decodeSessionChange } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { configurationIn } from '../../src/wire/configuration.ts'
 import { forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
@@ -646,6 +647,7 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
 function levelOf(entry: LogEntry, node: NodeId): number {
   if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
   if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity
+  if (entry.kind === EntryKind.Session && decodeSessionChange(entry.data).byLeader) return Level.IdleSessions
   const placed = configurationIn(entry)
   return placed !== undefined && membersOf(placed.configuration).includes(node) ? Level.Members : Level.First
 }

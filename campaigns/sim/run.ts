@@ -6,6 +6,7 @@ import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
 import { describeNode, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
+import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
@@ -118,6 +119,7 @@ class Run {
     this.#expectService()
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
+    this.#expectIdleSessionsClosed()
     this.#expectResponses()
     this.#expectUnusedBudgets()
     this.#expectRecovery()
@@ -298,6 +300,24 @@ class Run {
       'leases',
       `a key with a TTL of ${RESTARTS.ttlMs} ms outlived ${RESTARTS.terms} terms of ${RESTARTS.termMs} ms`,
     )
+  }
+
+  /** The leader frees the responses of idle sessions, even if their user no longer exists. */
+  #expectIdleSessionsClosed(): void {
+    const world = this.#world
+    if (world.swarm?.access === undefined || !world.plan.swarm!.features.has('low-memory')) return
+    let isAbandoned = false
+    abandonSession(world).then(
+      () => (isAbandoned = true),
+      (error: unknown) => world.threw(error),
+    )
+    runMicrotasks()
+    this.#until(world.events.now + RECOVERY_MS, () => isAbandoned)
+    const deadline = world.events.now + REMEDY_MS
+    while (world.breach === undefined && isOverResponseBudget(world)) {
+      if (world.events.now > deadline) world.broken('liveness', 'the leader does not close idle sessions')
+      this.#until(world.events.now + 4 * RETRY_MS)
+    }
   }
 
   /** No router has lost a request. A client's own timeout would hide that. */

@@ -153,8 +153,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.responseBytes * this.#indexScale
   }
 
-  idleSessions(bytes: number) {
-    return this.#machine.idleSessions(bytes / this.#indexScale)
+  idleSessions(bytes: number, canClose: (user: string) => boolean) {
+    return this.#machine.idleSessions(bytes / this.#indexScale, canClose)
   }
 
   weightOf(operation: Operation): number {

@@ -1,4 +1,4 @@
-import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
+import type { ApplyResult, CommandResult, Operation, StateMachine } from '../../src/kv/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { LogEntry, NodeId } from '../../src/raft/types.ts'
 import type { Request } from '../../src/requests/request.ts'
@@ -143,15 +143,18 @@ export class World extends Stage implements FaultTarget, NodeHost {
 
   /** Proposes a change to users or limits at the leader, as root. It may fail. */
   changeRights(change: RightsChange): void {
-    const command = {
-      session: 0,
-      sequence: 0,
-      firstUnacked: 0,
-      operation: { type: 'rights', ...change },
-    } as const
-    const node = this.leaderNode
-    const user = node?.replica?.accessControl.user(ROOT)?.name
-    node?.store?.write(command, { user, succeed() {}, fail() {} })
+    void this.writeAsRoot({ type: 'rights', ...change })
+  }
+
+  /** Proposes a write at the leader. Resolves to undefined if it fails, and never if the leader crashes. */
+  writeAsRoot(operation: Operation): Promise<CommandResult | undefined> {
+    const replica = this.leaderNode?.replica
+    if (replica === undefined) return Promise.resolve(undefined)
+    const command = { session: 0, sequence: 0, firstUnacked: 0, operation }
+    const user = replica.accessControl.user(ROOT)?.name
+    return new Promise((succeed) =>
+      replica.store.write(command, { user, succeed, fail: () => succeed(undefined) }),
+    )
   }
 
   /** Picks a node with a bias toward the leader. */

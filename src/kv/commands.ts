@@ -118,7 +118,7 @@ export class Commands {
 
   /** @param id the id to use if the change opens a session */
   changeSession(change: SessionChange, id: number): ApplyResult {
-    const denied = this.accessControl.refusalOf(change.user, ANY_USER)
+    const denied = change.byLeader ? undefined : this.accessControl.refusalOf(change.user, ANY_USER)
     if (denied !== undefined) return denied
     if (change.type === 'open') {
       this.#sessions.open(id, change.ttlMs, change.user)

@@ -9,13 +9,13 @@ import type { ServingGuard } from './peers/serving-guard.ts'
 import type { SpaceGuard } from './health/disk-space.ts'
 import type { CurrentState } from './state/current-state.ts'
 import { READ_INDEX_FEATURE } from '../transport/hello.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import { type ErrorDetail, levelHeld } from '../wire/error-detail.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { KeptResponses } from './health/kept-responses.ts'
 
 export interface RequestGuardDeps {
   readonly state: CurrentState
-  readonly levels: Pick<FeatureLevels, 'allows'>
+  readonly levels: Pick<FeatureLevels, 'allows' | 'holdersBelow'>
   readonly peers: Pick<Peers, 'has' | 'view'>
   readonly servingGuard: Pick<ServingGuard, 'refusal'>
   readonly responses: Pick<KeptResponses, 'isFull'>
@@ -58,7 +58,10 @@ export class RequestGuard {
   ): ErrorDetail | undefined {
     const { takesSpace, featureLevel = 0, operation, request, weight } = write
     const { levels, peers, spaceGuard, state } = this.#deps
-    if (!levels.allows(featureLevel)) return upgradeRequired()
+    if (!levels.allows(featureLevel)) {
+      const holders = levels.holdersBelow(featureLevel)
+      return holders.length > 0 ? levelHeld(featureLevel, holders) : upgradeRequired()
+    }
     if (operation?.type === 'rights' && !this.#acceptsCertificates) {
       const isCaughtUp = role === 'leader' && state.machine.applied.term === term
       const pending = isCaughtUp ? () => proposals.accessChanges() : undefined

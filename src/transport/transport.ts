@@ -15,7 +15,7 @@ export interface PeerIdentity {
 /** A node's current state, as reported to every peer in its Hello. */
 export interface Greeting
   extends
-    Pick<Hello, 'starts' | 'inMajority' | 'isNew' | 'featureLevel'>,
+    Pick<Hello, 'starts' | 'inMajority' | 'isNew' | 'featureLevel' | 'holdsLevel'>,
     Pick<Hello, 'diskBytes' | 'memoryBytes' | 'indexBytes'>,
     Pick<Hello, 'joined' | 'recordedAt' | 'leaderPriority' | 'members' | 'lineage' | 'admittedAt'> {
   /** Its advertised peer address. Default: the one in the other node's settings. */

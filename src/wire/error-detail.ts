@@ -82,6 +82,12 @@ export const INTERNAL_ERROR: ErrorDetail = Object.freeze({
   leader: undefined,
 })
 
+/** Refuses a request that needs a feature level which these nodes keep the cluster from reaching. */
+export function levelHeld(needed: number, holders: readonly string[]): ErrorDetail {
+  const held = `a lower level is held by ${holders.toSorted().join(', ')} with --max-feature-level`
+  return refusalFor('FEATURE_LEVEL_HELD', `this feature requires feature level ${needed}, but ${held}`)
+}
+
 /** The error codes in wire order, numbered from 1 (enum ErrorCode of kv.proto). */
 const CODES: readonly ErrorCode[] = Object.freeze([
   'UNAVAILABLE',

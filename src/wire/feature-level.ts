@@ -49,9 +49,11 @@ export const Level = Object.freeze({
   Counters: 10,
   /** Issuers of external tokens, which are stored with the users, and the identities that they vouch for. */
   Issuers: 11,
+  /** The leader closes idle sessions on its own authority, and so also those of deleted users. */
+  IdleSessions: 12,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Issuers
+export const NEWEST_LEVEL = Level.IdleSessions

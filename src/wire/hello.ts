@@ -69,6 +69,8 @@ export interface Hello {
   readonly lineage?: Uint8Array | undefined
   /** The configuration index at which a peer accepted its empty data directory. Undefined for the initial one. */
   readonly admittedAt?: number | undefined
+  /** True if `featureLevel` is limited by `--max-feature-level`, and not by its release. */
+  readonly holdsLevel?: boolean | undefined
 }
 
 /** The members with their peer addresses, where recorded. */
@@ -127,6 +129,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   lineage: [22, optional(ownBytes)],
   admittedAt: [23, unlessZero(uint)],
   indexBytes: [24, unlessZero(uint)],
+  holdsLevel: [25, unlessZero(bool)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

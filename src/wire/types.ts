@@ -74,7 +74,10 @@ export interface Command {
 export type SessionChange = (
   { readonly type: 'open'; readonly ttlMs: number } | { readonly type: 'close'; readonly session: number }
 ) &
-  Pick<Command, 'user'>
+  Pick<Command, 'user'> & {
+    /** The leader's own change, which needs no user. Needs the feature level `IdleSessions`. */
+    readonly byLeader?: boolean | undefined
+  }
 
 /** Removes expired leases, or records the renewal of long leases. */
 export interface Expiry {

@@ -2,13 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { Operation } from '../../src/kv/types.ts'
-import { LeaseKeeper, CHECK_MS } from '../../src/replica/leases/lease-keeper.ts'
-import { tooBusy } from '../../src/replica/refusals.ts'
 import { Checkpointer } from '../../src/replica/state/checkpointer.ts'
 import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import { verifySnapshot } from '../../src/storage/snapshot/builder.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
-import { bytes, LogMaker, Replica } from '../kv/support.ts'
+import { bytes, LogMaker } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { DriverFixture, RecordedRead, RecordedWrite } from './support/driven.ts'
 import { Scheduler } from '../../src/scheduler.ts'
@@ -183,34 +181,6 @@ describe('a deletion of many keys', () => {
     await checkpointer.writeUpTo(2)
     assert.equal(checkpointer.index, 2)
     await verifySnapshot((await checkpointer.snapshot())!, 'here', async () => {})
-  })
-
-  it('does not expire a lease whose renewal is waiting for it', async () => {
-    const clock = new ManualClock()
-    const replica = await Replica.create()
-    const status = () => ({ role: 'leader' as const, term: 1, leader: undefined })
-    const keeper = new LeaseKeeper(
-      { state: replica, clock, maxResponseBytes: 1000, clusterTime: () => 0, propose: () => {} },
-      status,
-      tooBusy,
-    )
-    const pass = (milliseconds: number): number => {
-      let ended = 0
-      for (let passed = 0; passed < milliseconds; passed += 50) {
-        clock.pass(50)
-        ended += keeper.due().length
-      }
-      return ended
-    }
-    replica.run(putMany('k'))
-    replica.run({ type: 'grantLease', lease: 7n, ttlMs: 1000 })
-    assert.equal(pass(2 * CHECK_MS), 0)
-    const entry = replica.log.command(deletion('k'))
-    assert.equal(replica.machine.applyPart(entry), undefined)
-    assert.equal(pass(10_000), 0)
-    replica.machine.apply(entry)
-    assert.equal(pass(500), 0)
-    assert.equal(pass(1000), 1)
   })
 })
 

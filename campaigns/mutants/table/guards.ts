@@ -8,11 +8,23 @@ export const GUARDS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/wiring/parts.ts',
-        find: 'config.maxFeatureLevel || Infinity',
-        replace: 'config.maxFeatureLevel + Infinity',
+        find: 'heldLevel: config.maxFeatureLevel || undefined',
+        replace: 'heldLevel: undefined',
       },
     ],
     caughtBy: swarm('mixed-releases'),
+  },
+  {
+    name: 'idle-session-closed-as-its-user',
+    mistake: 'The leader closes an idle session in the name of its user, who may have been deleted',
+    edits: [
+      {
+        file: 'src/replica/health/kept-responses.ts',
+        find: 'return { byLeader: true }',
+        replace: 'return { user: owner || ROOT }',
+      },
+    ],
+    caughtBy: swarm('access-control', 'low-memory'),
   },
   {
     name: 'guard-compaction-overtakes-healthy-archive',

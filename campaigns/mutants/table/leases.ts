@@ -1,8 +1,8 @@
-import { leaseSimulation, tests, type Mutant } from '../mutant.ts'
+import { leaseSimulation, swarm, tests, type Mutant } from '../mutant.ts'
 
 const STATE = tests('kv/leases')
 
-/** Lease bugs. Each expires a lease early or leaves a key behind. */
+/** Lease bugs. Each expires a lease early or late, or leaves a key behind. */
 export const LEASES: readonly Mutant[] = [
   {
     name: 'long-lease-renewed-without-the-log',
@@ -41,6 +41,23 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('campaigns/sim/leases.slow'),
+  },
+  {
+    name: 'long-entry-stops-lease-timers',
+    mistake: 'The time of a long entry does not count toward TTLs, so no lease expires beside a heavy writer',
+    edits: [
+      {
+        file: 'src/replica/leases/lease-keeper.ts',
+        find: `    this.#checkedAt = now\n`,
+        replace: `    const pausedMs = now - this.#checkedAt
+    this.#checkedAt = now
+    if (this.#deps.state.machine.isBusy) {
+      for (const lease of this.#deps.state.machine.leases.all()) lease.endsAt += pausedMs
+      return []
+    }\n`,
+      },
+    ],
+    caughtBy: swarm('leases'),
   },
   {
     name: 'long-lease-restarts-with-each-leader',

@@ -1,8 +1,8 @@
 import { type AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
-import type { StateMachine } from '../../../src/kv/types.ts'
+import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
 import type { Permission, RightsChange } from '../../../src/wire/access-control.ts'
-import { decodeCommand } from '../../../src/wire/command.ts'
+import { decodeCommand, decodeSessionChange } from '../../../src/wire/command.ts'
 import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
@@ -81,7 +81,13 @@ export class SimulatedAccess {
     this.#hasGuardedChange ||= key.startsWith(GUARDED_PREFIX)
   }
 
-  applied({ data, index, kind }: LogEntry, { accessControl }: StateMachine): void {
+  applied({ data, index, kind }: LogEntry, result: ApplyResult, { accessControl }: StateMachine): void {
+    if (kind === EntryKind.Session && 'code' in result && result.code !== 'SESSION_EXPIRED') {
+      // Only anonymous changes may be refused: the applications never lose their login.
+      const { byLeader, type, user } = decodeSessionChange(data)
+      if (type === 'close' && (byLeader === true || user !== undefined))
+        this.#world.broken('permissions', `entry ${index} could not close a session: ${result.message}`)
+    }
     const isForbidden = this.#hasGuardedChange && accessControl.enabled && !this.#isGranted(accessControl)
     this.#hasGuardedChange = false
     if (isForbidden && kind === EntryKind.Command && decodeCommand(data).user !== ROOT)

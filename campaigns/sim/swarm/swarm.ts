@@ -6,6 +6,7 @@ import type { World } from '../world.ts'
 import { identifier, SimulatedAccess } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
 import { SimulatedCounters } from './counters.ts'
+import { ExpiryBound } from './expiry-bound.ts'
 import { GuardChecks } from './guards.ts'
 import { SwarmOperator } from './operator.ts'
 import type { SwarmPlan } from './plan.ts'
@@ -22,6 +23,7 @@ export class Swarm {
   readonly access: SimulatedAccess | undefined
   readonly bulkWriter: BulkWriter | undefined
   readonly counters: SimulatedCounters | undefined
+  readonly #expiryBound: ExpiryBound | undefined
 
   constructor(world: World, { features, oldLevel, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
@@ -38,11 +40,13 @@ export class Swarm {
     this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
+    this.#expiryBound = hasAny('leases') ? new ExpiryBound(world) : undefined
   }
 
   start(): void {
     for (const actor of [this.operator, this.sites, this.quotas, this.access, this.bulkWriter, this.counters])
       actor?.start()
+    this.#expiryBound?.start()
   }
 
   changed(change: LedgerChange): void {
@@ -54,7 +58,7 @@ export class Swarm {
   /** Call whenever any node has applied an entry, after the ledger has seen it. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
     this.quotas?.applied(entry, result, machine)
-    this.access?.applied(entry, machine)
+    this.access?.applied(entry, result, machine)
     this.sites?.primary.applied(entry, result, machine, hash)
   }
 }

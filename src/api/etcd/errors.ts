@@ -89,6 +89,8 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   ROOT_IN_USE: errors.invalidAuthManagement,
   LEARNER_NOT_READY: errors.learnerNotReady,
   CLUSTER_AT_RISK: errors.unhealthy,
+  // Keep Balsa's message, which names the nodes.
+  FEATURE_LEVEL_HELD: undefined,
   READ_ONLY: error(FAILED_PRECONDITION, 'this cluster follows another one and is read-only'),
   // Keep Balsa's message, which names the prefix and its limit.
   QUOTA_EXCEEDED: undefined,
@@ -124,6 +126,7 @@ export function errorOf(
       return errors.permissionDenied
     case 'NOT_LEADER':
     case 'UNAVAILABLE':
+      if (reason === 'FEATURE_LEVEL_HELD') return new EtcdError(FAILED_PRECONDITION, message)
       // Clients take "no leader" to mean that the request was not executed.
       return notExecuted ? errors.noLeader : errors.connectionLost
     case 'DAMAGED':

@@ -51,7 +51,12 @@ const SEPARATOR = '\x1f'
  * matched. Those give it roles only for as long as they exist.
  */
 export function externalIdentity(issuer: string, subject: string, bindings: readonly string[]): string {
-  return `${issuer}#${subject}${SEPARATOR}${bindings.join(' ')}`
+  return withBindings(`${issuer}#${subject}`, bindings)
+}
+
+/** The inverse of `nameOf` and `bindingsOf`. */
+export function withBindings(name: string, bindings: readonly string[]): string {
+  return `${name}${SEPARATOR}${bindings.join(' ')}`
 }
 
 /** The ids of an external identity's bindings. Undefined for a user name. */

@@ -47,6 +47,8 @@ export interface LeaseKeeperDeps {
   clusterTime(): number
   /** Proposes an entry without waiting for the next check. */
   propose(entry: PendingWrite): void
+  /** The renewals that have reached this node, but not `serveQuery`. */
+  waitingRenewals(): readonly PendingRead[]
 }
 
 /** A renewal of long leases. Its response waits until the new stamps are committed. */
@@ -73,6 +75,9 @@ interface Renewal {
  *   interval twice, and is discounted by CLOCK_DRIFT because other clocks measured it.
  * - While a lease's expiry is in the log, its renewals wait for the outcome. Expiries and stamps from earlier leaders
  *   have been applied by then, because a leader starts only after applying an entry from its own term.
+ *
+ * Load never stops the timers, because the lock of a dead holder depends on them. Only a lease whose renewal is waiting
+ * at this node outlives its TTL.
  */
 export class LeaseKeeper {
   readonly #deps: LeaseKeeperDeps
@@ -88,8 +93,6 @@ export class LeaseKeeper {
   #checkedAt = -Infinity
   /** True if the last check left work undone. */
   #isBehind = false
-  /** Time that does not count toward TTLs, in milliseconds. */
-  #pausedMs = 0
   #isStandby = false
   /** True if the feature level allows stamps. */
   #canStamp = false
@@ -111,17 +114,9 @@ export class LeaseKeeper {
 
   /** Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself. */
   due(): readonly PendingWrite[] {
-    const { clock, state } = this.#deps
-    const time = clock.now()
-    if ((time - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#isReadyLeader()) return []
-    const elapsedMs = Math.max(0, time - this.#checkedAt)
-    this.#checkedAt = time
-    if (state.machine.isBusy) {
-      // Some renewals are blocked in the meantime, so this time does not count.
-      this.#pausedMs += elapsedMs
-      return []
-    }
-    const now = this.#now()
+    const now = this.#deps.clock.now()
+    if ((now - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#isReadyLeader()) return []
+    this.#checkedAt = now
     const unstamped = this.#takeNew(now)
     const expired = this.#takeExpired(now)
     this.#isBehind = this.#inherited !== undefined || (this.#queue.first?.endsAt ?? Infinity) <= now
@@ -157,7 +152,7 @@ export class LeaseKeeper {
     if (denied !== undefined) return read.fail(denied)
     if (query.renew && found.some((lease) => belongsToSource(machine.archiveAndStandby, lease)))
       return read.fail(readOnlyRefusal())
-    const now = this.#now()
+    const now = this.#deps.clock.now()
     const longLeases: HeldLease[] = []
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
@@ -231,10 +226,6 @@ export class LeaseKeeper {
 
   // ---- the queue ----
 
-  #now(): number {
-    return this.#deps.clock.now() - this.#pausedMs
-  }
-
   /** True if this node is the leader and has applied everything from earlier terms. */
   #isReadyLeader(): boolean {
     const { role, term } = this.#status()
@@ -263,7 +254,6 @@ export class LeaseKeeper {
     this.#granted = []
     this.#inherited = isLeader ? leases.all() : undefined
     this.#isBehind = isLeader
-    if (isLeader) this.#checkedAt = this.#deps.clock.now()
     leases.listener = isLeader ? this.#listener : undefined
   }
 
@@ -294,23 +284,46 @@ export class LeaseKeeper {
       if (next.done === true) this.#inherited = undefined
       else found.add(next.value)
     }
-    for (const lease of found) this.#track(lease, now)
+    const { applied, isBusy } = this.#deps.state.machine
+    for (const lease of found) {
+      if (!isBusy || lease.grantedBy <= applied.index) this.#track(lease, now)
+      else {
+        // Its entry is only partly applied, so a stamp or an expiry that is decided now would skip it.
+        found.delete(lease)
+        this.#granted.push(lease)
+      }
+    }
     return [...found].filter((lease) => lease.renewedAtMs === 0 && this.#needsStamp(lease))
   }
 
   #takeExpired(now: number): HeldLease[] {
     const { archiveAndStandby } = this.#deps.state.machine
     const expired: HeldLease[] = []
+    let renewing: ReadonlySet<HeldLease | undefined> | undefined
     for (let count = 0; count < MAX_LEASES_PER_CHECK; count++) {
       const lease = this.#queue.first
       if (lease === undefined || lease.endsAt > now) break
+      renewing ??= this.#leasesBeingRenewed()
       if (belongsToSource(archiveAndStandby, lease)) this.#queue.set(lease, now + lease.ttlMs)
+      else if (renewing.has(lease)) this.#queue.set(lease, now + CHECK_MS)
       else {
         this.#queue.delete(lease)
         expired.push(lease)
       }
     }
     return expired
+  }
+
+  /** A renewal that will be denied does not count, or a client that keeps retrying it could keep the lease forever. */
+  #leasesBeingRenewed(): Set<HeldLease | undefined> {
+    const { leases } = this.#deps.state.machine
+    const waiting = this.#deps.waitingRenewals().map((read) => [read, read.body.leases!] as const)
+    return new Set(
+      [...waiting, ...this.#blockedRenewals].flatMap(([{ user }, query]) => {
+        const found = query.leases.map((id) => leases.find(id))
+        return this.#refusalOf({ ...query, keys: false }, found, user) === undefined ? found : []
+      }),
+    )
   }
 
   #exists(lease: HeldLease): boolean {

@@ -27,7 +27,6 @@ export class ReadQueue {
   /** The reads to serve next, and those left over from an earlier turn. */
   readonly #ready: PendingRead[] = []
   readonly #backlog = new FairQueue<PendingRead>()
-  /** The reads that wait for the entry in progress. */
   readonly #held: PendingRead[] = []
   #isServing = false
   #isScheduled = false
@@ -39,6 +38,11 @@ export class ReadQueue {
 
   get size(): number {
     return this.#ready.length + this.#backlog.size + this.#held.length
+  }
+
+  /** The reads that wait for the entry in progress. A renewal waits nowhere else in this queue. */
+  get held(): readonly PendingRead[] {
+    return this.#held
   }
 
   /** True if a read may slightly exceed the limit on waiting reads: it is a renewal, or its client did not cause the backlog. */

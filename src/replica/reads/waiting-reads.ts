@@ -57,6 +57,13 @@ export class WaitingReads {
     return this.#queued.length + this.#queuedUnderLease.length + this.#queuedRenewals.length > 0
   }
 
+  /** Returns the waiting reads that renew leases. */
+  renewals(): PendingRead[] {
+    const delayed = this.#delayed.map(({ request }) => request)
+    const all = [this.#queued, this.#queuedRenewals, ...this.#rounds.values(), delayed, this.ready.held]
+    return all.flatMap((requests) => requests.filter(({ body }) => body.leases?.renew === true))
+  }
+
   /** Queues a read that needs confirmation. */
   add(request: PendingRead): void {
     this.#unconfirmed++

@@ -67,6 +67,11 @@ export class Checkpointer {
   #mayReclaim = true
   /** True if the state machine may have cleanup to do. A field, because it is read at every heartbeat. */
   needsCleanup = true
+  /**
+   * True if a checkpoint was due while an entry was partly applied. Call `writeIfDue` when that entry ends: beside a
+   * heavy writer, hardly any tick falls between two entries.
+   */
+  isOverdue = false
   #paused = false
   /** True if the last checkpoint was triggered by size, in which case the next one gets no head start. */
   #triggeredBySize = false
@@ -108,9 +113,10 @@ export class Checkpointer {
       headStart = 0,
     } = this.#settings
     const thresholdBytes = this.#triggeredBySize ? checkpointBytes : checkpointBytes * (1 - headStart)
-    const { unwrittenBytes, unwrittenMemoryBytes } = this.#state.machine
+    const { isBusy, unwrittenBytes, unwrittenMemoryBytes } = this.#state.machine
     const full = unwrittenBytes >= thresholdBytes || unwrittenMemoryBytes >= maxUnwrittenBytes / 2
-    if (!full && this.#clock.now() - this.#lastAt < checkpointIntervalMs) {
+    const isDue = (this.isOverdue && !isBusy) || this.#clock.now() - this.#lastAt >= checkpointIntervalMs
+    if (!full && !isDue) {
       this.#reclaim()
       return
     }
@@ -173,14 +179,18 @@ export class Checkpointer {
   }
 
   /**
-   * Writes until the store contains everything up to `index`, which must already be applied. Returns early while
-   * another entry is being applied over several turns. Store errors propagate. Rejects with BrokenInvariantError if
-   * an earlier write failed, and with UnavailableError if the store is being replaced.
+   * Writes until the store contains everything up to `index`, which must be applied or in progress. Returns early
+   * while an entry is being applied over several turns; a checkpoint then follows that entry. Store errors propagate.
+   * Rejects with BrokenInvariantError if an earlier write failed, and with UnavailableError if the store is being
+   * replaced.
    */
   async writeUpTo(index: LogIndex): Promise<void> {
     while (this.#index < index) {
       if (this.#paused) throw new UnavailableError('this node is installing a snapshot')
-      if (this.#state.machine.isBusy) return
+      if (this.#state.machine.isBusy) {
+        this.isOverdue = true
+        return
+      }
       // A write that is already in progress may contain only cleanup, and so not advance the index.
       if (this.#writing !== undefined) {
         await this.#writing
@@ -223,6 +233,7 @@ export class Checkpointer {
   async #write(): Promise<void> {
     if (this.#paused) return
     this.#lastAt = this.#clock.now()
+    this.isOverdue = this.#state.machine.isBusy
     const checkpoint = this.#state.machine.freeze()
     if (checkpoint === undefined) return
     this.#writing = this.#writeAll(checkpoint)

@@ -9,7 +9,7 @@ const CLEANUP_PAUSE_MS = 3
 
 export interface UpkeepDeps {
   readonly driver: Pick<Driver, 'compact' | 'fail' | 'isQuiet' | 'isStopped'>
-  readonly events: Pick<ReplicaEvents, 'ticked'>
+  readonly events: Pick<ReplicaEvents, 'advanced' | 'ticked'>
   readonly checkpointer: Checkpointer
   readonly trimmer: LogTrimmer
   readonly clock: Clock
@@ -28,11 +28,17 @@ export function startUpkeep({ checkpointer, clock, driver, events, trimmer }: Up
       driver.fail(error)
     }
   }
-  events.ticked.subscribe(() => {
+  const writeIfDue = (): void => {
     checkpointer
       .writeIfDue()
       .then(() => driver.isStopped || trimmer.trim((upTo) => driver.compact(upTo)))
       .catch((error: unknown) => driver.fail(error))
+  }
+  events.advanced.subscribe(() => {
+    if (checkpointer.isOverdue) writeIfDue()
+  })
+  events.ticked.subscribe(() => {
+    writeIfDue()
     if (checkpointer.needsCleanup && driver.isQuiet) cleanupTimer ??= clock.after(CLEANUP_PAUSE_MS, cleanUp)
   })
 }

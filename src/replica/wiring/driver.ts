@@ -50,12 +50,18 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   const trimmer = new LogTrimmer({ ...parts, snapshots: snapshotSender }, config.logKeepBytes)
   const responses = new KeptResponses(parts)
   const clusterClock = new ClusterClock()
-  const reads = new WaitingReads({
+  const reads: WaitingReads = new WaitingReads({
     state,
     scheduler,
     failed,
     onError: events.onError,
-    leases: wireLeaderEntries(parts, config, { responses, clusterClock }, () => driver),
+    leases: wireLeaderEntries(
+      parts,
+      config,
+      { responses, clusterClock },
+      () => driver,
+      () => reads,
+    ),
     maxResponseBytes: config.maxRequestBytes,
     entryBefore: (body) => fastWrites.entryBefore(body),
     scanned: (revision) => notes.scanned(revision),
@@ -100,6 +106,7 @@ function wireLeaderEntries(
   config: DriverConfig,
   { responses, clusterClock }: { responses: KeptResponses; clusterClock: ClusterClock },
   driver: () => Driver,
+  reads: () => WaitingReads,
 ): LeaseKeeper {
   const { clock, events, state } = parts
   const dueEntries = ownEntries(
@@ -119,6 +126,7 @@ function wireLeaderEntries(
       clock,
       maxResponseBytes: config.maxRequestBytes,
       propose: (entry) => driver().propose(entry),
+      waitingRenewals: () => reads().renewals(),
       clusterTime() {
         // Starts the cluster clock if the term has only just started.
         proposeOwnEntries()

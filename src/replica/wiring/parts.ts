@@ -22,6 +22,7 @@ import { LeaderPriority } from '../lifecycle/leader-priority.ts'
 import { Readiness } from '../lifecycle/readiness.ts'
 import { Store } from '../store.ts'
 import { PeerAddresses } from '../peers/addresses.ts'
+import { warnIfLevelPassed } from '../peers/feature-levels.ts'
 import { Peers } from '../peers/peers.ts'
 import { ServingGuard } from '../peers/serving-guard.ts'
 import type { LoadedReplica } from '../loading.ts'
@@ -138,14 +139,14 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
     state,
     initial,
   })
-  // A level cannot be held below the one that the state has reached.
-  const heldLevel = Math.max(config.maxFeatureLevel || Infinity, parts.state.machine.featureLevel)
+  if (config.maxFeatureLevel > 0) warnIfLevelPassed(config.maxFeatureLevel, parts)
   const peers: Peers = new Peers(members, config.electionMs, {
     ...parts,
     servingGuard,
     diskBytes: () => spaceGuard.diskBytes,
     memoryBytes: memory && config.memory,
-    featureLevel: Math.min(parts.featureLevel ?? NEWEST_LEVEL, heldLevel),
+    featureLevel: parts.featureLevel ?? NEWEST_LEVEL,
+    heldLevel: config.maxFeatureLevel || undefined,
     leaderPriority: config.leaderPriority === 1 ? undefined : config.leaderPriority,
     hasNoEntries: () => raft.view().lastIndex === 0,
     founders: config.peers,

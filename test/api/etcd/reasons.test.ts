@@ -26,7 +26,12 @@ const EXPECTED: Readonly<
   Record<
     Exclude<
       ErrorReason,
-      'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY' | 'QUOTA_EXCEEDED' | 'RATE_LIMITED'
+      | 'FEATURE_LEVEL_HELD'
+      | 'INVALID_REQUEST'
+      | 'NOT_ARCHIVED'
+      | 'READ_ONLY'
+      | 'QUOTA_EXCEEDED'
+      | 'RATE_LIMITED'
     >,
     Expected
   >
@@ -168,6 +173,7 @@ describe("the errors of etcd's API", () => {
   it("use Balsa's own message if etcd has no equivalent", () => {
     for (const message of ['no key is given', 'lease 7 is not known'])
       assert.deepEqual(etcdErrorFor(refusalFor('INVALID_REQUEST', message)), [3, message])
+    assert.deepEqual(etcdErrorFor(refusalFor('FEATURE_LEVEL_HELD', 'held by n2')), [9, 'held by n2'])
   })
 
   it('get their reason at the source, with a message that a 6a6adbf node maps to the same error', async () => {

@@ -33,6 +33,7 @@ class Leader {
         clock: this.clock,
         maxResponseBytes: 1000,
         clusterTime: () => replica.machine.clusterTimeMs,
+        waitingRenewals: () => [],
         propose: (entry) => this.proposed.push(entry),
       },
       () => this.status,

@@ -195,7 +195,7 @@ describe('membership changes', () => {
     const leading = new LeaderFixture()
     const given = { incarnation: 5, peerAddress: 'n4:8001' }
     const refusal = await leading.request('learner', 'n4', { ...given, featureLevel: 0 })
-    assert.match(refusal!.message, /n4 runs a release of Balsa that is too old: .* level 1/)
+    assert.match(refusal!.message, /is at level 1, but n4 .* too old/)
     assert.deepEqual([refusal!.code, leading.requested], ['INVALID_ARGUMENT', []])
     void leading.request('learner', 'n4', given)
     await new Promise(setImmediate)

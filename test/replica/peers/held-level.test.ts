@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { type Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { startNode } from '../../../src/server/node.ts'
 import { balsa, realWorld } from '../../cli/support/balsa.ts'
-import { allFeatures, LiveCluster, peersOf, startMember } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, peersOf, startLiveNode, startMember } from '../../support/live-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -12,15 +13,24 @@ import { until } from '../../support/until.ts'
 describe('--max-feature-level', () => {
   it('holds the level while any node has it, and cannot lower it afterward', async () => {
     const [dir, peers] = [temporaryDirectory(), await peersOf(2)]
+    let log = ''
     const start = (id: string, maxFeatureLevel: string) =>
-      startMember({ id, dir: join(dir, id), peers, clusterName: 'held' }, { maxFeatureLevel })
+      startMember(
+        { id, dir: join(dir, id), peers, clusterName: 'held' },
+        { maxFeatureLevel, logLevel: 'warn' },
+        { write: (line) => void (log += line) },
+      )
     await using free = await start('n1', '0')
     await using client = new BalsaClient({ endpoints: [free.clientAddress], timeoutMs: 20_000 })
     {
       await using _holding = await start('n2', '9')
       await until('level 9', async () => (await client.status()).nodes[0]!.featureLevel === 9)
       await client.put('count', '1')
-      await assert.rejects(client.increment('count', 1, { timeoutMs: 300 }), /newer release/)
+      await assert.rejects(client.increment('count', 1), {
+        code: 'UNAVAILABLE',
+        reason: 'FEATURE_LEVEL_HELD',
+        message: /": this feature requires feature level 10, .* held by n2 with/,
+      })
       assert.match((await balsa('status', '--endpoints', free.clientAddress)).text, /level is 9, held by n2/)
     }
     {
@@ -28,9 +38,51 @@ describe('--max-feature-level', () => {
       await allFeatures([free, released])
       await client.increment('count', 1)
     }
+    assert.doesNotMatch(log, /cannot hold/)
     await using _late = await start('n2', '9')
     await client.increment('count', 1)
     assert.equal((await client.status()).nodes[0]!.featureLevel, NEWEST_LEVEL)
+    await until('the warning', () => log.includes('cannot hold feature level 9'))
+    assert.match((await balsa('status', '--endpoints', free.clientAddress)).text, /already passed .*9 on n2/)
+  })
+
+  it('is named by every command that needs a higher level, through the leader or a follower', async () => {
+    const [dir, peers] = [temporaryDirectory(), await peersOf(2)]
+    const start = (id: string) =>
+      startMember({ id, dir: join(dir, id), peers, clusterName: 'held' }, { maxFeatureLevel: '1' })
+    await using n1 = await start('n1')
+    await using n2 = await start('n2')
+    await using source = await startLiveNode()
+    const recipient = await identityToRecipient(await generateIdentity())
+    // A level without commands changes only how the cluster works by itself, or which limits apply.
+    const commands: Record<keyof typeof Level, readonly string[][]> = {
+      First: [],
+      Members: [],
+      FastWrites: [],
+      Rights: [['role', 'add', 'reader']],
+      Lineage: [],
+      LargeDeletions: [],
+      EtcdRules: [
+        ['archive', 'start', temporaryDirectory()],
+        ['follow', source.clientAddress],
+      ],
+      Identity: [],
+      Limits: [
+        ['quota', 'set', 'a/', '--keys', '1'],
+        ['rate-limit', 'set', 'web', '--requests', '1'],
+      ],
+      Encryption: [['archive', 'start', temporaryDirectory(), '--encrypt-to', recipient]],
+      Counters: [['incr', 'hits']],
+      Issuers: [['issuer', 'rm', 'sso']],
+      IdleSessions: [],
+    }
+    for (const command of Object.values(commands).flat())
+      for (const { clientAddress } of [n1, n2]) {
+        // A command that kept retrying would outlast the test.
+        const { exitCode, errors } = await balsa(...command, '--endpoints', clientAddress, '--timeout', '1h')
+        assert.match(errors, /held by n1, n2 .*restart those nodes/s, `${command.join(' ')}: ${errors}`)
+        assert.equal(exitCode, 3)
+      }
   })
 
   it('keeps a new node from joining a cluster that is past the level', async () => {

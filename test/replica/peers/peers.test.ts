@@ -22,10 +22,7 @@ describe('peers', () => {
     assert.equal(await peers.admit(older), undefined)
     machine.featureLevel = 1
     const refusal = await peers.admit(older)
-    assert.match(
-      refusal!.reason,
-      /n2 runs a release .* too old: .* level 1, .* Start it with a newer release/,
-    )
+    assert.match(refusal!.reason, /is at level 1, but n2 .* too old. Start it with a current release/)
     assert.equal(await peers.admit(n2(7)), undefined)
   })
 

@@ -4,6 +4,7 @@ import { type ArchiveStatus, setArchive } from '../../../client/operator-call.ts
 import { UnavailableError } from '../../../errors.ts'
 import { describeArchive, archiveOf, formatDuration, isArchiveFailing, summaryOf } from '../../../overview.ts'
 import { ENCRYPTION_LEVEL } from '../../../backup/encryption.ts'
+import { levelHeld, toError } from '../../../wire/error-detail.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import {
@@ -119,6 +120,10 @@ async function requireEncryptionLevel({ client, options }: Call): Promise<void> 
   const level = Math.max(0, ...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   if (level >= ENCRYPTION_LEVEL) return
   if (!status.leader) throw new UnavailableError(summaryOf(status))
+  const holders = status.nodes.flatMap(({ id, maxFeatureLevel = Infinity }) =>
+    maxFeatureLevel < ENCRYPTION_LEVEL ? (id ?? []) : [],
+  )
+  if (holders.length > 0) throw toError(levelHeld(ENCRYPTION_LEVEL, holders), { write: false })
   throw new UnavailableError(
     `an encrypted archive requires feature level ${ENCRYPTION_LEVEL}, but the cluster is at level ${level}: ` +
       'a node runs an older release, or has not been reachable since its upgrade. Nothing was changed',

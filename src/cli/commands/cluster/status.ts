@@ -199,6 +199,14 @@ function upgradeLines(status: ClusterStatus): string[] {
   const versions = versionsOf(status)
   const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   const holding = status.nodes.filter(({ maxFeatureLevel }) => maxFeatureLevel).map(({ id }) => id)
+  const passed = status.nodes
+    .filter(({ maxFeatureLevel = Infinity }) => maxFeatureLevel < level)
+    .map(({ id, maxFeatureLevel }) => `${maxFeatureLevel} on ${id}`)
+  if (passed.length > 0)
+    return [
+      `The feature level is ${level}, and has already passed --max-feature-level (${passed.join(', ')}). ` +
+        `It never goes down: remove the setting from ${holding.join(', ')}.`,
+    ]
   if (holding.length > 0)
     return [
       `The feature level is ${level}, held by ${holding.join(', ')}. To finish the upgrade, remove --max-feature-level.`,
