@@ -87,6 +87,8 @@ async function start() {
   const put = decodeCommand(new RecordedWrite('k').data)
   return {
     catchUp,
+    machine: replica.machine,
+    writeNow: () => finish(archiver.writeNow()),
     async write(operation: Operation = put.operation): Promise<number> {
       const request = new RecordedWrite('unused')
       replica.store.write({ ...put, operation }, request)
@@ -118,6 +120,21 @@ async function restoredLeases(timeline: Timeline, newestBase?: number): Promise<
   )
   return ids
 }
+
+describe('an archive beside a heavy writer', () => {
+  it('writes earlier revisions without waiting for the entry in progress', async () => {
+    await using node = await start()
+    const revision = await node.write()
+    let looks = 0
+    const written = node.writeNow()
+    // The limit lets an archiver that waits finish too.
+    Object.defineProperty(node.machine, 'isBusy', { get: () => ++looks < 1000, configurable: true })
+    await Promise.all([node.write(), written])
+    Reflect.deleteProperty(node.machine, 'isBusy')
+    assert.ok(looks < 1000, 'it waited')
+    assert.equal((await node.timeline()).end.revision, revision)
+  })
+})
 
 describe('an archive whose history is compacted after a failed upload', () => {
   async function staged(delay: number) {

@@ -24,6 +24,7 @@ class Leader {
   /** The reason for the latest refusal. */
   reason = ''
   readonly proposed: PendingWrite[] = []
+  readonly waiting: PendingRead[] = []
 
   private constructor(replica: Replica) {
     this.replica = replica
@@ -33,7 +34,7 @@ class Leader {
         clock: this.clock,
         maxResponseBytes: 1000,
         clusterTime: () => replica.machine.clusterTimeMs,
-        waitingRenewals: () => [],
+        waitingRenewals: () => this.waiting,
         propose: (entry) => this.proposed.push(entry),
       },
       () => this.status,
@@ -104,6 +105,43 @@ describe('the leader and its leases', () => {
     expiries[0]!()
     assert.deepEqual(leader.leases, [8n])
     assert.deepEqual(leader.pass(TTL - 2 * CHECK_MS), [])
+  })
+
+  it('does not extend a lease for a waiting renewal that will be denied', async () => {
+    const leader = await Leader.create()
+    for (const [lease, user] of [
+      [7n, 'root'],
+      [8n, 'deleted'],
+    ] as const) {
+      leader.grant(lease)
+      const leases = { leases: [lease], renew: true, keys: false }
+      const body = { keys: [], revision: 0, consistency: 'linearizable', leases } as const
+      leader.waiting.push({ user, body, succeed() {}, fail() {} })
+    }
+    const root = { type: 'rights', user: 'root', role: '', password: bytes(''), permission: null } as const
+    for (const action of ['addUser', 'enable'] as const) succeeded(leader.replica.run({ ...root, action }))
+    for (const expire of leader.pass(2 * TTL)) expire()
+    assert.deepEqual(leader.leases, [7n])
+  })
+
+  it('stamps the long leases of a large transaction only after its last part', async () => {
+    const leader = await Leader.create()
+    const { log, machine } = leader.replica
+    leader.replica.raise()
+    const step = { type: 'put', value: bytes('v'), previous: false, ttlMs: LONG_LEASE_MS } as const
+    const then = Array.from({ length: 5000 }, (_, i) => ({ ...step, key: bytes(`k${i}`) }))
+    const entry = log.command({
+      type: 'transaction',
+      conditions: [],
+      then,
+      otherwise: [],
+      maxAnswerBytes: 1e6,
+    })
+    while (machine.leases.size === 0) assert.equal(machine.applyPart(entry), undefined)
+    assert.deepEqual(leader.pass(2 * CHECK_MS), [])
+    succeeded(machine.apply(entry))
+    for (const stamp of leader.pass(CHECK_MS)) stamp()
+    assert.ok([...machine.leases.all()].every(({ renewedAtMs }) => renewedAtMs > 0))
   })
 
   it('restores the full TTL on each renewal, and reports the remaining time', async () => {

@@ -12,7 +12,7 @@ import type { Compression } from '../compression.ts'
 import type { openStore } from '../stores/open.ts'
 import { isBaseDue, mergeSegments, prune } from '../maintenance.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
-import { Feed, type FeedPosition } from './feed.ts'
+import { Feed, isReadable, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
 import { findConflict, findResumePosition, hasCurrentKeys } from './resume.ts'
 import { PeriodicTask } from './periodic-task.ts'
@@ -298,7 +298,7 @@ export class Archiver {
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
     const { clock, replica } = this.#deps
     this.#resumedAt = await replica.scheduler.pause(this.#resumedAt)
-    while (replica.machine.isBusy && !this.#signal.aborted) await nextTurn(clock)
+    while (!isReadable(replica.machine, upTo) && !this.#signal.aborted) await nextTurn(clock)
     // Nothing that happens after a change of keys may be written with the old ones.
     this.#signal.throwIfAborted()
     this.steps++

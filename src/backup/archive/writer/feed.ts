@@ -190,6 +190,17 @@ export class Feed {
   }
 }
 
+/**
+ * True unless an entry in progress may affect the records up to a revision. A feed that waited for every entry would
+ * read one batch per entry, and fall ever further behind a heavy writer. A standby's entries span many revisions.
+ */
+export function isReadable(
+  { archiveAndStandby, isBusy, isUnloaded, revision }: StateMachine,
+  upTo: number,
+): boolean {
+  return !isBusy || (upTo < revision && !isUnloaded && archiveAndStandby.following === undefined)
+}
+
 /** True while some events may exist only in the journal. */
 function needsJournal({ featureLevel, archiveAndStandby }: StateMachine): boolean {
   return featureLevel < Level.Identity || archiveAndStandby.events.hasOlder
