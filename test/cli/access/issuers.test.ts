@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { BalsaClient, type ClientOptions } from '../../../src/index.ts'
 import { archiveOf } from '../../../src/overview.ts'
-import { Level, NEWEST_LEVEL } from '../../../src/wire/feature-level.ts'
+import { Level } from '../../../src/wire/feature-level.ts'
 import { withToken } from '../../api/etcd/support/etcd-client.ts'
 import { callConsole } from '../../support/console.ts'
 import { AUDIENCE, IdentityProvider } from '../../support/identity-provider.ts'
@@ -256,6 +256,6 @@ describe('an issuer', () => {
     )
     await using reader = new BalsaClient({ endpoints: [restored.clientAddress] })
     assert.deepEqual((await reader.accessControl()).issuers, (await client.accessControl()).issuers)
-    assert.equal((await reader.status()).nodes[0]!.featureLevel, NEWEST_LEVEL)
+    assert.equal((await reader.status()).nodes[0]!.featureLevel, Level.Issuers)
   })
 })
