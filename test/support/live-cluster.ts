@@ -28,7 +28,8 @@ export async function startLiveNode(
   const times = { heartbeatMs: '10', electionMs: '50' }
   const flags = { id: 'n1', data: temporaryDirectory(), warmUp: 'off', ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
-  const logger = pino({ level: 'silent', base: { node: flags.id } }, log)
+  const level = log && 'logLevel' in settings ? config.logLevel : 'silent'
+  const logger = pino({ level, base: { node: flags.id } }, log)
   return startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })
 }
 
