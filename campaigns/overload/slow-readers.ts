@@ -8,6 +8,9 @@ import { MessageReader } from '../../src/rpc/message-framing.ts'
 /** The last value that a watch is sent. */
 export const LAST_VALUE = Buffer.from('the end of a run')
 
+/** The flow control window once a client reads. The default is much slower. */
+const WINDOW_BYTES = 4 * 1024 * 1024
+
 /** A client with one connection, which reads nothing until `reading` resolves. */
 export interface SlowReader {
   readonly address: string
@@ -26,6 +29,11 @@ export async function grpcCalls(
   requestOf: (call: number) => object,
 ): Promise<Outcome[]> {
   const session = connect(`http://${reader.address}`, { maxSessionMemory: 1000 }).on('error', () => {})
+  void reader.reading.then(() => {
+    if (session.destroyed || session.connecting) return
+    session.setLocalWindowSize(WINDOW_BYTES)
+    session.settings({ initialWindowSize: WINDOW_BYTES })
+  })
   const call = (request: object): Promise<Outcome> =>
     new Promise((resolve) => {
       const stream = session.request({

@@ -50,7 +50,7 @@ const etcdThree = (number: number) => ({ key: three(number).from, rangeEnd: thre
 const ALL = { key: blob(0), rangeEnd: END }
 
 const FEW: Shape = { clients: 3 }
-const MANY: Shape = { clients: 42, calls: 6 }
+const MANY: Shape = { clients: 42, calls: 3 }
 const WRITERS: Shape = { ...MANY, writes: true }
 
 function grpc(name: string, method: UnaryMethod, shape: Shape, requestOf: RequestOf): ValueCall {
@@ -120,7 +120,7 @@ const DELETE_ALL = { writes: true, change: (client: BalsaClient) => client.delet
 
 /** A test checks that these cover every method whose response can hold a value. */
 export const VALUE_CALLS: readonly ValueCall[] = [
-  grpc('balsa-get', KV.Get!, MANY, ({ number }) => ({ key: blob(number) })),
+  grpc('balsa-get', KV.Get!, { clients: 200 }, ({ number }) => ({ key: blob(number) })),
   grpc('balsa-get-past', KV.Get!, MANY, ({ number, next }) => ({ key: blob(number), revision: next - 1 })),
   grpc('balsa-get-many', KV.GetMany!, MANY, ({ number }) => ({
     keys: [0, 1, 2].map((i) => blob(number + i)),
@@ -135,7 +135,7 @@ export const VALUE_CALLS: readonly ValueCall[] = [
   })),
   library('get', (client, number) => client.get(blob(number))),
   library('get-many', (client, number) => client.getMany([0, 1, 2].map((i) => blob(number + i)))),
-  ...etcd('get', ETCD.kv.Range!, MANY, ({ number }) => ({ key: blob(number) })),
+  ...etcd('get', ETCD.kv.Range!, { clients: 200 }, ({ number }) => ({ key: blob(number) })),
   ...etcd('range', ETCD.kv.Range!, FEW, () => ALL),
   grpc('etcd-range-stream', ETCD.kv.RangeStream!, FEW, () => ALL),
   ...etcd('sort', ETCD.kv.Range!, { clients: 5 }, ({ number }) => ({

@@ -59,6 +59,7 @@ export const CHECKS = [
   check('large-damage', 45, 'the same in a store that starts from summaries', campaign('damage --seed SEED --large --count 100')),
   check('overload', 540, 'heavy clients that stall or kill a node', campaign('overload --no-latency-check'), { needs: ['h2load'] }),
   check('rate-limits', 60, 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
+  check('large-values', 600, 'responses that outgrow the memory limit', campaign('overload --large-values --memory 256')),
   check('work', 45, 'transactions that do too much work for their size', campaign('work --seed SEED')),
   check('http2', 35, 'HTTP/2 protocol errors', campaign('http2 --seed SEED --seconds 30')),
   check('fuzz', 60, 'input that crashes or hangs a parser', campaign('fuzz --short')),

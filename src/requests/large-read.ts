@@ -16,7 +16,7 @@ export interface LargeReadDeps {
 }
 
 /**
- * A range or multi-key read through Balsa's native API. If its response turns out to be large, it counts against the
+ * A read through Balsa's native API. If its response turns out to be large, it counts against the
  * node's budget until the client has consumed it. A read that must wait discards its result and runs again when
  * admitted, so that waiting uses no memory.
  */
@@ -60,6 +60,7 @@ export class LargeRead implements BudgetUser, ReadAdmission {
       return true
     }
     this.#stage = 'waiting'
+    this.#request.result = undefined
     if (isAdmitted) this.#reserve(extra)
     else if (!budget.enqueue(this, () => this.#reserve(extra))) this.#request.fail(tooBusy())
     return false

@@ -60,12 +60,16 @@ export class Router implements Completion {
     bytes?: Uint8Array,
   ): void {
     const request: Request = new Request(this, method, body, caller, responder, id, bytes)
-    if (method.mayBeLarge === true && this.#largeReads !== undefined) {
-      const read = request as Request<ReadRequest, ReadResponse>
-      const { pacing } = read.responder
-      if (pacing !== undefined) read.admission = new LargeRead(this.#largeReads, read, pacing)
-    }
+    if (method.mayBeLarge === true) this.#pace(request)
     this.#attempt(request)
+  }
+
+  /** Makes a read wait for the response budget if it turns out to be large. */
+  #pace(request: Request): void {
+    const read = request as Request<ReadRequest, ReadResponse>
+    const { pacing } = read.responder
+    if (pacing !== undefined && this.#largeReads !== undefined)
+      read.admission ??= new LargeRead(this.#largeReads, read, pacing)
   }
 
   #attempt(request: Request): void {
@@ -105,6 +109,7 @@ export class Router implements Completion {
   }
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
+    if (request.method.name === 'Get' && this.#deps.budget?.isTight === true) this.#pace(request)
     const { method, responder, admission } = request
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined

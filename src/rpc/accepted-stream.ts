@@ -177,11 +177,11 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
     this.#stream.resume()
   }
 
-  abort(): void {
+  abort(code: number = ErrorCode.Cancel): void {
     this.#listener = undefined
     this.context.backlog.streams.delete(this)
     clearTimeout(this.#timer)
-    this.#stream.reset(ErrorCode.Cancel)
+    this.#stream.reset(code)
     this.reportEnd(status.CANCELLED)
   }
 

@@ -26,6 +26,12 @@ export interface BudgetUser {
   evict(): void
 }
 
+/** An HTTP response that is complete in memory. */
+export interface HeldResponse {
+  destroy(): void
+  once(event: 'close', listener: () => void): unknown
+}
+
 interface Account {
   active: number
   readonly waiting: Map<BudgetUser, () => void>
@@ -55,6 +61,9 @@ export class ResponseBudget {
   readonly #stalled = new Set<BudgetUser>()
   #overdrawn: BudgetUser | undefined
   #reserved = 0
+  /** The sizes of the responses passed to `hold`, oldest first, and their sum. */
+  readonly #held = new Map<HeldResponse, number>()
+  #heldBytes = 0
   #waiting = 0
 
   /** @param backlog supplies the budget's size, and the unsent responses of all APIs, which count against it */
@@ -66,6 +75,35 @@ export class ResponseBudget {
     this.maxResponseBytes = backlog.limit < DEFAULT_BACKLOG_BYTES ? MAX_OVERDRAFT * backlog.limit : Infinity
     this.#maxReserved = backlog.limit / 2
     this.#maxActive = Math.max(1, Math.floor(this.#maxReserved / workingBytes))
+  }
+
+  /** True if even a response with a single large value must be admitted. That is not worth its cost otherwise. */
+  get isTight(): boolean {
+    return this.#backlog.bytes > this.#maxReserved
+  }
+
+  /**
+   * Counts a response that could not wait for admission, such as that of a write, until it closes. HTTP/1.1 has no
+   * backlog per connection, so the clients that have been waited for longest are disconnected if there are too many.
+   */
+  hold(response: HeldResponse, bytes: number): void {
+    if (bytes <= this.smallBytes) return
+    for (const oldest of this.#held.keys()) {
+      if (this.#heldBytes <= 2 * this.#backlog.limit) break
+      this.#forget(oldest)
+      oldest.destroy()
+    }
+    this.#held.set(response, bytes)
+    this.#heldBytes += bytes
+    this.#backlog.bytes += bytes
+    response.once('close', () => this.#forget(response))
+  }
+
+  #forget(response: HeldResponse): void {
+    const bytes = this.#held.get(response) ?? 0
+    this.#held.delete(response)
+    this.#heldBytes -= bytes
+    this.#backlog.bytes -= bytes
   }
 
   /** Admits a response if it does not have to wait. */

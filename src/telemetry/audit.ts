@@ -69,7 +69,7 @@ function auditorOf(machine: StateMachine, logger: Logger): Auditor {
       const keys: string[] = []
       let more = changes.next <= machine.revision
       while (more && keys.length < MAX_READ_KEYS)
-        more = changes.advance(CHUNK_BYTES, ({ key }) => keys.push(keyString(key)))
+        more = changes.advance(CHUNK_BYTES, ({ key }) => void keys.push(keyString(key)))
       const others = more ? changes.skip() : 0
       const hasChanged = mutableStateOf(machine).some((part, i) => part !== before[i])
       const lines =

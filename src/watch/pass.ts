@@ -27,13 +27,26 @@ export interface PassMember {
   readonly format: EventFormat<unknown>
 }
 
-/** Sends messages to a watcher. They contain the changes starting at `from`, and are complete up to revision `upTo`. */
-export type Deliver<Watcher> = (
-  watcher: Watcher,
-  messages: readonly unknown[],
-  from: WatchPosition,
-  upTo: number,
-) => void
+/** The events of one step for some watchers. They start at `from`, and are complete up to revision `upTo`. */
+export interface Delivery {
+  readonly from: WatchPosition
+  readonly upTo: number
+  /** Approximately. */
+  readonly bytes: number
+  /** True if the step starts or ends within a revision. */
+  readonly isPartial: boolean
+}
+
+/** Where a pass sends its events. */
+export interface Recipients<Watcher> {
+  /** True if the events should be encoded for this watcher. Later ones with the same events then get them too. */
+  admits(watcher: Watcher, delivery: Delivery): boolean
+  /** @param messages undefined if they were encoded for no one, in which case the watcher must leave the pass */
+  deliver(watcher: Watcher, messages: readonly unknown[] | undefined, delivery: Delivery): void
+}
+
+/** The approximate size of an encoded entry without its key and value. */
+const ENTRY_BYTES = 24
 
 /** Limits on how much a step reads. */
 export interface StepLimits {
@@ -63,6 +76,9 @@ interface Group<Watcher> {
 interface Selection {
   readonly event: WatchEvent | undefined
   readonly before: Selection | undefined
+  /** The size of all entries in the list, and of those that they replaced. */
+  readonly bytes: number
+  readonly previousBytes: number
   /** The most recently created extension of this list. */
   longer: Selection | undefined
   /** The number of groups that have exactly these events and have not been served yet. */
@@ -140,7 +156,7 @@ export class Pass<Watcher extends PassMember> {
    * Reads the next changes and delivers them. The state machine is only used before the first yield. Watchers may
    * join and leave during a step, but no other step may start. Throws DamagedDataError.
    */
-  *step(machine: StateMachine, limits: StepLimits, deliver: Deliver<Watcher>): Steps {
+  *step(machine: StateMachine, limits: StepLimits, recipients: Recipients<Watcher>): Steps {
     const from = this.position
     const events = this.#read(machine, limits)
     const step = ++this.#steps
@@ -175,15 +191,17 @@ export class Pass<Watcher extends PassMember> {
       if (this.position.offset > 0) (this.#unfinished ??= new Set()).add(group)
       const kind = `${group.previous} ${group.format.name}`
       let messages = selection.messages?.get(kind)
-      if (messages === undefined) {
-        messages = yield* encode(selection, group, upTo, limits.first)
-        if (selection.groups > 1) (selection.messages ??= new Map()).set(kind, messages)
-      }
-      if (--selection.groups === 0) selection.messages = undefined
+      const bytes = selection.bytes + (group.previous ? selection.previousBytes : 0)
+      const delivery = { from, upTo, bytes, isPartial: from.offset > 0 || this.position.offset > 0 }
       for (const [watcher, joinedAt] of group.watchers) {
-        if (joinedAt < step) deliver(watcher, messages, from, upTo)
+        if (joinedAt < step && messages === undefined && recipients.admits(watcher, delivery)) {
+          messages = yield* encode(selection, group, upTo, limits.first)
+          if (selection.groups > 1) (selection.messages ??= new Map()).set(kind, messages)
+        }
+        if (joinedAt < step) recipients.deliver(watcher, messages, delivery)
         yield
       }
+      if (--selection.groups === 0) selection.messages = undefined
     }
     this.sentUpTo = upTo
   }
@@ -196,11 +214,12 @@ export class Pass<Watcher extends PassMember> {
       const entry = entryOf(change)
       const key = keyOf(entry.key)
       const wantsPrevious = this.#withPrevious.has(key)
-      if (!wantsPrevious && !this.#withoutPrevious.has(key)) return
+      if (!wantsPrevious && !this.#withoutPrevious.has(key)) return 0
       const [copy, lease] = [copyOf(entry), leaseOf(change)]
       const old = wantsPrevious ? machine.replacedAt(position) : undefined
       const previous = old?.value === undefined ? undefined : copyOf(entryOf(old))
       events.push([key, { entry: copy, previous, lease }])
+      return key.length + sizeOf(previous)
     }
     const cursor = this.seek(machine)
     cursor.advance(maxBytes, take, before)
@@ -228,7 +247,13 @@ function* encode(
 }
 
 function selectionOf(event: WatchEvent | undefined, before: Selection | undefined): Selection {
-  return { event, before, longer: undefined, groups: 0, messages: undefined }
+  const bytes = (before?.bytes ?? 0) + sizeOf(event?.entry)
+  const previousBytes = (before?.previousBytes ?? 0) + sizeOf(event?.previous)
+  return { event, before, bytes, previousBytes, longer: undefined, groups: 0, messages: undefined }
+}
+
+function sizeOf(entry: KeyEntry | undefined): number {
+  return entry === undefined ? 0 : ENTRY_BYTES + entry.key.length + entry.value.length
 }
 
 function copyOf(entry: KeyEntry): KeyEntry {

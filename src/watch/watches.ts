@@ -6,7 +6,15 @@ import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
 import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor } from './events.ts'
-import { comparePositions, type Deliver, type PassMember, Pass, type WatchPosition } from './pass.ts'
+import {
+  comparePositions,
+  type Delivery,
+  type PassMember,
+  Pass,
+  type Recipients,
+  type WatchPosition,
+} from './pass.ts'
+import { isCounted, WatchBudget, type WatchOutput } from './budget.ts'
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
@@ -15,7 +23,7 @@ import type { Identity } from '../kv/access/identity.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
 import { StopError } from '../errors.ts'
 
-/** A step for live watchers reads about this many bytes. Only a large deletion produces more in one step. */
+/** A step for live watchers reads about this many bytes. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
 /** The same, for watchers that are catching up. */
 const CATCH_UP_STEP_BYTES = 256 * 1024
@@ -32,6 +40,8 @@ export interface WatchesDeps {
   readonly scheduler: Scheduler
   /** The limit for `refusalOf`. Default: none. */
   readonly maxWatches?: number | undefined
+  /** The memory for events that clients have not read yet, in bytes. Default: unlimited. */
+  readonly maxBytes?: number | undefined
   /** True if this node knows a leader, and so would learn of new changes. */
   isCurrent(): boolean
   /**
@@ -53,6 +63,8 @@ export interface WatchSink<Message = Uint8Array> {
   readonly connection?: unknown
   /** True if the client has too much unread data. Sending then pauses. */
   readonly congested: boolean
+  /** Absent if the watch has no stream of its own. */
+  readonly output?: WatchOutput
   send(message: Message): void
   /** Ends the watch, after all messages sent so far. */
   end(): void
@@ -60,7 +72,7 @@ export interface WatchSink<Message = Uint8Array> {
 
 interface Watcher extends PassMember {
   readonly sink: WatchSink<unknown>
-  /** Undefined until it is assigned to a pass, and while its client is not reading. */
+  /** Undefined until it is assigned to a pass, and while it waits for its client or for memory. */
   pass: Pass<Watcher> | undefined
   /** The position of the next change to send, while it is not in a pass. */
   from: WatchPosition
@@ -95,8 +107,8 @@ export interface OpenWatch {
 /**
  * All of a node's watches. Watchers at the same position in the history share a pass over it. A pass that catches up
  * with another merges with it, and eventually with the live pass, which receives changes as they are applied. A
- * watcher whose client stops reading drops out and later resumes from the stored history, so it blocks no one and
- * nothing is buffered for it. If it falls behind the compaction point, it gets an error.
+ * watcher whose client stops reading drops out and later resumes from the stored history, so nothing more is
+ * buffered for it. If it falls behind the compaction point, it gets an error.
  *
  * Every message states the revision up to which everything has been sent. This travels in the same stream as the
  * events, so it cannot overtake them.
@@ -104,6 +116,7 @@ export interface OpenWatch {
 export class Watches {
   readonly #deps: WatchesDeps
   readonly #quota: WatchQuota
+  readonly #budget: WatchBudget<Watcher>
   readonly #connections = new Map<unknown, ConnectionWatchers>()
   /** The connections that are due for progress messages. */
   readonly #due = new Set<ConnectionWatchers>()
@@ -127,6 +140,7 @@ export class Watches {
   constructor(deps: WatchesDeps) {
     this.#deps = deps
     this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
+    this.#budget = new WatchBudget(deps.clock, deps.maxBytes ?? Infinity, (watcher) => this.#drained(watcher))
     this.#accessControl = deps.state.machine.accessControl
     const task = (job: () => Steps, priority: Priority = Priority.Response): Task =>
       new Task(deps.scheduler, priority, job, (error) => this.#recover(error))
@@ -240,12 +254,26 @@ export class Watches {
     close: (watcher) => this.#remove(watcher),
   }
 
-  readonly #deliver: Deliver<Watcher> = (watcher, messages, from, upTo) => {
+  readonly #recipients: Recipients<Watcher> = {
+    admits: (watcher, delivery) =>
+      !isCounted(delivery) || (!watcher.sink.congested && this.#budget.admits(watcher, delivery)),
+    deliver: (watcher, messages, delivery) => this.#deliver(watcher, messages, delivery),
+  }
+
+  #deliver(watcher: Watcher, messages: readonly unknown[] | undefined, delivery: Delivery): void {
+    const { sink } = watcher
+    const { from, upTo } = delivery
     if (!this.#checkAccess(watcher)) return
-    if (watcher.sink.congested) return this.#stall(watcher, from)
+    if (sink.congested) return this.#stall(watcher, from)
+    if (messages === undefined) {
+      this.#stall(watcher, from)
+      return this.#budget.wait(watcher, delivery)
+    }
     watcher.told = upTo
     watcher.isIdle = false
-    for (const message of messages) watcher.sink.send(message)
+    if (isCounted(delivery) && sink.output !== undefined)
+      this.#budget.hold(watcher, messages, delivery, () => sendAll(sink, messages))
+    else sendAll(sink, messages)
   }
 
   /**
@@ -272,7 +300,8 @@ export class Watches {
   }
 
   #drained(watcher: Watcher): void {
-    if (watcher.pass === undefined && !watcher.isClosed && !watcher.sink.congested) this.#resume(watcher)
+    if (watcher.pass !== undefined || watcher.isClosed || this.#budget.isWaiting(watcher)) return
+    if (!watcher.sink.congested) this.#resume(watcher)
   }
 
   #resume(watcher: Watcher): void {
@@ -296,6 +325,7 @@ export class Watches {
       this.#connections.delete(connection)
     }
     this.#size--
+    this.#budget.remove(watcher)
     this.#quota.count(connection, watcher.request, -1)
     this.#resume(watcher)
   }
@@ -348,7 +378,12 @@ export class Watches {
     }
     this.#transfer(watcher, this.#live)
     if (watcher.told < head.next - 1)
-      this.#deliver(watcher, [progressMessage(watcher.format)], head, head.next - 1)
+      this.#deliver(watcher, [progressMessage(watcher.format)], {
+        from: head,
+        upTo: head.next - 1,
+        bytes: 0,
+        isPartial: false,
+      })
   }
 
   *#deliverLive(): Steps {
@@ -362,7 +397,7 @@ export class Watches {
         this.#live = undefined
         this.#addPass(live)
       } else if (next <= machine.revision) {
-        yield* live.step(machine, { maxBytes: LIVE_STEP_BYTES }, this.#deliver)
+        yield* live.step(machine, { maxBytes: LIVE_STEP_BYTES }, this.#recipients)
         if (live.position.next > this.#deps.state.machine.revision) continue
         this.#wakePasses()
         yield NEXT_TURN
@@ -435,7 +470,7 @@ export class Watches {
         this.#tasks.live.isRunning ? this.#head.next : Infinity,
       )
       const first = machine.compactedRevision > 0 ? machine.compactedRevision + 1 : 0
-      yield* pass.step(machine, { maxBytes: CATCH_UP_STEP_BYTES, before, first }, this.#deliver)
+      yield* pass.step(machine, { maxBytes: CATCH_UP_STEP_BYTES, before, first }, this.#recipients)
     }
     const progressMessage = progressMessageFor(pass.position.next - 1)
     for (const watcher of pass.watchers()) {
@@ -512,10 +547,11 @@ export class Watches {
       for (const watcher of connection.watchers) {
         const { pass, sink, isIdle } = watcher
         // The client may always have other responses queued. That must not stall a watch forever.
-        if (pass === undefined) this.#drained(watcher)
+        if (pass === undefined && !this.#budget.isWaiting(watcher)) this.#drained(watcher)
         else if (this.#deps.isCurrent() && this.#checkAccess(watcher)) {
           watcher.isIdle = true
-          const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#deps.state.machine.revision))
+          const sentUpTo = pass?.sentUpTo ?? watcher.from.next - 1
+          const revision = Math.max(watcher.told, Math.min(sentUpTo, this.#deps.state.machine.revision))
           if (revision !== last.revision) last = { revision, messageIn: progressMessageFor(revision) }
           if (isIdle && !sink.congested) sink.send(last.messageIn(watcher.format))
         }
@@ -523,6 +559,10 @@ export class Watches {
       }
     }
   }
+}
+
+function sendAll(sink: WatchSink<unknown>, messages: readonly unknown[]): void {
+  for (const message of messages) sink.send(message)
 }
 
 interface WatchControls {

@@ -69,16 +69,19 @@ class Client implements IncomingStream {
 }
 
 /** A node with room for one large response, whose ranges have ten entries. */
-function setUp(readMs = 0) {
+function setUp(readMs = 0, entry = ENTRY) {
   const clock = new ManualClock()
-  const budget = new ResponseBudget(clock, new NodeBacklog(2 * 2 ** 20))
+  const backlog = new NodeBacklog(2 * 2 ** 20)
+  const budget = new ResponseBudget(clock, backlog)
+  const requests: PendingRead[] = []
   const served: number[] = []
   function read(request: PendingRead): void {
     const { keys, range, pageBytes = Infinity } = request.body
     clock.spend(readMs)
+    requests.push(request)
     if (range === undefined) {
       served.push(keys.length)
-      return request.succeed({ revision: 1, entries: keys.map(() => (readMs > 0 ? undefined : ENTRY)) })
+      return request.succeed({ revision: 1, entries: keys.map(() => (readMs > 0 ? undefined : entry)) })
     }
     const entries = new EncodedEntries(Math.min(pageBytes, 2 ** 22))
     while (entries.length < (range.limit || 10) && entries.addEntry(ENTRY, false));
@@ -113,7 +116,7 @@ function setUp(readMs = 0) {
     )
     return state
   }
-  return { clock, budget, served, connect, unary }
+  return { clock, backlog, budget, requests, served, connect, unary }
 }
 
 describe("large reads through Balsa's API", () => {
@@ -127,6 +130,30 @@ describe("large reads through Balsa's API", () => {
     client.read()
     await clock.settle()
     assert.deepEqual([client.responses.slice(4), served], [['2 read'], [10]])
+  })
+
+  it('keep no result while they wait', async () => {
+    const { clock, connect, requests } = setUp()
+    connect(1).request(getMany(5), getMany(5))
+    await clock.settle()
+    assert.deepEqual(
+      requests.map((request) => Reflect.get(request, 'result') !== undefined),
+      [true, false],
+    )
+  })
+
+  it('include those of a single value once many responses are unread', async () => {
+    const { backlog, clock, connect } = setUp(0, { ...ENTRY, value: Buffer.alloc(500_000) })
+    const client = connect(1)
+    for (const expected of [2, 3]) {
+      client.request(getMany(1), getMany(1))
+      await clock.settle()
+      assert.equal(client.responses.length, expected)
+      backlog.bytes = backlog.limit
+    }
+    client.read()
+    await clock.settle()
+    assert.equal(client.responses.length, 4)
   })
 
   it('wait for other users of the budget, and are skipped if their client has disconnected', async () => {

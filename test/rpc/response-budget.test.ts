@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
 import { NodeBacklog } from '../../src/rpc/backlog.ts'
 import { ResponseBudget, STALL_MS } from '../../src/rpc/response-budget.ts'
@@ -29,6 +31,19 @@ describe('the response budget', () => {
     const [a1, a2, a3, b1] = [start('a1', 'a'), start('a2', 'a'), start('a3', 'a'), start('b1', 'b')]
     for (const user of [a2, a1, b1, a3]) budget.release(user)
     assert.deepEqual(events, ['b1 admitted', 'a3 admitted'])
+  })
+
+  it('counts complete HTTP responses until they close, and drops the oldest of too many', async () => {
+    const { budget } = setUp(1)
+    const responses = Array.from({ length: 5 }, () => new PassThrough())
+    for (const response of responses) budget.hold(response, 2 * MiB)
+    assert.deepEqual(
+      responses.map(({ destroyed }) => destroyed),
+      [true, true, false, false, false],
+    )
+    assert.equal(budget.isTight, true)
+    await Promise.all(responses.map((response) => once(response.destroy(), 'close')))
+    assert.equal(budget.isTight, false)
   })
 
   it('leaves room for other connections', () => {

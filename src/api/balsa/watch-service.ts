@@ -1,6 +1,7 @@
 import { rangeProblem, type RequestLimits } from '../../replica/store.ts'
 import type { IncomingListener, IncomingStream, StreamHandler } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
+import type { WatchOutput } from '../../watch/budget.ts'
 import { WATCH_RESPONSE_FORMAT } from '../../watch/events.ts'
 import type { OpenWatch, Watches, WatchSink } from '../../watch/watches.ts'
 import { WireError } from '../../wire/protobuf.ts'
@@ -32,7 +33,9 @@ export function watchHandler(deps: WatchHandlerDeps): StreamHandler {
  */
 const MAX_UNSENT_BYTES = 1024 * 1024
 
-class WatchStream implements IncomingListener, WatchSink {
+class WatchStream implements IncomingListener, WatchSink, WatchOutput {
+  readonly isBuffering = false
+  sentBytes = 0
   readonly #deps: WatchHandlerDeps
   readonly #client: IncomingStream
   #watch: OpenWatch | undefined
@@ -124,7 +127,21 @@ class WatchStream implements IncomingListener, WatchSink {
     return this.#client.unsentBytes > MAX_UNSENT_BYTES || this.#client.congested
   }
 
+  get output(): WatchOutput {
+    return this
+  }
+
+  get unsentBytes(): number {
+    return this.#client.unsentBytes
+  }
+
+  evict(): void {
+    this.closed()
+    this.#client.abort()
+  }
+
   send(message: Uint8Array): void {
+    this.sentBytes += message.length
     const isExpired = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
     // The client reconnects and then gets a token-expired error.
     if (isExpired) this.#client.end()

@@ -65,6 +65,7 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
         (PUBLIC_METHODS.has(name) ? undefined : accessControl.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
       const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
+      deps.budget.hold(response, sentBytes)
       account?.bytes.take(sentBytes)
       span?.end(grpcStatus.OK)
     } catch (error) {
@@ -164,13 +165,14 @@ function fail(
 /** Returns the length of the body. */
 function send(response: PlainResponse, status: number, body: unknown): number {
   if (response.destroyed) return 0
-  const text = JSON.stringify(body)
+  // A socket would keep both a string and its own copy.
+  const bytes = Buffer.from(JSON.stringify(body))
   response.writeHead(status, {
     'Content-Type': 'application/json',
-    'Content-Length': Buffer.byteLength(text),
+    'Content-Length': bytes.length,
     'Cache-Control': 'no-store',
     'X-Content-Type-Options': 'nosniff',
   })
-  response.end(text)
-  return text.length
+  response.end(bytes)
+  return bytes.length
 }

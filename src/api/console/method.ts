@@ -7,6 +7,7 @@ import type { NodeDescription, ReadStatus } from '../balsa/cluster-service.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Tracer } from '../../rpc/tracer.ts'
+import type { ResponseBudget } from '../../rpc/response-budget.ts'
 import type { Router } from '../../requests/router.ts'
 import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
@@ -24,6 +25,7 @@ export interface ConsoleDeps {
   readonly recorder: Pick<RaftRecorder, 'report' | 'now'>
   /** Undefined unless the node belongs to a local cluster. */
   readonly controlNode: ControlNode | undefined
+  readonly budget: Pick<ResponseBudget, 'hold'>
   readonly router: Router
   readonly admission: Admission
   readonly callers: Callers

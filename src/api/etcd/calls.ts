@@ -59,6 +59,10 @@ export function statusOf(error: unknown): CallStatus {
 /** The server side of a stream, backed by either a gRPC stream or a JSON request. */
 export interface EtcdStream extends IncomingStream {
   readonly context: { readonly headers: { get(name: string): string | undefined } }
+  /** The total size of the messages passed to `send`. */
+  readonly sentBytes: number
+  /** @param code the HTTP/2 error code */
+  abort(code?: number): void
   /** Sends the response headers now instead of with the first message. */
   sendHeaders(): void
   send(message: OutgoingMessage): void

@@ -52,10 +52,17 @@ export class PacedResponse {
   /** Rejects with EtcdError, possibly after part of the response has been sent. */
   send(call: UnaryCall): Promise<void> {
     return ReadJob.run(this.#node, call, async (job) => {
-      const parts = await job.withRestarts(this.build)
+      const { budget } = job.node
+      let parts = await job.withRestarts(this.build)
+      // A single large value fits in one page, so it was read without admission.
+      if (budget.isTight && lengthOf(parts) > budget.smallBytes && !job.tryAdmit()) {
+        parts.length = 0
+        await job.admit()
+        parts = await job.withRestarts(this.build)
+      }
       const length = lengthOf(parts)
       if (length > MAX_MESSAGE_BYTES) throw errors.responseTooLarge
-      if (length > job.node.budget.smallBytes && job.isLarge && call.respondInSlices !== undefined) {
+      if (length > budget.smallBytes && job.isLarge && call.respondInSlices !== undefined) {
         const body = call.respondInSlices(length)
         for await (const bytes of drain(parts))
           for (let at = 0; at < bytes.length; at += SLICE_BYTES) {

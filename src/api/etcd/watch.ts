@@ -1,6 +1,9 @@
 import { type Timer, sleep } from '../../clock.ts'
 import type { IncomingListener } from '../../rpc/message-stream.ts'
 import { needsLeader } from '../../rpc/caller-headers.ts'
+import { ErrorCode } from '../../rpc/http2/frames.ts'
+import { sizeOf } from '../../rpc/message-framing.ts'
+import type { WatchOutput } from '../../watch/budget.ts'
 import { statusName } from '../../rpc/status.ts'
 import { Priority, type Scheduler } from '../../scheduler.ts'
 import type { Callers } from '../../requests/callers.ts'
@@ -12,7 +15,7 @@ import { hasCredentials } from './store.ts'
 import { encodeResponse, statusOf, type EtcdStream, decodeRequest } from './calls.ts'
 import type { EventFormat } from '../../watch/events.ts'
 import type { OpenWatch, WatchSink } from '../../watch/watches.ts'
-import { Writer, NO_BYTES, bytesFieldSize } from '../../wire/protobuf.ts'
+import { Writer, bytesFieldSize } from '../../wire/protobuf.ts'
 import type { KeyRange } from '../../wire/range.ts'
 import { keyEntrySize } from '../../wire/reads.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
@@ -87,6 +90,11 @@ export class WatchStream implements IncomingListener {
       method: deps.method,
       stream,
       isCongested: this.#isCongested,
+      evict: () => {
+        this.closed()
+        // etcd's client reconnects after this code, but not after a cancellation.
+        stream.abort(ErrorCode.InternalError)
+      },
       onEnd: (id, cancellation) => {
         this.#watchers.delete(id)
         if (cancellation === undefined) this.#fail(errors.stopped)
@@ -310,7 +318,13 @@ const FRAGMENT_BYTES = 1_500_000
 /** Events of at least this many bytes are shared between watches instead of being copied. */
 const SHARED_BYTES = 4096
 
-/** A watch is canceled if one revision's changes exceed this size, which only a very large delete can cause. */
+/** A response with an event of this size is assembled for each watch, which costs less than a second copy. */
+const LARGE_EVENT_BYTES = 64 * 1024
+
+/**
+ * A watch is canceled if one revision's changes exceed this size, or less on a small node. Fragments cannot be sent any
+ * earlier: etcd's client drops them if another response on the stream comes between them.
+ */
 const MAX_BUFFERED_BYTES = 128 * 1024 * 1024
 
 /** Values of the `FilterType` enum. */
@@ -324,6 +338,7 @@ export interface WatcherDeps {
   readonly stream: EtcdStream
   /** True if the client has a large backlog. `drained` is called when the watch can continue. */
   readonly isCongested: () => boolean
+  readonly evict: () => void
   /** Called when the server ends a watch: with the final response, or with nothing if the whole stream must end. */
   readonly onEnd: (id: string, cancellation?: WatchCancellation) => void
 }
@@ -335,7 +350,7 @@ export interface WatchCancellation {
 }
 
 /** One watch on a stream. */
-export class Watcher implements WatchSink<EtcdEventBatch> {
+export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
   readonly user: Identity
   readonly #deps: WatcherDeps
   readonly #id: string
@@ -430,7 +445,28 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
     return this.#deps.isCongested()
   }
 
+  get output(): WatchOutput {
+    return this
+  }
+
+  get sentBytes(): number {
+    return this.#deps.stream.sentBytes
+  }
+
+  get unsentBytes(): number {
+    return this.#deps.stream.unsentBytes
+  }
+
+  get isBuffering(): boolean {
+    return this.#buffered.length > 0
+  }
+
+  evict(): void {
+    this.#deps.evict()
+  }
+
   send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
+    if (this.#hasEnded) return
     // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
     if (this.#expiresAtMs < Infinity && Date.now() >= this.#expiresAtMs)
       return queueMicrotask(() => this.#end())
@@ -461,7 +497,9 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
       ({ isDeletion }) => filters?.includes(isDeletion ? NO_DELETIONS : NO_PUTS) !== true,
     )
     const incomplete =
-      filters === undefined ? unfinished : concatEvents(wanted.filter((event) => event.revision > revision))
+      wanted.length === events.length
+        ? unfinished
+        : partsOf(wanted.filter((event) => event.revision > revision))
     // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
       const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
@@ -472,12 +510,13 @@ export class Watcher implements WatchSink<EtcdEventBatch> {
       if (all.length > 0) this.#respond(all, revision)
     }
     if (incomplete.length === 0) return
-    this.#buffered.push(incomplete)
-    this.#bufferedBytes += incomplete.length
-    if (this.#bufferedBytes <= MAX_BUFFERED_BYTES) return
+    this.#buffered.push(...incomplete)
+    this.#bufferedBytes += sizeOf(incomplete)
+    if (this.#bufferedBytes <= Math.min(MAX_BUFFERED_BYTES, this.#deps.node.budget.maxResponseBytes / 2))
+      return
     // Report it as a compaction, so that the client rereads everything.
     const next = events.at(-1)!.revision + 1
-    queueMicrotask(() => this.#end({ compact_revision: next }))
+    this.#end({ compact_revision: next })
   }
 
   end(): void {
@@ -541,19 +580,20 @@ export interface EtcdEventBatch {
   readonly revision: number
   readonly events: readonly EncodedEvent[]
   readonly error: ErrorDetail | undefined
-  /** A WatchResponse with all the events but no watch ID. Undefined if the last revision is incomplete. */
+  /** A WatchResponse with all the events but no watch ID. Undefined if one is large, or its revision incomplete. */
   readonly response: Uint8Array | undefined
   /**
-   * The concatenated events of the incomplete revision; empty if there is none. One revision can have millions of
+   * The events of the incomplete revision; empty if there is none. One revision can have millions of
    * events, so all watchers share these bytes until it is complete.
    */
-  readonly unfinished: Uint8Array
+  readonly unfinished: readonly Uint8Array[]
 }
 
 /** Creates the format that encodes watch events for etcd clients. */
 export function etcdEventFormat(node: EtcdNode): EventFormat<EtcdEventBatch> {
   const responseOf = (revision: number, events: readonly EncodedEvent[]): Uint8Array | undefined => {
     if (events.length === 0 || events.at(-1)!.revision > revision) return undefined
+    if (events.some(({ bytes }) => bytes.length >= LARGE_EVENT_BYTES)) return undefined
     const writer = new Writer(events.reduce((sum, { bytes }) => sum + bytes.length, 48))
     node.writeHeader(writer, revision)
     for (const { bytes } of events) writer.raw(bytes)
@@ -572,18 +612,19 @@ export function etcdEventFormat(node: EtcdNode): EventFormat<EtcdEventBatch> {
           return (size += encoded.bytes.length)
         },
         finish(revision) {
-          const unfinished = concatEvents(events.filter((event) => event.revision > revision))
+          const unfinished = partsOf(events.filter((event) => event.revision > revision))
           return { revision, events, error: undefined, response: responseOf(revision, events), unfinished }
         },
       }
     },
-    errorMessage: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: NO_BYTES }),
+    errorMessage: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: [] }),
   }
 }
 
-/** Concatenates encoded events. */
-export function concatEvents(events: readonly EncodedEvent[]): Uint8Array {
-  return events.length === 0 ? NO_BYTES : Buffer.concat(events.map(({ bytes }) => bytes))
+/** Concatenates encoded events, unless they are so large that a buffer for each costs little. */
+function partsOf(events: readonly EncodedEvent[]): readonly Uint8Array[] {
+  const parts = events.map(({ bytes }) => bytes)
+  return sizeOf(parts) >= parts.length * SHARED_BYTES ? parts : [Buffer.concat(parts)]
 }
 
 function encodeEvent({ entry, previous }: WatchEvent): EncodedEvent {

@@ -103,7 +103,7 @@ export class ChangeCursor implements ChangeRead {
         this.#position = position + 1
         this.#delivered++
         budget -= CHANGE_BYTES + (row.value?.length ?? 0)
-        onChange(row, undoLog.record(this.#undoNumber).location)
+        budget -= onChange(row, undoLog.record(this.#undoNumber).location) ?? 0
         this.#undoNumber = undoLog.after(this.#undoNumber)
       }
       // This row is still open, so the next changes will be appended to it.

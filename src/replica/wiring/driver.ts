@@ -34,6 +34,8 @@ export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapsh
 export interface DriverConfig extends DriverSettings {
   /** Default: no limit. */
   readonly maxWatches?: number
+  /** The memory for unread responses, in bytes. Default: no limit. */
+  readonly responseBytes?: number
   /** If set, clients can log in with a certificate. */
   readonly tlsCa?: string | undefined
   /** The minimum amount of log to keep for followers, in bytes. */
@@ -87,6 +89,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     failed,
     onError: events.onError,
     maxWatches: config.maxWatches,
+    maxBytes: config.responseBytes,
     isCurrent: () => driver.status.leader !== undefined,
     mayServe: () => guard.notServing === undefined,
   })

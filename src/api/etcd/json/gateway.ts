@@ -110,6 +110,7 @@ export function jsonGateway(
     const bytes = sizeOf(message)
     if (bytes <= SMALL_BYTES) return sendText(response, 200, JSON_TYPE, [...chunks].join(''))
     if (response.destroyed) return
+    node.budget.hold(response, bytes)
     const stallTimer = setTimeout(() => response.destroy(), STALL_TIMEOUT_MS).unref()
     response.once('close', () => clearTimeout(stallTimer))
     response.writeHead(200, { 'Content-Type': JSON_TYPE })
