@@ -47,9 +47,7 @@ export async function tryLargeValues(options: Options): Promise<number> {
         sleep(TIMEOUT_MS, ['timed out'], { ref: false }),
       ])
       clearInterval(sampler)
-      const isServed =
-        outcomes.includes('complete') || (call.isTooLarge === true && outcomes.length === call.clients)
-      const hasPassed = isServed && peak <= options.memory && cluster.deaths().length === 0
+      const hasPassed = isServed(call, outcomes) && peak <= options.memory && cluster.deaths().length === 0
       const counts = [...new Set(outcomes)].map(
         (kind) => `${outcomes.filter((each) => each === kind).length} ${kind}`,
       )
@@ -61,6 +59,14 @@ export async function tryLargeValues(options: Options): Promise<number> {
   }
   console.log(`${total - failed} passed, ${failed} failed, 0 skipped`)
   return failed
+}
+
+function isServed({ isPaced, isTooLarge }: ValueCall, outcomes: readonly Outcome[]): boolean {
+  if (isTooLarge === true)
+    return outcomes.every((outcome) => /^(complete|compacted|status \d+)$/.test(outcome))
+  return isPaced === true
+    ? outcomes.every((outcome) => outcome === 'complete')
+    : outcomes.includes('complete')
 }
 
 async function run(

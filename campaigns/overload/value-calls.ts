@@ -31,6 +31,8 @@ export interface ValueCall {
   readonly writes?: boolean
   /** True if a node may refuse every one of the calls. */
   readonly isTooLarge?: boolean
+  /** True if every call must complete. Otherwise a node may drop some of the slow readers. */
+  readonly isPaced?: boolean
   /** Runs once the calls are under way. */
   readonly change?: (client: BalsaClient) => Promise<unknown>
   run(reader: SlowReader, situation: Situation, client: BalsaClient): Promise<Outcome[]>
@@ -51,6 +53,7 @@ const ALL = { key: blob(0), rangeEnd: END }
 
 const FEW: Shape = { clients: 3 }
 const MANY: Shape = { clients: 42, calls: 3 }
+const CROWD: Shape = { clients: 200, isPaced: true }
 const WRITERS: Shape = { ...MANY, writes: true }
 
 function grpc(name: string, method: UnaryMethod, shape: Shape, requestOf: RequestOf): ValueCall {
@@ -120,7 +123,7 @@ const DELETE_ALL = { writes: true, change: (client: BalsaClient) => client.delet
 
 /** A test checks that these cover every method whose response can hold a value. */
 export const VALUE_CALLS: readonly ValueCall[] = [
-  grpc('balsa-get', KV.Get!, { clients: 200 }, ({ number }) => ({ key: blob(number) })),
+  grpc('balsa-get', KV.Get!, CROWD, ({ number }) => ({ key: blob(number) })),
   grpc('balsa-get-past', KV.Get!, MANY, ({ number, next }) => ({ key: blob(number), revision: next - 1 })),
   grpc('balsa-get-many', KV.GetMany!, MANY, ({ number }) => ({
     keys: [0, 1, 2].map((i) => blob(number + i)),
@@ -130,12 +133,12 @@ export const VALUE_CALLS: readonly ValueCall[] = [
     range: { from: blob(number), to: Buffer.concat([blob(number), Buffer.of(0)]), changes: true },
   })),
   grpc('balsa-failed-swap', KV.CompareAndSwap!, MANY, ({ number }) => ({ key: blob(number), absent: true })),
-  grpc('balsa-txn-range', KV.Transaction!, MANY, ({ number }) => ({
+  grpc('balsa-txn-range', KV.Transaction!, { clients: 100 }, ({ number }) => ({
     transaction: { then: [{ transaction: { then: [{ range: three(number) }] } }] },
   })),
   library('get', (client, number) => client.get(blob(number))),
   library('get-many', (client, number) => client.getMany([0, 1, 2].map((i) => blob(number + i)))),
-  ...etcd('get', ETCD.kv.Range!, { clients: 200 }, ({ number }) => ({ key: blob(number) })),
+  ...etcd('get', ETCD.kv.Range!, CROWD, ({ number }) => ({ key: blob(number) })),
   ...etcd('range', ETCD.kv.Range!, FEW, () => ALL),
   grpc('etcd-range-stream', ETCD.kv.RangeStream!, FEW, () => ALL),
   ...etcd('sort', ETCD.kv.Range!, { clients: 5 }, ({ number }) => ({

@@ -80,8 +80,9 @@ export class LargeRead implements BudgetUser, ReadAdmission {
     this.#deps.budget.release(this)
   }
 
-  /** The response has already been handed to the connection, where the limits on unread responses apply. */
+  /** The response has already been handed to the connection, and may stay there while the node has room. */
   evict(): void {
+    if (this.#deps.budget.isExceeded) this.#pacing.drop()
     this.release()
   }
 

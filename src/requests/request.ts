@@ -76,6 +76,8 @@ export interface Responder<Result> {
 export interface Pacing<Result> {
   /** Like `succeeded`. Calls `sent` once the response has left this process, unless the client disconnects first. */
   send(result: Result, request: Request<unknown, Result>, sent: () => void): void
+  /** Discards a response that the client is not reading, along with its stream. */
+  drop(): void
   /** Calls `run` if the client cancels or disconnects. Returns an unsubscribe function. */
   whenGone(run: () => void): () => void
 }

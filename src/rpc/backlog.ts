@@ -1,4 +1,6 @@
 import { type Clock, systemClock } from '../clock.ts'
+import { ErrorCode } from './http2/frames.ts'
+import type { Http2Stream } from './http2/stream.ts'
 
 /** A client's reads are rejected while its backlog exceeds this many bytes. */
 const CONGESTED_BYTES = 16 * 1024 * 1024
@@ -24,6 +26,10 @@ const SMALL_BACKLOG_BYTES = 1024 * 1024
  */
 const LOW_WATER_BYTES = CONGESTED_BYTES / 2
 
+/** Complete responses of at least this many bytes may together take this multiple of the node's limit. */
+const MIN_HELD_BYTES = 128 * 1024
+const MAX_HELD_FACTOR = 3
+
 /** The limit for a node with plenty of memory, in bytes. */
 export const DEFAULT_BACKLOG_BYTES = 256 * 1024 * 1024
 
@@ -37,10 +43,35 @@ export class NodeBacklog {
    */
   readonly limit: number
   readonly clock: Pick<Clock, 'now'>
+  /** Oldest first. */
+  readonly #held = new Set<{ readonly bytes: number; drop(): void }>()
+  #heldBytes = 0
 
   constructor(limit = DEFAULT_BACKLOG_BYTES, clock: Pick<Clock, 'now'> = systemClock()) {
     this.limit = limit
     this.clock = clock
+  }
+
+  /**
+   * Registers a response that could not wait for the response budget, such as that of a write. The limits per client
+   * do not help against many clients with one each, so the oldest are dropped if there are too many.
+   *
+   * @returns the function to call once it has left; undefined if it is too small to count
+   */
+  hold(bytes: number, drop: () => void): (() => void) | undefined {
+    if (bytes < MIN_HELD_BYTES) return undefined
+    for (const oldest of this.#held) {
+      if (this.#heldBytes <= MAX_HELD_FACTOR * this.limit) break
+      this.#held.delete(oldest)
+      this.#heldBytes -= oldest.bytes
+      oldest.drop()
+    }
+    const held = { bytes, drop }
+    this.#held.add(held)
+    this.#heldBytes += bytes
+    return () => {
+      if (this.#held.delete(held)) this.#heldBytes -= bytes
+    }
   }
 }
 
@@ -59,6 +90,13 @@ export class Backlog {
 
   constructor(node: NodeBacklog) {
     this.#node = node
+  }
+
+  /** See `NodeBacklog.hold`. The stream has been sent a whole response, and has no other listener. */
+  hold(stream: Http2Stream): void {
+    // Not EnhanceYourCalm, which clients report as RESOURCE_EXHAUSTED: that would claim that a write was not applied.
+    const closed = this.#node.hold(stream.unsentBytes, () => stream.reset(ErrorCode.InternalError))
+    if (closed !== undefined) stream.listen({ headers() {}, data() {}, ended() {}, closed })
   }
 
   /** True if reads should be rejected. */

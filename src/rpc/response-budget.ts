@@ -61,9 +61,6 @@ export class ResponseBudget {
   readonly #stalled = new Set<BudgetUser>()
   #overdrawn: BudgetUser | undefined
   #reserved = 0
-  /** The sizes of the responses passed to `hold`, oldest first, and their sum. */
-  readonly #held = new Map<HeldResponse, number>()
-  #heldBytes = 0
   #waiting = 0
 
   /** @param backlog supplies the budget's size, and the unsent responses of all APIs, which count against it */
@@ -82,28 +79,20 @@ export class ResponseBudget {
     return this.#backlog.bytes > this.#maxReserved
   }
 
-  /**
-   * Counts a response that could not wait for admission, such as that of a write, until it closes. HTTP/1.1 has no
-   * backlog per connection, so the clients that have been waited for longest are disconnected if there are too many.
-   */
-  hold(response: HeldResponse, bytes: number): void {
-    if (bytes <= this.smallBytes) return
-    for (const oldest of this.#held.keys()) {
-      if (this.#heldBytes <= 2 * this.#backlog.limit) break
-      this.#forget(oldest)
-      oldest.destroy()
-    }
-    this.#held.set(response, bytes)
-    this.#heldBytes += bytes
-    this.#backlog.bytes += bytes
-    response.once('close', () => this.#forget(response))
+  /** True if so much is unread that a stalled response must be dropped, and not only stop counting as admitted. */
+  get isExceeded(): boolean {
+    return this.#backlog.bytes > 2 * this.#backlog.limit
   }
 
-  #forget(response: HeldResponse): void {
-    const bytes = this.#held.get(response) ?? 0
-    this.#held.delete(response)
-    this.#heldBytes -= bytes
-    this.#backlog.bytes -= bytes
+  /** Counts a complete HTTP response until it closes, since HTTP/1.1 has no backlog. See `NodeBacklog.hold`. */
+  hold(response: HeldResponse, bytes: number): void {
+    const release = this.#backlog.hold(bytes, () => response.destroy())
+    if (release === undefined) return
+    this.#backlog.bytes += bytes
+    response.once('close', () => {
+      this.#backlog.bytes -= bytes
+      release()
+    })
   }
 
   /** Admits a response if it does not have to wait. */

@@ -19,6 +19,8 @@ export interface WatchOutput {
   /** The stream's total so far, and the part of it that is still queued. */
   readonly sentBytes: number
   readonly unsentBytes: number
+  /** Grows while the client reads, for a stream whose `unsentBytes` falls only by whole messages. */
+  readonly progress?: number | undefined
   /** True while events are kept until the rest of their revision arrives. */
   readonly isBuffering: boolean
   /** Drops the stream with its queue, so that the client reconnects. */
@@ -39,7 +41,7 @@ interface Share {
 interface Account {
   /** Oldest first. `end` is the stream's `sentBytes` after the delivery, or Infinity while it is buffered. */
   readonly held: { readonly share: Share; end: number }[]
-  readBytes: number
+  progress: number
   progressAt: number
 }
 
@@ -89,7 +91,7 @@ export class WatchBudget<Watcher extends Member> {
     }
     if (share.isOverdraft) this.#overdrawn ??= watcher
     if (share.holders++ === 0) this.#count(share, 1)
-    const account = this.#accounts.get(watcher) ?? { held: [], readBytes: 0, progressAt: this.#clock.now() }
+    const account = this.#accounts.get(watcher) ?? { held: [], progress: 0, progressAt: this.#clock.now() }
     this.#accounts.set(watcher, account)
     const latest = { share, end: Infinity }
     account.held.push(latest)
@@ -141,11 +143,10 @@ export class WatchBudget<Watcher extends Member> {
 
   /** Releases what the client has read. */
   #settle(watcher: Watcher, account: Account): void {
-    const { sentBytes, unsentBytes } = watcher.sink.output!
-    const readBytes = sentBytes - unsentBytes
-    if (unsentBytes === 0 || readBytes > account.readBytes) account.progressAt = this.#clock.now()
-    account.readBytes = readBytes
-    this.#release(watcher, account, readBytes)
+    const { sentBytes, unsentBytes, progress = sentBytes - unsentBytes } = watcher.sink.output!
+    if (unsentBytes === 0 || progress > account.progress) account.progressAt = this.#clock.now()
+    account.progress = progress
+    this.#release(watcher, account, sentBytes - unsentBytes)
   }
 
   #release(watcher: Watcher, { held }: Account, readBytes: number): void {

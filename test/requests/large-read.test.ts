@@ -174,6 +174,14 @@ describe("large reads through Balsa's API", () => {
     assert.ok(budget.tryAdmit(other))
   })
 
+  it('are dropped if they stall while the node has no room for them', async () => {
+    const { backlog, clock, unary } = setUp()
+    const [stalled, next] = [unary(getMany(5)), unary(getMany(5))]
+    backlog.bytes = 3 * backlog.limit
+    await clock.advance(STALL_MS)
+    assert.deepEqual([stalled.stage, next.stage], ['failed', 'sending'])
+  })
+
   it('release their slot when they are read, canceled or stalled', async () => {
     const { clock, unary } = setUp()
     const calls = [1, 2, 3, 4].map(() => unary(getMany(5)))

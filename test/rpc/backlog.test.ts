@@ -60,12 +60,24 @@ describe('unread responses', () => {
     assert.deepEqual([late.isFull, modest.isFull, modest.isCongested], [true, false, false])
   })
 
+  it('are dropped, oldest first, if many clients leave one each', async () => {
+    const node = new NodeBacklog(MiB)
+    const servers = Array.from({ length: 10 }, () => stalledServer(node, MiB))
+    for (const server of servers) server.receive(frame(FrameType.Headers, 4, 1, REQUEST))
+    await turn()
+    assert.equal(Math.round(node.bytes / MiB), 3)
+    for (const server of servers.slice(-3)) server.connection.destroy()
+    assert.equal(node.bytes, 0)
+  })
+
   /** A server that responds to each request with `bytes`, on a connection whose flow-control windows are closed. */
   function stalledServer(node: NodeBacklog, bytes: number): Accepted {
-    const accepted = new Accepted({ backlog: new Backlog(node) }, ({ stream }) => {
+    const backlog = new Backlog(node)
+    const accepted = new Accepted({ backlog }, ({ stream }) => {
       stream.headers(REQUEST, false)
       stream.data(new Uint8Array(5), new Uint8Array(bytes))
       stream.headers(REQUEST, true)
+      backlog.hold(stream)
     })
     accepted.receive(GREETING, frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, 0])))
     return accepted

@@ -1,4 +1,5 @@
 import type { AppliedLog } from '../../replica/applied-log.ts'
+import { tooBusy } from '../../replica/refusals.ts'
 import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import { encodeHeaders } from '../../rpc/http2/hpack.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
@@ -60,6 +61,10 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
     const drained = body?.write(response)
     if (drained === undefined) end()
     else drained.then(end).catch((error) => this.call.fail(internalStatus(error)))
+  }
+
+  drop(): void {
+    this.failed(tooBusy())
   }
 
   whenGone(run: () => void): () => void {

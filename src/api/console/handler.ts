@@ -5,6 +5,7 @@ import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../.
 import { status as grpcStatus } from '../../rpc/status.ts'
 import type { Span, Tracer } from '../../rpc/tracer.ts'
 import type { Account } from '../../requests/rate-limits/account.ts'
+import { tooBusy } from '../../replica/refusals.ts'
 import { toError } from '../../wire/error-detail.ts'
 import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
@@ -25,6 +26,9 @@ const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
   RESOURCE_EXHAUSTED: 429,
   INTERNAL: 500,
 }
+
+/** The reads whose responses hold values. */
+const VALUE_READS: ReadonlySet<string> = new Set<keyof Api>(['readKey', 'keyChange'])
 
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/
 
@@ -64,7 +68,9 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
         servingGuard.refusal ??
         (PUBLIC_METHODS.has(name) ? undefined : accessControl.refusalOf(caller.user, ANY_USER))
       if (refusal !== undefined) throw toError(refusal, { write: false })
-      const sentBytes = send(response, 200, await method(await readJson(request, maxBytes, account), caller))
+      const body = await readJson(request, maxBytes, account)
+      if (VALUE_READS.has(name)) await admit(deps.budget, response)
+      const sentBytes = send(response, 200, await method(body, caller))
       deps.budget.hold(response, sentBytes)
       account?.bytes.take(sentBytes)
       span?.end(grpcStatus.OK)
@@ -75,6 +81,26 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: INTERNAL_MESSAGE })
     }
   }
+}
+
+/** Waits for room in the budget, and keeps it until the response closes. All browsers count as one connection. */
+function admit(budget: ConsoleDeps['budget'], response: PlainResponse): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const refuse = (): void => reject(toError(tooBusy(), { write: false }))
+    if (response.destroyed) return refuse()
+    const user = { connection: API, evict: () => void response.destroy() }
+    const admitted = (): void => {
+      const timer = budget.awaitClient(user)
+      response.once('close', () => timer.cancel())
+      resolve()
+    }
+    response.once('close', () => {
+      budget.release(user)
+      refuse()
+    })
+    if (budget.tryAdmit(user)) admitted()
+    else if (!budget.enqueue(user, admitted)) refuse()
+  })
 }
 
 function startSpan(tracer: Tracer, name: string, request: PlainRequest): Span {

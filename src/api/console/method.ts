@@ -25,7 +25,7 @@ export interface ConsoleDeps {
   readonly recorder: Pick<RaftRecorder, 'report' | 'now'>
   /** Undefined unless the node belongs to a local cluster. */
   readonly controlNode: ControlNode | undefined
-  readonly budget: Pick<ResponseBudget, 'hold'>
+  readonly budget: ResponseBudget
   readonly router: Router
   readonly admission: Admission
   readonly callers: Callers

@@ -61,6 +61,8 @@ export interface EtcdStream extends IncomingStream {
   readonly context: { readonly headers: { get(name: string): string | undefined } }
   /** The total size of the messages passed to `send`. */
   readonly sentBytes: number
+  /** See `WatchOutput`. */
+  readonly progress?: number
   /** @param code the HTTP/2 error code */
   abort(code?: number): void
   /** Sends the response headers now instead of with the first message. */

@@ -457,6 +457,10 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     return this.#deps.stream.unsentBytes
   }
 
+  get progress(): number | undefined {
+    return this.#deps.stream.progress
+  }
+
   get isBuffering(): boolean {
     return this.#buffered.length > 0
   }

@@ -123,6 +123,7 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
       if (unsentBytes === 0 || this.isClosed) sent()
       else this.#sending.push({ end: this.#flushedBytes + unsentBytes, sent })
     },
+    drop: () => this.#disconnect(),
     whenGone: (run) => {
       this.#goneListeners.add(run)
       return () => void this.#goneListeners.delete(run)
@@ -185,10 +186,12 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
   send(frame: Uint8Array): void {
     this.#owner.sent?.(frame.length)
     if (!this.#client.full) this.#client.send(frame)
-    else {
-      this.#client.abort()
-      this.#owner.closed()
-    }
+    else this.#disconnect()
+  }
+
+  #disconnect(): void {
+    this.#client.abort()
+    this.#owner.closed()
   }
 }
 

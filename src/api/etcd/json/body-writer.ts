@@ -31,6 +31,8 @@ interface Message {
 export class BodyWriter {
   /** Total size of the messages not yet fully written, in bytes. */
   waitingBytes = 0
+  /** The number of steps so far. It stops growing when the client stops reading. */
+  steps = 0
   readonly #response: PlainResponse
   readonly #pool: BodyPool
   readonly #connection: unknown
@@ -131,6 +133,7 @@ export class BodyWriter {
       }
       if (this.#queue.has(message)) break
     }
+    this.steps++
     const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#onDrain = resolve))
     response.uncork()
     return drained === undefined || this.#isClosed ? {} : { drained }

@@ -343,6 +343,10 @@ class JsonStream extends CountedCall implements EtcdStream {
     return this.#body.waitingBytes
   }
 
+  get progress(): number {
+    return this.#body.steps
+  }
+
   get congested(): boolean {
     return this.#body.congested
   }

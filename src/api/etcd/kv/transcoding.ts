@@ -20,7 +20,9 @@ export function simpleGetHandler(node: EtcdNode, fallback: UnaryHandler): UnaryH
     const keys = simpleFields(call.request, 1)
     if (keys === undefined || call.request.length > node.deps.maxRequestBytes) return fallback(call)
     const respond = ({ revision, entries: [entry] }: ReadResponse): void => {
-      const writer = new Writer((entry?.value.length ?? 0) + 256)
+      const valueBytes = entry?.value.length ?? 0
+      if (valueBytes > node.budget.smallBytes && node.budget.isTight) return fallback(call)
+      const writer = new Writer(valueBytes + 256)
       node.writeHeader(writer, revision)
       if (entry !== undefined) {
         writeKeyValue(writer, 2, entry)
