@@ -158,7 +158,7 @@ export const VALUE_CALLS: readonly ValueCall[] = [
   })),
   ...etcd('delete-all', ETCD.kv.DeleteRange!, { ...FEW, isTooLarge: true }, () => ({ ...ALL, prevKv: true })),
   ...etcd('leader', ELECTIONS.Leader!, MANY, () => ({ name: Buffer.from(ELECTION) })),
-  ...etcd('observe', ELECTIONS.Observe!, { clients: 42 }, () => ({ name: Buffer.from(ELECTION) })),
+  ...etcd('observe', ELECTIONS.Observe!, CROWD, () => ({ name: Buffer.from(ELECTION) })),
   inConsole('readKey', ({ number }) => ({ key: blob(number).toString(), seen: 0 })),
   inConsole('keyChange', ({ number, first }) => ({ key: blob(number).toString(), revision: first + number })),
   inConsole('saveKey', ({ number }) => ({ key: blob(number).toString(), base64: '', seen: 1 })),

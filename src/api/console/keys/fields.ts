@@ -71,7 +71,8 @@ export function stateOf({ key, createRevision, modRevision, version, lease }: Ke
 /** Converts an entry, including its value. Returns undefined for a missing entry or a deletion. */
 export function keyValueOf(entry: KeyEntry | undefined): KeyValue | undefined {
   if (entry === undefined || entry.version === 0) return undefined
-  return { ...stateOf(entry), base64: Buffer.from(entry.value).toString('base64') }
+  const { buffer, byteOffset, length } = entry.value
+  return { ...stateOf(entry), base64: Buffer.from(buffer, byteOffset, length).toString('base64') }
 }
 
 /** Converts a finished usage report. */

@@ -8,7 +8,7 @@ import { uint } from '../kv/ranges.ts'
 import { leaseIdForPut } from '../lease.ts'
 import type { EtcdNode } from '../node.ts'
 import { isWaiter, KeyQueue, BlockingCaller, type Waiter } from './key-queue.ts'
-import { encodeResponse, type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
+import { type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
 
 const NOT_LEADER = new EtcdError(status.UNKNOWN, 'election: not leader')
 const NO_LEADER = new EtcdError(status.UNKNOWN, 'election: no leader')
@@ -83,23 +83,34 @@ export function observeHandler(
   callers: Pick<Callers, 'userOf'>,
   method: Method,
 ): (stream: EtcdStream) => void {
+  // Observers share the encoded entry, because each of them may be slow to read it.
+  let last: { readonly entry: KeyEntry; readonly bytes: Uint8Array } | undefined
+  const responseOf = (entry: KeyEntry, revision: number): Uint8Array[] => {
+    if (last?.entry.modRevision !== entry.modRevision || Buffer.compare(last.entry.key, entry.key) !== 0)
+      last = { entry, bytes: method.responseSerialize({ kv: keyValueOf(entry) }) }
+    return [method.responseSerialize({ header: node.header(revision) }), last.bytes]
+  }
   return serverStreamHandler(
     node.deps.admission,
     method,
     'read',
     async ({ name }: ElectionRequest, caller, send) => {
-      const sendLeader = (entry: KeyEntry, revision: number): Promise<void> =>
-        send(encodeResponse(method, { header: node.header(revision), kv: keyValueOf(entry) }))
       const blockingCaller = await BlockingCaller.of(caller, callers)
       const queue = new KeyQueue(node, name)
+      // Returns no value, which each observer would hold for as long as the leader stays.
+      const sendHead = async (previous: number | undefined) => {
+        const { entry, revision } = await queue.head(blockingCaller, previous)
+        const leader = entry && { key: Buffer.from(entry.key), createRevision: entry.createRevision }
+        return { leader, revision, sent: entry && send(responseOf(entry, revision)) }
+      }
       for (let previous: number | undefined; ;) {
-        const { entry: leader, revision } = await queue.head(blockingCaller, previous)
+        const { leader, revision, sent } = await sendHead(previous)
         previous = leader?.createRevision
-        if (leader !== undefined) await sendLeader(leader, revision)
+        await sent
         for await (const { entry } of queue.changes(revision + 1, blockingCaller)) {
           const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0
           if (leader === undefined || (isLeader && !isWaiter(entry))) break
-          if (isLeader) await sendLeader(entry, entry.modRevision)
+          if (isLeader) await send(responseOf(entry, entry.modRevision))
         }
       }
     },

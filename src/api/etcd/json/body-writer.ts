@@ -7,6 +7,8 @@ import type { ErrorHandler } from '../../../error-handler.ts'
 const WRITE_BYTES = 64 * 1024
 /** Maximum number of chunks produced per step. Empty chunks take time too. */
 const CHUNKS_PER_STEP = 8
+/** An HTTP chunk starts with its length. A longer one is produced twice, instead of being kept for a slow client. */
+const MAX_KEPT_BYTES = 128 * 1024
 
 /**
  * Once all bodies together have queued more than this many bytes, any body above `SMALL_BACKLOG_BYTES` is congested.
@@ -76,11 +78,11 @@ export class BodyWriter {
    * Like `add`, but sends the message as exactly one HTTP/1.1 chunk, because clients such as etcd3gw parse each chunk
    * as JSON. Node would emit one chunk per write, or one for all corked writes. Do not mix with `add`.
    */
-  addAsSingleChunk(chunks: Iterator<Chunk, void>, bytes: number): void {
+  addAsSingleChunk(produce: () => IterableIterator<Chunk>, bytes: number): void {
     this.#isManuallyFramed ||= this.#response.chunkedEncoding === true
-    if (!this.#isManuallyFramed) return this.add(chunks, bytes)
+    if (!this.#isManuallyFramed) return this.add(produce(), bytes)
     if (!this.#isEnding) this.#response.chunkedEncoding = false
-    this.add(asHttpChunk(chunks), bytes)
+    this.add(asHttpChunk(produce), bytes)
   }
 
   /** Ends the response after all queued messages. */
@@ -147,15 +149,20 @@ export class BodyWriter {
 }
 
 /** Frames one HTTP/1.1 chunk (RFC 9112, section 7.1). The parts are not copied, because watches share them. */
-function* asHttpChunk(chunks: Iterator<Chunk, void>): Generator<Chunk, void, void> {
+function* asHttpChunk(produce: () => IterableIterator<Chunk>): Generator<Chunk, void, void> {
   const parts: Chunk[] = []
   let length = 0
-  for (let next = chunks.next(); next.done !== true; next = chunks.next()) {
+  for (const part of produce()) {
     // Give the writer a chance to end its step.
-    if (parts.push(next.value) > 1) yield ''
-    length += Buffer.byteLength(next.value)
+    if (parts.length > 0) yield ''
+    length += Buffer.byteLength(part)
+    if (length <= MAX_KEPT_BYTES) parts.push(part)
   }
   const [head, [first]] = [`${length.toString(16)}\r\n`, parts]
-  if (parts.length === 1 && typeof first === 'string') yield `${head}${first}\r\n`
+  if (length > MAX_KEPT_BYTES) {
+    yield head
+    yield* produce()
+    yield '\r\n'
+  } else if (parts.length === 1 && typeof first === 'string') yield `${head}${first}\r\n`
   else yield* [head, ...parts, '\r\n']
 }

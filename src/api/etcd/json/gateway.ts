@@ -131,7 +131,7 @@ export function jsonGateway(
       if (stream !== undefined) {
         // The client has already disconnected, and the stream would never be notified.
         if (response.destroyed) return
-        const toLine = (message: OutgoingMessage): Iterator<Chunk, void> =>
+        const toLine = (message: OutgoingMessage): IterableIterator<Chunk> =>
           responses.chunks(responseType, message, '{"result":', '}\n')
         const json = new JsonStream(request, response, caller, pool, toLine)
         stream(json)
@@ -287,7 +287,7 @@ class JsonStream extends CountedCall implements EtcdStream {
   readonly account: Caller['account']
   readonly #response: PlainResponse
   readonly #body: BodyWriter
-  readonly #toLine: (message: OutgoingMessage) => Iterator<Chunk, void>
+  readonly #toLine: (message: OutgoingMessage) => IterableIterator<Chunk>
   #listener: IncomingListener | undefined
   #requests: readonly Uint8Array[] = []
   /** The number of requests delivered to the service so far. */
@@ -301,7 +301,7 @@ class JsonStream extends CountedCall implements EtcdStream {
     response: PlainResponse,
     { account, address, authorization, connection }: Caller,
     pool: BodyPool,
-    toLine: (message: OutgoingMessage) => Iterator<Chunk, void>,
+    toLine: (message: OutgoingMessage) => IterableIterator<Chunk>,
   ) {
     super(pool.onError)
     this.traceHeaders = headersOf(request)
@@ -366,7 +366,7 @@ class JsonStream extends CountedCall implements EtcdStream {
     this.account?.touch()
     this.sentBytes += sizeOf(message)
     this.#writeHead(200)
-    this.#body.addAsSingleChunk(this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
+    this.#body.addAsSingleChunk(() => this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
@@ -383,7 +383,10 @@ class JsonStream extends CountedCall implements EtcdStream {
     this.reportEnd(code)
     this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
-      this.#body.addAsSingleChunk([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
+      this.#body.addAsSingleChunk(
+        () => [`${JSON.stringify({ error: { code, message: details } })}\n`].values(),
+        0,
+      )
     this.#body.end()
   }
 
