@@ -1,5 +1,4 @@
-import { AbortedError, InvalidArgumentError, TimeoutError } from '../errors.ts'
-import { keyString } from '../wire/transaction.ts'
+import { InvalidArgumentError, TimeoutError } from '../errors.ts'
 import {
   type Bytes,
   type CallOptions,
@@ -15,6 +14,7 @@ import type { CasResult, Entry } from './results.ts'
 import { Backoff } from './retry.ts'
 import { pause, type Runtime } from './runtime.ts'
 import type { TransactionBody, TransactionResult } from './transaction.ts'
+import { type Lines, Place } from './update-lines.ts'
 
 /** Computes a key's new value from its current entry. Return undefined to leave the key unchanged. */
 export type Update = (current: Entry | undefined) => Value | undefined | Promise<Value | undefined>
@@ -29,7 +29,10 @@ export type UpdateMany = (
 
 const UPDATE_OPTIONS = new Set(['timeoutMs', 'signal', 'consistency', 'leaseId', 'ttlMs'])
 
-/** A function that takes longer than this lets the next call go ahead. It may be waiting for that call. */
+/** A call keeps its place in line for this long while its function first runs. If it then writes, it lines up again. */
+const MAX_FIRST_CHANGE_MS = 100
+
+/** A later run that takes longer than this lets the next call go ahead. It may be waiting for that call. */
 const MAX_CHANGE_MS = 1000
 
 interface UpdateClient {
@@ -51,12 +54,16 @@ export interface UpdateCall {
   readonly change: UpdateMany
 }
 
-/** A client's read-modify-write calls. Those that share a key take turns, because all but one would lose the race. */
+type Entries = readonly (Entry | undefined)[]
+
+/**
+ * A client's read-modify-write calls. Each runs its function immediately, so one that writes nothing never waits. Those
+ * that write take turns if they share a key, because all but one would lose the race.
+ */
 export class Updates {
   readonly #runtime: Runtime
   readonly #timeoutMs: number
-  /** For each key, resolves when its last call in line, and all before that, have had their turn. */
-  readonly #queues = new Map<string, { last: Promise<unknown>; progressAt: number }>()
+  readonly #lines: Lines = new Map()
 
   constructor(runtime: Runtime, timeoutMs: number) {
     this.#runtime = runtime
@@ -67,111 +74,97 @@ export class Updates {
     call: UpdateCall,
     given: LeaseOptions | undefined,
   ): Promise<{ revision: number; values?: NewValues }> {
-    const { clock } = this.#runtime
-    const options = checkOptions(given, UPDATE_OPTIONS) ?? {}
+    const { clock, random } = this.#runtime
+    const { leaseId, ttlMs, ...options } = checkOptions(given, UPDATE_OPTIONS) ?? {}
     const timeoutMs = checkTimeout(options.timeoutMs ?? this.#timeoutMs)
     const signal = signalOf(options)
     const startedAt = clock.now()
-    const names = [...new Set(call.storeKeys.map(keyString))]
-    const earlier = names.flatMap((name) => this.#queues.get(name)?.last ?? [])
-    let pass!: () => void
-    const passed = new Promise<void>((resolve) => (pass = resolve))
-    const last: Promise<void> = Promise.all([...earlier, passed]).then(() => {
-      for (const name of names) if (this.#queues.get(name)?.last === last) this.#queues.delete(name)
-    })
-    const queues = names.map((name) => {
-      const queue = Object.assign(this.#queues.get(name) ?? { progressAt: startedAt }, { last })
-      this.#queues.set(name, queue)
-      return queue
-    })
-    // The default timeout detects a cluster that does not respond, so it starts over while the line moves.
-    const deadline = (): number =>
-      timeoutMs +
-      queues.reduce((at, { progressAt }) => (options.timeoutMs ? at : Math.max(at, progressAt)), startedAt)
-    try {
-      if (earlier.length > 0) await this.#wait(call.method, Promise.all(earlier), deadline, signal)
-      const result = await this.#attempts(call, options, deadline(), pass)
-      for (const queue of queues) queue.progressAt = clock.now()
-      return result
-    } finally {
-      pass()
-    }
-  }
-
-  async #wait(
-    method: string,
-    turn: Promise<unknown>,
-    deadline: () => number,
-    signal?: AbortSignal,
-  ): Promise<void> {
-    const { clock } = this.#runtime
-    // A signal of its own, because hundreds of listeners on the caller's would cause a warning.
-    const stop = signal && AbortSignal.any([signal])
-    for (let hasTurn = false; !hasTurn;) {
-      if (stop?.aborted) throw new AbortedError(`${method}: the call was aborted`, { cause: stop.reason })
-      if (deadline() - clock.now() <= 1)
-        throw new TimeoutError(`${method}: timed out behind earlier updates of the key; nothing was written`)
-      hasTurn = await new Promise<boolean>((resolve) => {
-        const end = (result: boolean): void => {
-          timer.cancel()
-          stop?.removeEventListener('abort', wake)
-          resolve(result)
-        }
-        const wake = (): void => end(false)
-        const timer = clock.after(deadline() - clock.now(), wake)
-        stop?.addEventListener('abort', wake)
-        void turn.then(() => end(true))
-      })
-    }
-  }
-
-  async #attempts(
-    call: UpdateCall,
-    { leaseId, ttlMs, ...otherOptions }: LeaseOptions,
-    deadline: number,
-    pass: () => void,
-  ): Promise<{ revision: number; values?: NewValues }> {
-    const { clock, random } = this.#runtime
-    const { client, keys, method } = call
-    const keepsLeases = leaseId === undefined && ttlMs === undefined
     const backoff = new Backoff(random)
-    const callOptions = (): CallOptions => ({
-      ...otherOptions,
-      timeoutMs: Math.max(1, deadline - clock.now()),
-    })
-    for (;;) {
-      const { revision, entries } = await client.read(keys, callOptions())
-      const timer = clock.after(MAX_CHANGE_MS, pass)
-      const values = await (async () => call.change([...entries]))().finally(() => timer.cancel())
-      if (values !== undefined && (!Array.isArray(values) || values.length !== keys.length))
-        throw new InvalidArgumentError(`${method}: the function must return an array with one item per key`)
-      if (values === undefined || values.every((value) => value === undefined)) return { revision }
-      const leases = entries.map((entry) => ({ leaseId: keepsLeases ? entry?.lease : leaseId, ttlMs }))
-      try {
-        const result = await commit(call, entries, values, leases, callOptions())
-        if (result.succeeded) return { revision: result.revision, values }
+    let place = new Place(this.#lines, call.storeKeys, clock)
+    // The default timeout detects a cluster that does not respond, so it starts over while the line moves.
+    const remainingMs = (): number =>
+      (options.timeoutMs ? startedAt : Math.max(startedAt, place.progressAt)) + timeoutMs - clock.now()
+    const callOptions = (): CallOptions => ({ ...options, timeoutMs: Math.max(1, remainingMs()) })
+    let draft: { readonly basis: Entries; readonly values: NewValues } | undefined
+    try {
+      for (;;) {
+        // What is read before the turn has come may be outdated by the calls ahead.
+        let mayWrite = place.hasTurn
+        const { revision, entries } = await call.client.read(call.keys, callOptions())
+        if (draft === undefined || !isUnchanged(draft.basis, entries)) {
+          const timer = clock.after(draft ? MAX_CHANGE_MS : MAX_FIRST_CHANGE_MS, () => place.leave())
+          const values = await newValues(call, entries).finally(() => timer.cancel())
+          if (values === undefined) {
+            if (draft !== undefined && mayWrite) place.finish('unneeded')
+            return { revision }
+          }
+          if (draft === undefined && place.hasLeft) {
+            place = new Place(this.#lines, call.storeKeys, clock)
+            mayWrite &&= place.hasTurn
+          }
+          draft = { basis: entries, values }
+        }
+        if (!mayWrite) {
+          await place.wait(call.method, remainingMs, signal)
+          continue
+        }
+        const written = await write(call, entries, draft.values, { leaseId, ttlMs }, callOptions)
+        if (written !== undefined) {
+          place.finish('written')
+          return { revision: written, values: draft.values }
+        }
         // Back off, or the clients that lost this race would immediately collide again.
-        await pause(this.#runtime, Math.min(backoff.next(), deadline - clock.now()))
+        await pause(this.#runtime, Math.min(backoff.next(), remainingMs()))
         // A write that starts at the deadline could only end with an unknown outcome.
-        if (deadline - clock.now() <= 1)
+        if (remainingMs() <= 1)
           throw new TimeoutError(
-            `${method}: timed out because the key kept being modified concurrently; nothing was written`,
+            `${call.method}: timed out because the key kept being modified concurrently; nothing was written`,
           )
-      } catch (error) {
-        const hasLease = keepsLeases && entries.some((entry) => entry?.lease !== undefined)
-        if (!hasLease || !(error instanceof InvalidArgumentError)) throw error
-        // A lease may have ended in the meantime, deleting its key.
-        const latest = (await client.read(keys, callOptions())).entries
-        if (latest.every((entry, i) => entry?.modRevision === entries[i]?.modRevision)) throw error
       }
+    } finally {
+      place.leave()
     }
+  }
+}
+
+/** Runs the caller's function. Resolves to undefined if there is nothing to write. */
+async function newValues({ change, method }: UpdateCall, entries: Entries): Promise<NewValues | undefined> {
+  const values = await change([...entries])
+  if (values !== undefined && (!Array.isArray(values) || values.length !== entries.length))
+    throw new InvalidArgumentError(`${method}: the function must return an array with one item per key`)
+  return values?.some((value) => value !== undefined) ? values : undefined
+}
+
+function isUnchanged(before: Entries, after: Entries): boolean {
+  return after.every((entry, i) => entry?.modRevision === before[i]?.modRevision)
+}
+
+/** Resolves to the revision of the write, or to undefined after a conflict. */
+async function write(
+  call: UpdateCall,
+  entries: Entries,
+  values: NewValues,
+  { leaseId, ttlMs }: LeaseOptions,
+  callOptions: () => CallOptions,
+): Promise<number | undefined> {
+  const keepsLeases = leaseId === undefined && ttlMs === undefined
+  const leases = entries.map((entry) => ({ leaseId: keepsLeases ? entry?.lease : leaseId, ttlMs }))
+  try {
+    const { succeeded, revision } = await commit(call, entries, values, leases, callOptions())
+    return succeeded ? revision : undefined
+  } catch (error) {
+    const hasLease = keepsLeases && entries.some((entry) => entry?.lease !== undefined)
+    if (!hasLease || !(error instanceof InvalidArgumentError)) throw error
+    // A lease may have ended in the meantime, deleting its key.
+    if (isUnchanged(entries, (await call.client.read(call.keys, callOptions())).entries)) throw error
+    return undefined
   }
 }
 
 /** Writes the values, unless one of the keys has changed since it was read. */
 function commit(
   { client, keys, method }: UpdateCall,
-  entries: readonly (Entry | undefined)[],
+  entries: Entries,
   values: NewValues,
   leases: readonly Pick<LeaseOptions, 'leaseId' | 'ttlMs'>[],
   options: CallOptions,

@@ -4,7 +4,6 @@ import { BalsaClient, type Entry } from '../../src/index.ts'
 import { Level } from '../../src/wire/feature-level.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { setLimit } from '../../src/client/operator-call.ts'
-import { until } from '../support/until.ts'
 
 let node: LiveNode
 let client: BalsaClient
@@ -160,22 +159,81 @@ describe('updates from one client', () => {
       results.map(({ value }) => value),
       Array.from({ length: 100 }, (_, i) => `${i + 1}`),
     )
-    assert.equal(attempts, 100)
+    assert.equal(attempts, 199)
+  })
+
+  /** Returns a function that resolves once it has been called `count` times. */
+  function meeting(count: number): () => Promise<undefined> {
+    let open!: (nothing: undefined) => void
+    const opened = new Promise<undefined>((resolve) => (open = resolve))
+    let arrived = 0
+    return () => {
+      if (++arrived === count) open(undefined)
+      return opened
+    }
+  }
+
+  it('run side by side if they write nothing', async () => {
+    const { revision } = await client.put('fresh', '')
+    const meet = meeting(40)
+    const results = await times(40, (i) =>
+      i % 2 ? client.update('fresh', meet) : client.updateMany(['fresh'], async () => [await meet()]),
+    )
+    assert.ok(results.every((result) => result.revision >= revision))
+    assert.equal((await client.get('fresh'))?.version, 1)
+  })
+
+  it('run side by side once a write has made theirs unneeded', async () => {
+    // The first call writes, and the second finds out in its turn that this was enough.
+    const meet = meeting(38)
+    await times(40, (i) => client.update('stale', (entry) => (entry ? (i > 1 ? meet() : undefined) : 'new')))
+    assert.equal((await client.get('stale'))?.version, 1)
+  })
+
+  it('do not wait for writers if they write nothing', async () => {
+    const writers = times(50, () => client.update('busy', plusOne))
+    const { revision } = await client.update('busy', () => undefined)
+    assert.ok(revision < (await writers).at(-1)!.revision)
+  })
+
+  it('run each function only a few times if every other write becomes unneeded', async () => {
+    let runs = 0
+    await times(100, (i) =>
+      client.update(
+        'highest',
+        (entry) => (runs++, Number(entry?.text()) >= i >> 1 ? undefined : `${i >> 1}`),
+      ),
+    )
+    assert.equal(await text('highest'), '49')
+    assert.ok(runs <= 500, `${runs} runs`)
+  })
+
+  it('line up again after a slow function', async () => {
+    let runs = 0
+    const meet = meeting(21)
+    const slow = times(20, () =>
+      client.update('slow', async (entry) => (runs++, await meet(), plusOne(entry))),
+    )
+    await client.update('slow', plusOne)
+    await meet()
+    await slow
+    assert.deepEqual([await text('slow'), runs], ['21', 40])
   })
 
   it('give up their place on a timeout or an abort, without letting others overtake', async () => {
-    let finish!: (value: string) => void
-    const slow = client.update('line', () => new Promise<string>((resolve) => (finish = resolve)))
+    const ahead = times(200, () => client.update('line', plusOne))
     const stop = new AbortController()
-    const aborted = client.update('line', () => assert.fail(), { signal: stop.signal })
-    const late = client.update('line', () => assert.fail(), { timeoutMs: 20 })
-    const last = client.update('line', plusOne)
-    await assert.rejects(late, { code: 'TIMEOUT', outcomeUnknown: false })
-    stop.abort()
-    await assert.rejects(aborted, { code: 'ABORTED' })
-    await until('the first function', () => finish !== undefined)
-    finish('7')
-    assert.deepEqual([(await slow).value, (await last).value], ['7', '8'])
+    const abortSoon = () => (setImmediate(() => stop.abort()), 'aborted')
+    const [, , last] = await Promise.all([
+      assert.rejects(client.update('line', abortSoon, { signal: stop.signal }), { code: 'ABORTED' }),
+      assert.rejects(
+        client.update('line', () => 'late', { timeoutMs: 20 }),
+        { code: 'TIMEOUT', outcomeUnknown: false },
+      ),
+      client.update('line', plusOne),
+      ahead,
+    ])
+    assert.equal(last.value, '201')
   })
 
   it('can be nested', async () => {
