@@ -121,11 +121,14 @@ export async function toWireChange(
   change: RightsChange | IssuerChange,
   { limits, prefix }: Namespace,
 ): Promise<WireChange> {
+  if (typeof change !== 'object' || change === null)
+    throw new InvalidArgumentError('a change must be an object with an `action`')
   if (isIssuerChange(change)) return { ...NO_CHANGE, action: change.action, issuer: toWireIssuer(change) }
   const { action } = change
   if (!Object.hasOwn(FIELDS, action))
     throw new InvalidArgumentError(`\`action\` must be one of ${Object.keys(FIELDS).join(', ')}`)
   checkExtraFields(change)
+  checkFieldTypes(change)
   const base = { ...NO_CHANGE, action, ...('force' in change && change.force === true && { force: true }) }
   if (action === 'grantPermission' || action === 'revokePermission') {
     // A caller who meant the namespace by `{ prefix: '' }` would grant access to the whole store.
@@ -171,7 +174,22 @@ function checkExtraFields(change: RightsChange): void {
   checkOptions(change, known)
 }
 
+/** Without this check, a missing password would remove the user's, and `write: 'false'` would allow writes. */
+function checkFieldTypes(change: RightsChange): void {
+  for (const name of FIELDS[change.action]) {
+    const value = (change as Readonly<Record<string, unknown>>)[name]
+    if (change.action === 'addUser' && name === 'password' && value === undefined) continue
+    if (['user', 'role', 'password'].includes(name) && typeof value !== 'string')
+      throw new InvalidArgumentError(`\`${name}\` must be a string`)
+    if (['read', 'write'].includes(name) && value && value !== true)
+      throw new InvalidArgumentError(`\`${name}\` must be true or false`)
+  }
+}
+
 function permissionOf({ from, to }: KeyRange, read: boolean, write: boolean): Permission {
+  // To the nodes, an empty end means that there is none.
+  if (to?.length === 0)
+    throw new InvalidArgumentError("`to` must not be empty; use { prefix: '' } for all keys")
   return { from, to: to ?? NO_BYTES, read, write }
 }
 

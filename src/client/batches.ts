@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from '../errors.ts'
 import { keyAfter } from '../wire/range.ts'
-import { type CallOptions, checkOptions, type SizeLimits } from './arguments.ts'
+import { type CallOptions, checkFunction, checkOptions, type SizeLimits } from './arguments.ts'
 import type { DeletedRange } from './results.ts'
 import { keyRange, type Range, type ScanOptions } from './scan.ts'
 import { type Runtime, pause } from './runtime.ts'
@@ -44,6 +44,7 @@ export async function deleteInBatches(
   const { batchSize = DEFAULT_BATCH_SIZE, onProgress, ...call } = checkOptions(options, BATCH_OPTIONS) ?? {}
   if (!Number.isSafeInteger(batchSize) || batchSize < 1)
     throw new InvalidArgumentError('batchSize must be a positive integer')
+  if (onProgress !== undefined && onProgress !== null) checkFunction('onProgress', onProgress)
   const { from: start, to } = keyRange(range, limits)
   for (let from = start, deleted = 0; ;) {
     const startedAt = runtime.clock.now()

@@ -3,6 +3,7 @@ import {
   type Bytes,
   type CallOptions,
   checkCount,
+  checkFunction,
   checkOptions,
   type PutOptions,
   type Value,
@@ -67,7 +68,7 @@ export async function runOnce<Result>(
   checkCount('rememberMs', rememberMs)
   if (typeof id !== 'string' || id === '')
     throw new InvalidArgumentError('runOnce: the id must be a non-empty string')
-  if (typeof task !== 'function') throw new InvalidArgumentError('runOnce: the task must be a function')
+  checkFunction('runOnce: the task', task)
   const marker = `${id}/done`
   const isDone = async (call: CallOptions): Promise<boolean> =>
     (await client.read([marker], call)).entries[0] !== undefined
@@ -133,7 +134,7 @@ export async function runElection(
   task: LeaderTask,
   stop: AbortSignal | undefined,
 ): Promise<void> {
-  if (typeof task !== 'function') throw new InvalidArgumentError('lead: the task must be a function')
+  checkFunction('lead: the task', task)
   const isStopped = (): boolean => stop?.aborted === true || election.isClosed()
   while (!isStopped()) {
     let cause: unknown

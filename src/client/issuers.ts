@@ -63,7 +63,12 @@ export function toWireIssuer(change: IssuerChange): Issuer {
     if (!Array.isArray(change.claims))
       throw new InvalidArgumentError('claims must be a list of { name, value }')
     const claims = change.claims.map((rule: IssuerBinding['claims'][number]) => {
-      const { name, value, isPrefix } = checkOptions(rule, RULE_FIELDS) ?? rule
+      const { name, value, isPrefix } = checkOptions(rule, RULE_FIELDS) ?? {}
+      if (change.action === 'bind' && isPrefix === true && value === '')
+        throw new InvalidArgumentError(
+          `the prefix for the claim ${JSON.stringify(name)} is empty, so it would match anyone. ` +
+            "To give the role to all of the issuer's tokens, bind the claim iss to its URL",
+        )
       return {
         name: text("a claim's name", name),
         value: text("a claim's value", value),

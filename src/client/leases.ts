@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../clock.ts'
 import { AbortedError, type BalsaError, TimeoutError } from '../errors.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
-import { type CallOptions, checkCount } from './arguments.ts'
+import { type CallOptions, checkCount, checkObject } from './arguments.ts'
 import { promiseOf } from './promise.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
@@ -107,8 +107,9 @@ export class LeaseHolder {
   }
 
   /** Grants a lease and keeps it alive. */
-  grant({ ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
+  grant(terms: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
+      const { ttlMs, ...options } = checkObject(terms)
       const sentAt = this.#clock.now()
       const operation = {
         type: 'grantLease',

@@ -1,6 +1,6 @@
-import { UnavailableError } from '../errors.ts'
+import { InvalidArgumentError, UnavailableError } from '../errors.ts'
 import type { MemberAction, MembersRequest, MembersResponse, MemberStatus } from '../wire/members.ts'
-import type { CallOptions } from './arguments.ts'
+import { type CallOptions, checkArray } from './arguments.ts'
 import { UnreachedError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
@@ -52,7 +52,25 @@ export async function requestMembers(
   throw lastError
 }
 
+const ACTIONS: Readonly<Record<MemberAction, true>> = Object.freeze({
+  learner: true,
+  voter: true,
+  remove: true,
+  update: true,
+  replace: true,
+})
+
+function checkChange(change: MemberChange): void {
+  const { action = '', id, peerAddress = '', clientAddress = '' } = Object(change) as Partial<MemberChange>
+  if (!Object.hasOwn(ACTIONS, action))
+    throw new InvalidArgumentError(`\`action\` must be one of ${Object.keys(ACTIONS).join(', ')}`)
+  for (const [name, value] of Object.entries({ id, peerAddress, clientAddress }))
+    if (typeof value !== 'string') throw new InvalidArgumentError(`\`${name}\` must be a string`)
+}
+
+/** Throws InvalidArgumentError. */
 export function changeRequest(changes: readonly MemberChange[], force: boolean): MembersRequest {
+  for (const change of checkArray('changes', changes)) checkChange(change)
   const wireChanges = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
     action,
     id,
