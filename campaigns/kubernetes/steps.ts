@@ -287,7 +287,7 @@ async function serviceAccount(cluster: Installation, tag: string): Promise<void>
   const own = accounts({ namespace, name: 'default', role: 'app' })
   await cluster.install(tag, '--set', 'tls.enabled=true,auth.enabled=true', ...own)
   await cluster.settle()
-  await cluster.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '', '--prefix')
+  await cluster.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '--all')
   await cluster.startClient(tag, true, 'balsa')
   const first = await inClient('cat', '/login/token')
   const expiresAt = Date.now() + TOKEN_SECONDS * 1000

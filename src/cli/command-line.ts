@@ -1,6 +1,7 @@
 import { Argument, CommanderError, Option, type Command } from 'commander'
 import { nearest } from '../config/spelling.ts'
 import { ALIASES, COMMAND_HINTS, OPTION_COMMANDS, OPTION_HINTS } from './aliases.ts'
+import { assertNotEmpty } from './empty-arguments.ts'
 import { UsageError } from './failure.ts'
 
 /**
@@ -62,6 +63,7 @@ export function normalizeArgs(given: readonly string[], program: Command): strin
   }
   const words = normalizePrefix(args, place)
   assertKnownOptions(words, place)
+  assertNoEmptyWords(words, program)
   if (!command.registeredArguments.some((argument) => argument instanceof TextArgument)) return words
   return separateOperands(words, command, program)
 }
@@ -148,7 +150,7 @@ export function expandAliases(args: readonly string[], program: Command): string
 }
 
 function findCommand(parent: Command, name: string): Command | undefined {
-  return parent.commands.find((command) => command.name() === name)
+  return parent.commands.find((command) => command.name() === name || command.aliases().includes(name))
 }
 
 interface Place {
@@ -208,6 +210,14 @@ function normalizePrefix(args: string[], { command, options, operands }: Place):
   // In `export a --prefix b`, either operand could be the prefix.
   if (isSwitch && (before === 0 || before === operands.length)) return others
   throw new UsageError(`pass the prefix as the first argument, without --prefix`)
+}
+
+function assertNoEmptyWords(args: readonly string[], program: Command): void {
+  const { command, options, operands } = placeAfter(args, program)
+  const emptyFlags = tokenize(args, options).flatMap(({ flag, words }) =>
+    flag !== undefined && (words[1] === '' || words[0] === `${flag}=`) ? flag : [],
+  )
+  assertNotEmpty(command, operandsOf(operands), emptyFlags)
 }
 
 function assertKnownOptions(args: readonly string[], { command, options }: Place): void {

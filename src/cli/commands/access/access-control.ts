@@ -154,9 +154,10 @@ export function addRole(program: Command, invocation: Invocation): void {
   }
   const withRangeArguments = (command: Command): Command =>
     command
-      .argument('<key>', 'a key, or the start of a range')
+      .argument('[key]', 'a key, or the start of a range')
       .argument('[to]', 'end of the range (exclusive)')
       .option('--prefix', 'treat the key as a prefix')
+      .option('--all', 'all keys in the store')
   setChangeAction(
     withRangeArguments(
       role
@@ -166,16 +167,27 @@ export function addRole(program: Command, invocation: Invocation): void {
         .argument('<read|write|readwrite>', 'permission to grant'),
     ),
     invocation,
-    async ([subject = '', mode, key = '', to], flags) => {
+    async ([subject = '', mode, key, to], flags) => {
       if (!ACCESS_MODES.includes(mode as AccessMode))
         throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
-      if (/[/:]$/.test(key) && to === undefined && !flags.prefix)
+      const range = rangeOf(key, to, flags)
+      if (key === '' && flags.prefix)
+        await warn(
+          invocation.context,
+          'the prefix is empty, so this grants every key. If you mean that, use --all',
+        )
+      if (key === '' && to !== undefined)
+        await warn(
+          invocation.context,
+          `the start of the range is empty, so this grants every key before "${to}"`,
+        )
+      if (key !== undefined && /[/:]$/.test(key) && to === undefined && !flags.prefix)
         await warn(
           invocation.context,
           `this grants only the key "${key}". For all keys that start with it, add --prefix`,
         )
       const [read, write] = [mode !== 'write', mode !== 'read']
-      return { action: 'grantPermission', role: subject, range: rangeOf(key, to, flags), read, write }
+      return { action: 'grantPermission', role: subject, range, read, write }
     },
   )
   setChangeAction(
@@ -186,7 +198,7 @@ export function addRole(program: Command, invocation: Invocation): void {
         .argument('<role>', 'role name'),
     ),
     invocation,
-    ([subject = '', key = '', to], flags) => ({
+    ([subject = '', key, to], flags) => ({
       action: 'revokePermission',
       role: subject,
       range: rangeOf(key, to, flags),
@@ -196,6 +208,7 @@ export function addRole(program: Command, invocation: Invocation): void {
 
 interface Flags {
   readonly prefix?: true
+  readonly all?: true
   readonly force?: true
   /** False with `--no-password`. */
   readonly password?: boolean
@@ -250,7 +263,9 @@ function isInteractive(command: Command, { stdin, stdout, stderr, env }: CliCont
   return [stdin, stdout, stderr].every(({ isTTY }) => isTTY === true) && !globalOptions(command, env).json
 }
 
-function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range {
+function rangeOf(key: string | undefined, to: string | undefined, { prefix, all }: Flags): Range {
+  if (all && key === undefined && !prefix) return { prefix: '' }
+  if (all || key === undefined) throw new UsageError('specify either a key, prefix or range, or --all')
   if (prefix && to !== undefined)
     throw new UsageError('specify either the end of the range or --prefix, not both')
   const from = decode(key, NOTATION)

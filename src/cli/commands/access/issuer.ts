@@ -115,6 +115,12 @@ export function addIssuer(program: Command, invocation: Invocation): void {
           context,
           '"*" is taken literally, because there are no wildcards. Use --claim-prefix, without it',
         )
+      const empty = flags.claim?.find(({ value }) => value === '')
+      if (action === 'bind' && empty !== undefined)
+        await warn(
+          context,
+          `--claim ${empty.name}= has no value, so it matches the tokens in which that claim is empty`,
+        )
       await change(command, { action, issuer, role: flags.role, claims })
     })
   }

@@ -23,6 +23,7 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
+import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
 
 const PREFIX_HELP = "key prefix, or '' for all keys"
@@ -80,6 +81,8 @@ function parseSize(text: string): number {
 
 async function set(call: Call, quota: Quota, notation: Notation): Promise<number> {
   await setLimit({ action: 'setQuota', quota }, call.options)
+  if (quota.prefix.length === 0 && !call.options.json)
+    await warn(call.invocation.context, 'the prefix is empty, so the quota covers all keys')
   // The quota is set, so a failure to read its usage must not fail the command.
   const listed = await listLimits(call.options).catch(() => undefined)
   const usage = listed?.quotas.find((each) => Buffer.compare(each.quota.prefix, quota.prefix) === 0)

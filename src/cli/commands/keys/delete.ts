@@ -41,12 +41,12 @@ export function addDelete(program: Command, invocation: Invocation): void {
     const notation = notationOf(flags)
     if ([keyArg, flags.prefix, flags.all].filter((selector) => selector !== undefined).length !== 1)
       throw new UsageError('specify exactly one of a key, --prefix or --all')
+    const prefix = decode(flags.prefix ?? '', notation)
     // For example, `--prefix "$P"` in a script where P is unset.
-    if (flags.prefix === '')
+    if (flags.prefix !== undefined && prefix.length === 0)
       throw new UsageError('an empty prefix matches every key: use --all to delete them all')
     if (flags.batches && keyArg !== undefined) throw new UsageError('--batches requires --prefix or --all')
     if (keyArg === undefined) {
-      const prefix = decode(flags.prefix ?? '', notation)
       return await withClient(command, invocation, async (call) => {
         const { isTimeoutGiven, timeoutMs } = call.options
         const options = {
