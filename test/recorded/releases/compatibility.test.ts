@@ -1,40 +1,11 @@
 import assert from 'node:assert/strict'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { setUp } from '../../../scripts/lib/setup.mjs'
 import { COMMAND_LINES, flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
 
 const ROOT = join(RELEASES, '../../..')
-
-/** Types that have changed incompatibly since a release. CHANGELOG.md must explain each of them. */
-const KNOWN_CONFLICTS: Readonly<Record<string, readonly string[]>> = {
-  // `ErrorReason` has more members.
-  '0a3e9326': [
-    ...[
-      'Aborted',
-      'Balsa',
-      'Compacted',
-      'Damaged',
-      'InvalidArgument',
-      'Locked',
-      'NotLeader',
-      'OutcomeUnknown',
-    ],
-    ...['PermissionDenied', 'ResourceExhausted', 'Restored', 'SessionExpired', 'Timeout', 'Unauthenticated'],
-    ...['Unavailable', 'WrongCluster'],
-  ].map((name) => `${name}Error.reason`),
-  '6a6adbf': [
-    // `ErrorCode` has more members.
-    ...['BalsaError.code', 'Watch.close', 'MirrorEvents'],
-    // These were internal.
-    ...['Watch.changed', 'Watch.isBehind', 'Watch.moved', 'Watch.failed'],
-    // Their results include the above.
-    ...['BalsaClient.watch', 'BalsaClient.mirror'],
-    // Their results no longer declare the protected method `leave`.
-    ...['BalsaClient.lock', 'BalsaClient.elect'],
-  ],
-}
 
 // Packages ship bundled declarations, which export more names than those that `npm test` builds.
 assert.ok(await setUp(ROOT, { types: true }))
@@ -56,8 +27,14 @@ for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
     it('compiles and runs its sample program', async () =>
       assert.deepEqual(await project.programErrors(), []))
     it('keeps its exports', () => assert.deepEqual(missing(snapshot.exports, project.exports()), []))
-    it('keeps its types', () =>
-      assert.deepEqual(project.typeConflicts().sort(), (KNOWN_CONFLICTS[release] ?? []).toSorted()))
+    // Each line is a way for a program to stop compiling. Avoid it, or announce it in CHANGELOG.md before you accept it
+    // with UPDATE_GOLDEN=1.
+    it('keeps its types, except for the accepted changes', () => {
+      const file = join(RELEASES, release, 'type-changes.golden')
+      const changes = project.typeChanges(snapshot.exports)
+      if (process.env['UPDATE_GOLDEN']) writeFileSync(file, changes.map((line) => `${line}\n`).join(''))
+      assert.deepEqual(changes, readFileSync(file, 'utf8').split('\n').slice(0, -1))
+    })
     it('keeps its flags', async () => assert.deepEqual(missing(snapshot.flags, await flagsOf(ROOT)), []))
 
     it('keeps its exit codes and --json fields', async () => {

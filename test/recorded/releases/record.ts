@@ -1,9 +1,18 @@
 import assert from 'node:assert/strict'
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { generateDtsBundle } from 'dts-bundle-generator'
 import ts from 'typescript'
-import { COMMAND_LINES, flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
+import {
+  COMMAND_LINES,
+  flagsOf,
+  jsonShapes,
+  modulesOf,
+  Project,
+  RELEASES,
+  type Snapshot,
+  typesFileOf,
+} from './release.ts'
 
 // Records the public interface of a release for `compatibility.test.ts`. Write NAME/program.mts in this directory first, using
 // what is new in the release. Then:
@@ -15,25 +24,26 @@ const [directory, release] = process.argv.slice(2)
 if (directory === undefined || release === undefined) throw new Error('usage: record.ts DIRECTORY NAME')
 const root = resolve(directory)
 
-const [bundle = ''] = generateDtsBundle(
-  [{ filePath: join(root, 'dist/index.d.ts'), output: { noBanner: true } }],
-  {
-    preferredConfigPath: join(root, 'tsconfig.build.json'),
-  },
+const modules = [...modulesOf(root)]
+const bundles = generateDtsBundle(
+  modules.map(([, filePath]) => ({ filePath, output: { noBanner: true } })),
+  { preferredConfigPath: join(root, 'tsconfig.build.json') },
 )
-// Private fields would make each class incompatible with its successor.
-const source = ts.createSourceFile(
-  'types.d.mts',
-  bundle.replaceAll(/^\s*#private;\n/gm, ''),
-  ts.ScriptTarget.Latest,
-)
-writeFileSync(
-  join(RELEASES, release, 'types.d.mts'),
-  ts.createPrinter({ removeComments: true }).printFile(source),
-)
+for (const [i, [module, path]] of modules.entries()) {
+  const file = typesFileOf(module)
+  // Bundling this one would repeat the whole client library.
+  const text =
+    module === 'balsa/testing'
+      ? readFileSync(path, 'utf8').replace('../index.ts', './types.mjs')
+      : bundles[i]!
+  // Private fields would make each class incompatible with its successor.
+  const source = ts.createSourceFile(file, text.replaceAll(/^\s*#private;\n/gm, ''), ts.ScriptTarget.Latest)
+  writeFileSync(join(RELEASES, release, file), ts.createPrinter({ removeComments: true }).printFile(source))
+}
 
 const project = new Project(root, release)
 assert.deepEqual(await project.programErrors(), [], 'the sample program must work with its own release')
+writeFileSync(join(RELEASES, release, 'type-changes.golden'), '')
 const snapshot: Snapshot = {
   exports: project.exports(),
   flags: await flagsOf(root),

@@ -1,6 +1,7 @@
+import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
@@ -10,6 +11,7 @@ import type { Invocation } from '../../../src/cli/context.ts'
 import type { addGlobalOptions } from '../../../src/cli/global-options.ts'
 import { reservePorts } from '../../support/ports.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { typeChanges } from './type-changes.ts'
 
 /** The directory that has a subdirectory of test data for each release. */
 export const RELEASES = fileURLToPath(new URL('.', import.meta.url))
@@ -209,13 +211,11 @@ export class Project {
     this.#root = root
     mkdirSync(this.#path('node_modules'))
     symlinkSync(root, this.#path('node_modules/balsa'), 'junction')
-    symlinkSync(join(RELEASES, '../../../node_modules/@types'), this.#path('node_modules/@types'), 'junction')
-    const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { exports: object }
-    this.#modules = Object.keys(exports).flatMap((path) =>
-      path.endsWith('.json') ? [] : `balsa${path.slice(1)}`,
-    )
+    for (const dependency of ['node_modules/@types', 'node_modules/pino'])
+      symlinkSync(join(RELEASES, '../../..', dependency), this.#path(dependency), 'junction')
+    this.#modules = [...modulesOf(root).keys()]
     writeFileSync(this.#path('modules.d.mts'), this.#modules.map((name) => `import '${name}'\n`).join(''))
-    const files = ['program.mts', 'types.d.mts']
+    const files = readdirSync(join(RELEASES, release)).filter((file) => file.endsWith('.mts'))
     for (const file of files) copyFileSync(join(RELEASES, release, file), this.#path(file))
     this.#program = ts.createProgram(
       [...files, 'modules.d.mts'].map((file) => this.#path(file)),
@@ -247,41 +247,20 @@ export class Project {
     return this.#modules.flatMap((module) => this.#exportsOf(module).map(({ name }) => `${module}: ${name}`))
   }
 
-  /**
-   * Compares the build's types for `balsa` with the recorded ones. Values and the members of classes must fit where the old
-   * ones did. Other types must keep their fields, and may only get wider or narrower; the methods decide which of the two.
-   */
-  typeConflicts(): string[] {
+  /** Compares the types that each module exported in the release with the build's. */
+  typeChanges(exports: Snapshot['exports']): string[] {
     const checker = this.#program.getTypeChecker()
-    const fits = (from: ts.Type, to: ts.Type) => checker.isTypeAssignableTo(from, to)
-    const resolve = (it: ts.Symbol) => (it.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(it) : it)
-    const current = new Map(this.#exportsOf('balsa').map((each) => [each.name, resolve(each)]))
-    const recorded = checker.getExportsOfModule(checker.getSymbolAtLocation(this.#source('types.d.mts'))!)
-    return recorded.flatMap((exported) => {
-      const [{ name }, old, now] = [exported, resolve(exported), current.get(exported.name)]
-      // Missing exports are found by `exports`.
-      if (now === undefined) return []
-      const isClass = (old.flags & ts.SymbolFlags.Class) !== 0
-      if (old.flags & ts.SymbolFlags.Value && !isClass)
-        return fits(checker.getTypeOfSymbol(now), checker.getTypeOfSymbol(old)) ? [] : [name]
-      const [before, after] = [checker.getDeclaredTypeOfSymbol(old), checker.getDeclaredTypeOfSymbol(now)]
-      // The type parameters of two declarations are unrelated, so only the sample programs can check generic types.
-      const isGeneric =
-        ts.getEffectiveTypeParameterDeclarations(old.declarations![0] as ts.ClassDeclaration).length > 0
-      const isCompatible = (from: ts.Type, to: ts.Type) => isGeneric || fits(from, to)
-      const members = before
-        .getProperties()
-        .filter(isOwnAndPublic)
-        .filter((member) => {
-          const kept = after.getProperties().find(({ name }) => withoutId(name) === withoutId(member.name))
-          return (
-            !kept ||
-            (isClass && !isCompatible(checker.getTypeOfSymbol(kept), checker.getTypeOfSymbol(member)))
-          )
-        })
-      if (members.length > 0) return members.map((member) => `${name}.${withoutId(member.name)}`)
-      return isClass || isCompatible(before, after) || fits(after, before) ? [] : [name]
+    const pairs = this.#modules.flatMap((module) => {
+      const current = this.#exportsOf(module).filter(({ name }) => exports.includes(`${module}: ${name}`))
+      if (current.length === 0) return []
+      const recorded = checker.getSymbolAtLocation(this.#source(typesFileOf(module)))!
+      return current.map((now) => {
+        const before = checker.tryGetMemberInModuleExports(now.name, recorded)
+        assert.ok(before, `${now.name} is not recorded in ${typesFileOf(module)}`)
+        return { module, before, now }
+      })
     })
+    return typeChanges(checker, pairs)
   }
 
   #exportsOf(module: string): ts.Symbol[] {
@@ -300,12 +279,19 @@ export class Project {
   }
 }
 
-function isOwnAndPublic({ declarations: [declaration] = [] }: ts.Symbol): boolean {
-  if (!declaration?.getSourceFile().fileName.endsWith('/types.d.mts')) return false
-  return !(ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier)
+/** The modules of the package in `root`, each with the path of its declarations. */
+export function modulesOf(root: string): Map<string, string> {
+  const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+    exports: Record<string, { types?: string }>
+  }
+  return new Map(
+    Object.entries(exports).flatMap(([path, { types }]) =>
+      types === undefined ? [] : [[`balsa${path.slice(1)}`, join(root, types)] as const],
+    ),
+  )
 }
 
-/** TypeScript appends a number to the names of members such as `Symbol.dispose`. */
-function withoutId(name: string): string {
-  return name.replace(/@\d+$/, '')
+/** The file with a module's recorded declarations: `types.d.mts`, `types-server.d.mts` and so on. */
+export function typesFileOf(module: string): string {
+  return `${module.replace('balsa', 'types').replace('/', '-')}.d.mts`
 }

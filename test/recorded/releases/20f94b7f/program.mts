@@ -10,6 +10,7 @@ import {
   LockLostError,
   type ReadFrom,
 } from 'balsa'
+import type { Change, Watch } from 'balsa'
 
 const readFrom: ReadFrom = 'nearest'
 const endpoints = [`http://${process.argv[2]!}`]
@@ -65,3 +66,14 @@ assert.deepEqual([enabled, users.map(({ name }) => name)], [true, ['certificate-
 
 export const reasons: ErrorReason[] = ['QUOTA_EXCEEDED', 'RATE_LIMITED']
 await Promise.all([client.close(), root.close()])
+
+export function fakeWatch(changes: Change[]): Pick<Watch, typeof Symbol.asyncIterator | 'byRevision'> {
+  return {
+    async *[Symbol.asyncIterator]() {
+      yield* changes
+    },
+    async *byRevision() {
+      yield changes
+    },
+  }
+}

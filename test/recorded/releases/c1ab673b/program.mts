@@ -11,6 +11,7 @@ import {
   type RenewingLogin,
   type UpdateMany,
 } from 'balsa'
+import type { Watch } from 'balsa'
 
 const endpoints = [process.argv[2]!]
 const client = new BalsaClient({ endpoints, timeoutMs: 30_000 })
@@ -74,3 +75,8 @@ const issuers: readonly IssuerInfo[] | undefined = (await external.accessControl
 assert.equal(issuers?.[0]?.bindings[0]?.role, 'root')
 
 await Promise.all([client.close(), external.close()])
+
+export async function* textsOf(watch: Watch): AsyncGenerator<string> {
+  for await (const { type, entry } of watch) if (type === 'put') yield entry.text()
+  for await (const [first] of watch.byRevision()) if (first?.type === 'put') yield first.entry.text()
+}
