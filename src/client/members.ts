@@ -1,6 +1,12 @@
 import { InvalidArgumentError, UnavailableError } from '../errors.ts'
-import type { MemberAction, MembersRequest, MembersResponse, MemberStatus } from '../wire/members.ts'
-import { type CallOptions, checkArray } from './arguments.ts'
+import {
+  MEMBER_ACTIONS,
+  type MemberAction,
+  type MembersRequest,
+  type MembersResponse,
+  type MemberStatus,
+} from '../wire/members.ts'
+import { type CallOptions, checkArray, checkOptions } from './arguments.ts'
 import { UnreachedError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
@@ -52,20 +58,21 @@ export async function requestMembers(
   throw lastError
 }
 
-const ACTIONS: Readonly<Record<MemberAction, true>> = Object.freeze({
-  learner: true,
-  voter: true,
-  remove: true,
-  update: true,
-  replace: true,
-})
+const CHANGE_FIELDS = new Set<string>([
+  'action',
+  'id',
+  'peerAddress',
+  'clientAddress',
+] satisfies (keyof MemberChange)[])
 
 function checkChange(change: MemberChange): void {
-  const { action = '', id, peerAddress = '', clientAddress = '' } = Object(change) as Partial<MemberChange>
-  if (!Object.hasOwn(ACTIONS, action))
-    throw new InvalidArgumentError(`\`action\` must be one of ${Object.keys(ACTIONS).join(', ')}`)
+  const { action, id, peerAddress = '', clientAddress = '' } = Object(change) as MemberChange
+  if (!MEMBER_ACTIONS.includes(action))
+    throw new InvalidArgumentError(`\`action\` must be one of ${MEMBER_ACTIONS.join(', ')}`)
   for (const [name, value] of Object.entries({ id, peerAddress, clientAddress }))
     if (typeof value !== 'string') throw new InvalidArgumentError(`\`${name}\` must be a string`)
+  // Other fields are tolerated, so that a `Member` can be spread into a change. Here, one must be a misspelled address.
+  if (action === 'update' && peerAddress === '' && clientAddress === '') checkOptions(change, CHANGE_FIELDS)
 }
 
 /** Throws InvalidArgumentError. */

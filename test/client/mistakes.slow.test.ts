@@ -247,9 +247,17 @@ describe('a call with a mistake', () => {
     })
   }
 
-  it('is refused if it would read or lock another key, or remove a password', async () => {
+  it('is refused if it would silently do something else', async () => {
     const calls: [string, ...Call][] = [
       ['history', undefined],
+      [
+        'changeMembers',
+        [{ action: 'update', id: (await client.members())[0]!.id, peerAdress: '127.0.0.1:1' }],
+      ],
+      [
+        'changeAccessControl',
+        { action: 'grantPermission', role: 'undefined', range: { key: 'm' }, write: 'false' },
+      ],
       ['watch', { key: undefined }],
       ['transaction', { then: [{ get: undefined }] }],
       ['transaction', { if: [{ prefix: undefined, exists: true }] }],

@@ -60,7 +60,7 @@ describe('balsa du and balsa lock ls', () => {
     assert.deepEqual((JSON.parse(text) as { children: unknown }).children, [
       { key: 'app/c.', encoding: 'utf8', ...usage, isKey: false, isTruncated: false },
     ])
-    const { exitCode, errors } = await run('du', '--separator', '')
+    const { exitCode, errors } = await run('du', '--hex', '--separator', ' ')
     assert.equal(exitCode, 2)
     assert.match(errors, /separators/)
   })
