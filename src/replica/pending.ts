@@ -19,7 +19,7 @@ export interface Pending<Result> {
   readonly address?: string | undefined
   /** Charged for the time that a read takes. */
   readonly account?: { costMs: number } | undefined
-  /** True if a read should be refused, because the client is gone or has too many unread bytes. */
+  /** True if a read or heavy write should be refused, because the client is gone or has too many unread bytes. */
   readonly congested?: boolean
   /** True if another node is waiting for this write to commit, and can only find out from Raft messages. */
   readonly needsCommitNotice?: boolean

@@ -44,11 +44,14 @@ export class RequestGuard {
     return servingGuard.refusal === undefined && peers.has(leader, READ_INDEX_FEATURE)
   }
 
-  /** Refuses a heavy write for now if its session would have to keep a response for which there is no room. */
-  responseRefusal({ session, weight }: PendingWrite): ErrorDetail | undefined {
-    return weight !== undefined && session !== undefined && this.#deps.responses.isFull
-      ? tooBusy()
-      : undefined
+  /**
+   * Refuses a heavy write for now if there is no room for its response: in its session or, if it has none, on its
+   * connection, which may be that of a node that forwards for many clients.
+   */
+  responseRefusal({ request, session, weight }: PendingWrite): ErrorDetail | undefined {
+    if (weight === undefined) return undefined
+    const isFull = session === undefined ? request?.congested === true : this.#deps.responses.isFull
+    return isFull ? tooBusy() : undefined
   }
 
   refusalOf(

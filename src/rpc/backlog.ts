@@ -28,7 +28,7 @@ const LOW_WATER_BYTES = CONGESTED_BYTES / 2
 
 /** Complete responses of at least this many bytes may together take this multiple of the node's limit. */
 const MIN_HELD_BYTES = 128 * 1024
-const MAX_HELD_FACTOR = 3
+const MAX_HELD_FACTOR = 2
 
 /** The limit for a node with plenty of memory, in bytes. */
 export const DEFAULT_BACKLOG_BYTES = 256 * 1024 * 1024

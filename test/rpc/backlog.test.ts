@@ -65,8 +65,8 @@ describe('unread responses', () => {
     const servers = Array.from({ length: 10 }, () => stalledServer(node, MiB))
     for (const server of servers) server.receive(frame(FrameType.Headers, 4, 1, REQUEST))
     await turn()
-    assert.equal(Math.round(node.bytes / MiB), 3)
-    for (const server of servers.slice(-3)) server.connection.destroy()
+    assert.equal(Math.round(node.bytes / MiB), 2)
+    for (const server of servers.slice(-2)) server.connection.destroy()
     assert.equal(node.bytes, 0)
   })
 

@@ -36,7 +36,7 @@ describe('the response budget', () => {
   it('counts complete HTTP responses until they close, and drops the oldest of too many', async () => {
     const { budget } = setUp(1)
     const responses = Array.from({ length: 5 }, () => new PassThrough())
-    for (const response of responses) budget.hold(response, 3 * MiB)
+    for (const response of responses) budget.hold(response, 2 * MiB)
     assert.deepEqual(
       responses.map(({ destroyed }) => destroyed),
       [true, true, false, false, false],
