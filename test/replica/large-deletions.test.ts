@@ -182,6 +182,23 @@ describe('a deletion of many keys', () => {
     assert.equal(checkpointer.index, 2)
     await verifySnapshot((await checkpointer.snapshot())!, 'here', async () => {})
   })
+
+  it('is followed by the checkpoint that was due during it, without waiting for a tick', async (t) => {
+    const { clock, driver, events, machine } = await DriverFixture.leading()
+    driver.write(write(putMany('k')))
+    await clock.settle()
+    const { mock } = t.mock.method(machine, 'freeze')
+    const unsubscribe = events.applying.subscribe(() => {
+      unsubscribe()
+      clock.spend(1000)
+    })
+    driver.write(write(deletion('k')))
+    await clock.settle()
+    assert.deepEqual(
+      mock.calls.map(({ result }) => result?.isComplete),
+      [false, true],
+    )
+  })
 })
 
 describe('a long cleanup', () => {

@@ -109,7 +109,7 @@ describe('archiving on a single node', () => {
       /^2 .*nothing was changed.*Part of the path is a file/,
     )
     assert.match(await run('archive', 'start', join(data, 'copy')), /^2 .*inside the data directory/)
-    assert.match(await run('archive', 'start', ''), /^2 .*the target must not be empty/)
+    assert.match(await run('archive', 'start', ''), /^2 .*<target> is empty/)
     assert.match(await run('archive', 'status'), /^3 Archiving is off/)
     target.become('first')
   })

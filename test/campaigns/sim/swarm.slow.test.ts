@@ -5,12 +5,17 @@ import { scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { DEFAULT_SWARM, FEATURES, swarmPlanOf } from '../../../campaigns/sim/swarm/plan.ts'
 
 const EVERYTHING = { ...DEFAULT_SWARM, features: FEATURES, nodes: [3] }
+const GUARDS = ['conditions: disk low', 'conditions: memory low', 'refusals: permission']
 
 describe('the swarm', () => {
   const results: RunResult[] = []
+  const untripped = (): string[] =>
+    GUARDS.filter((guard) => !results.some(({ swarm }) => swarm!.guards.includes(guard)))
 
   before(async () => {
-    for (const seed of [1, 2, 3]) results.push(await scenarioOf(seed, EVERYTHING).run())
+    // Any change to the simulation changes which seeds trip a guard.
+    for (let seed = 1; seed <= 3 || (seed <= 10 && untripped().length > 0); seed++)
+      results.push(await scenarioOf(seed, EVERYTHING).run())
   })
 
   it('violates no rule with all features on, although guards trip', () => {
@@ -18,9 +23,7 @@ describe('the swarm', () => {
       results.flatMap(({ breach }) => breach ?? []),
       [],
     )
-    const tripped = new Set(results.flatMap(({ swarm }) => swarm!.guards))
-    for (const guard of ['conditions: disk low', 'conditions: memory low', 'refusals: permission'])
-      assert.ok(tripped.has(guard), guard)
+    assert.deepEqual(untripped(), [])
   })
 
   it('replays a seed exactly', async () => {
