@@ -3,6 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
+import semver from 'semver'
 
 const ROOT = dirname(import.meta.dirname)
 
@@ -14,6 +15,21 @@ describe('the repository', () => {
       encoding: 'utf8',
     })
     assert.equal(status, 1, stdout + stderr)
+  })
+
+  it('has only production dependencies that accept the oldest supported Node.js, and the next major versions', () => {
+    const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8')) as {
+      packages: Record<string, { dev?: boolean; engines?: { node?: string } }>
+    }
+    const versions = [semver.minVersion(packages['']!.engines!.node!)!.version, '22.12.0', '24.0.0']
+    const refusing = Object.entries(packages).filter(
+      ([, { dev, engines }]) =>
+        !dev && !versions.every((version) => semver.satisfies(version, engines?.node ?? '*')),
+    )
+    assert.deepEqual(
+      refusing.map(([path]) => path),
+      [],
+    )
   })
 
   it('has no registry URLs in its lock files', () => {
