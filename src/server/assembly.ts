@@ -182,7 +182,7 @@ function wireRequests(
     hasLease,
   })
   const external = new ExternalTokens(replica, clock, logger)
-  events.ticked.observe(() => external.tick())
+  events.ticked.observe(external.tick.bind(external))
   const callers = new (instruments?.Callers ?? Callers)(replica, undefined, external)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)

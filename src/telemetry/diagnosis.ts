@@ -50,7 +50,7 @@ export class Diagnosis {
   constructor(deps: DiagnosisDeps) {
     this.#deps = deps
     // The log level may change at any time.
-    deps.events.ticked.observe(() => this.#updateSubscriptions())
+    deps.events.ticked.observe(this.#updateSubscriptions.bind(this))
     this.#updateSubscriptions()
   }
 
@@ -69,9 +69,9 @@ export class Diagnosis {
     if (!isNeeded) return
     this.#cpuMs = cpuMs()
     this.#subscriptions = [
-      events.stepped.observe((inputs, output, now) => this.#stepped(inputs, output, now)),
-      events.synced.observe((ms) => this.#synced(ms)),
-      events.ticked.observe((lateMs) => this.#ticked(lateMs)),
+      events.stepped.observe(this.#stepped.bind(this)),
+      events.synced.observe(this.#synced.bind(this)),
+      events.ticked.observe(this.#ticked.bind(this)),
     ]
   }
 

@@ -203,8 +203,6 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
   )
   const applied = new AppliedLog(state)
   for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
-  const checkLeases = leaseLimitWarning(logger)
-  events.ticked.subscribe(() => checkLeases(state.machine.leases.size))
   parts.peers.onFailure((error) => driver.fail(error))
   parts.memory?.onFailure((error) => driver.fail(error))
   const snapshotReceiver = new ReplicaSnapshotReceiver({ ...parts, driver })
@@ -243,6 +241,7 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
   const readiness = new Readiness(config, parts)
   const departure = new Departure(config, { ...parts, followers })
   const priority = new LeaderPriority(config, { ...parts, followers, leadership })
+  const checkLeases = leaseLimitWarning(parts.logger)
   let checkAt = 0
   events.status.subscribe((status) => {
     checkAt = 0
@@ -262,6 +261,7 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     priority.check()
     peers.rivals.check()
     readiness.update()
+    checkLeases(parts.state.machine.leases.size)
   })
   return { addresses, memberChanges, leadership, followers, readiness, departure }
 }

@@ -145,7 +145,7 @@ describe('the feature level', () => {
   it('is raised once when all members support a higher one, and by the next leader if that entry was lost', () => {
     const n2 = { id: 'n2', connected: true, featureLevel: 0 }
     const n3 = { id: 'n3', connected: false, featureLevel: 1 }
-    const levels = new FeatureLevels(1, { machine: {} as StateMachine }, () => [n2, n3])
+    const levels = new FeatureLevels(1, { machine: { featureLevel: 0 } as StateMachine }, () => [n2, n3])
     const { due, applied, state } = leader(0, undefined, levels)
     assert.deepEqual(due(), [])
     n2.featureLevel = 2
