@@ -22,8 +22,9 @@ export const LAYERS = {
   backup: ['replica', 'storage', ...CORE],
   telemetry: ['requests', 'transport', 'rpc', ...REPLICA],
   api: ['storage', 'transport', ...API],
+  console: ['api', 'storage', 'transport', ...API],
   standby: ['client', 'api', 'storage', 'rpc', ...REPLICA],
-  server: ['client', 'standby', 'backup', 'api', 'transport', 'storage', ...API],
+  server: ['client', 'console', 'standby', 'backup', 'api', 'transport', 'storage', ...API],
   testing: ['client', 'server', 'config', 'kv'],
   'tools/check': [],
   'tools/chaos': ['client', 'tools/check'],
@@ -41,7 +42,7 @@ const ENTRY_POINTS = [
   ...Object.values(exports).flatMap((entry) => entry.default ?? []),
 ]
   .map((path) => path.replace(/^(\.\/)?dist\/(.*)\.js$/, '^src/$2\\.ts$$'))
-  .concat('^src/api/console/ui/main\\.tsx$')
+  .concat('^src/console/ui/main\\.tsx$')
 
 /** @param {string} from @param {string} to */
 const allow = (from, to) => ({ from: { path: from }, to: { path: to } })
@@ -60,7 +61,7 @@ export default {
       allow(`^src/${layer}/`, `^src/(${[layer, ...imports].join('|')})/`),
     ),
     { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
-    allow('^src/(api|backup|requests|server|standby|telemetry)/', '^src/resources/'),
+    allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },

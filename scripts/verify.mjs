@@ -11,7 +11,7 @@ const modules = join(root, 'node_modules')
 /** @type {[string, string[]][]} the name of each check, and the arguments for Node */
 const VERIFY = [
   ['types', [join(modules, 'typescript', 'bin', 'tsc'), '-p', '.', '--noEmit', '--incremental', 'false']],
-  ['types of the console', [join(modules, 'typescript', 'bin', 'tsc'), '-p', 'src/api/console/ui']],
+  ['types of the console', [join(modules, 'typescript', 'bin', 'tsc'), '-p', 'src/console/ui']],
   ['lint', [join(modules, 'eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0']],
   ['format', [join(modules, 'prettier', 'bin', 'prettier.cjs'), '--check', '--log-level=warn', '.']],
   ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],

@@ -22,7 +22,7 @@ const PREFER_ES_MODULES = { mainFields: ['module', 'main'], conditions: ['module
 export async function compile(root, dist, { sourcemap = true } = {}) {
   const esbuild = await import('esbuild')
   const files = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
-    (file) => file.endsWith('.ts') && !file.startsWith(join('api', 'console', 'ui')),
+    (file) => file.endsWith('.ts') && !file.startsWith(join('console', 'ui')),
   )
   /** @param {{ path: string }} file @returns {import('esbuild').OnLoadResult} */
   const withJsImports = ({ path }) => ({
@@ -345,7 +345,7 @@ async function bundleConsole(dist) {
   const { metafile, outputFiles } = await esbuild.build({
     metafile: true,
     write: false,
-    absWorkingDir: join(dist, '..', 'src', 'api', 'console', 'ui'),
+    absWorkingDir: join(dist, '..', 'src', 'console', 'ui'),
     entryPoints: ['main.tsx', 'index.html', 'icon.svg'],
     loader: { '.html': 'copy', '.svg': 'copy' },
     outdir: join(dist, 'resources'),

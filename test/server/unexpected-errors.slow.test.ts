@@ -13,7 +13,7 @@ import { type Fault, FaultyMethods, InjectedError } from './support/faulty-metho
 
 /** Everything between a port and the driver. */
 const DEPENDENCIES =
-  /^(api\/(?!console\/ui)|requests\/|telemetry\/(?!tracing)|server\/(health|descriptors)\.ts|replica\/store\.ts)/
+  /^(api\/|console\/(?!ui)|requests\/|telemetry\/(?!tracing)|server\/(health|descriptors)\.ts|replica\/store\.ts)/
 
 /** These methods are the boundary under test. */
 const BOUNDARY = /^(Request|InternalErrors)\.|\.aborted$/

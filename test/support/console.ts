@@ -1,4 +1,4 @@
-import type { ResponseOf, Api, Failure, RequestOf } from '../../src/api/console/api.ts'
+import type { ResponseOf, Api, Failure, RequestOf } from '../../src/console/api.ts'
 
 /** Calls a method of a node's console, as its page does. Rejects with an error that has the fields of the failure. */
 export async function callConsole<Name extends keyof Api>(

@@ -29,7 +29,7 @@ function methodsWithValues(dir: string): string[] {
 
 describe('the calls that are tried with large values', () => {
   it('cover every method that can return a value', () => {
-    const source = readFileSync(new URL('../../../src/api/console/keys/types.ts', import.meta.url), 'utf8')
+    const source = readFileSync(new URL('../../../src/console/keys/types.ts', import.meta.url), 'utf8')
     const inConsole = source
       .split(/^ {2}(?=\w+\(request)/m)
       .slice(1)

@@ -1,5 +1,5 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
-import { CLASSES } from '../../../src/api/console/methods.ts'
+import { CLASSES } from '../../../src/console/methods.ts'
 import { loadEtcdProtos } from '../../../src/api/etcd/messages.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import type { Channel } from '../../../src/rpc/channel.ts'

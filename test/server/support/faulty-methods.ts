@@ -23,7 +23,7 @@ function callersNow(): string {
   Error.prepareStackTrace = (_, frames) =>
     frames
       .map((frame) => `${frame.getFileName()}:${frame.getLineNumber()}`)
-      .filter((place) => /\/src\/(api|requests|server|telemetry|watch)\//.test(place))
+      .filter((place) => /\/src\/(api|console|requests|server|telemetry|watch)\//.test(place))
       .join()
   Error.stackTraceLimit = 30
   const { stack } = new Error()

@@ -1,0 +1,267 @@
+import { isUtf8 } from 'node:buffer'
+import { CompactedError } from '../../errors.ts'
+import { ANY_USER, rangeOf } from '../../kv/access/permissions.ts'
+import { readUsage } from '../../api/balsa/inspection.ts'
+import { visibleLimits } from '../../api/balsa/limit-methods.ts'
+import { toError } from '../../wire/error-detail.ts'
+import { usageRatio } from '../../wire/limits.ts'
+import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
+import { keyString } from '../../wire/transaction.ts'
+import type { KeyEntry } from '../../wire/types.ts'
+import { MAX_USAGE_ROWS, usageReport } from '../../wire/usage.ts'
+import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
+import {
+  parseBytes,
+  parseKey,
+  keyValueOf,
+  parseLeaseIds,
+  parseResume,
+  parseRevision,
+  sizesOf,
+  stateOf,
+} from './fields.ts'
+import { ConsoleStore, prefixRange } from './store.ts'
+import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
+import { nextTurn } from '../../clock.ts'
+
+const [SLASH, COLON] = [0x2f, 0x3a]
+
+/** The number of keys that a search reads before yielding to the event loop. */
+const SEARCH_BATCH_KEYS = 500
+
+/**
+ * A search responds after this many batches. The browser requests the rest, so an abandoned search stops on its own.
+ */
+const MAX_SEARCH_BATCHES = 100
+
+/**
+ * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
+ * works without a majority, when an operator needs it most. Only sizes and lease times need a leader.
+ */
+export function keyReadMethods({
+  router,
+  replica,
+  clock,
+  config,
+}: ConsoleDeps): Methods<
+  'listKeys' | 'searchKeys' | 'measureKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'
+> {
+  const store = new ConsoleStore(router, 'stale')
+
+  function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {
+    return replica.accessControl.refusalOf(user, { ...ANY_USER, [access]: [range] }) === undefined
+  }
+
+  /** The parts of a range that the caller may read. The store rejects a range that extends beyond them. */
+  function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
+    if (isAllowed(caller, 'read', range)) return [range]
+    return replica.accessControl.permittedKeys(caller.user, 'read')?.within(range) ?? []
+  }
+
+  /**
+   * Reads keys, without values, from a range that the caller may read. Queries the index directly if possible.
+   * Otherwise, an open tab would show up in the metrics as one read per second for each folder.
+   */
+  async function readIndex(caller: ConsoleCaller, fields: KeyRange & Partial<RangeQuery>) {
+    const query = { ...WHOLE_RANGE, ...fields, keysOnly: true }
+    const { machine } = replica
+    const found = machine.isBusy ? undefined : machine.readRange(query, 0, config.maxRequestBytes).advance(0)
+    if (found === undefined) return store.range(caller, query)
+    if ('code' in found) throw toError(found, { write: false })
+    return { entries: [...found.entries] as KeyEntry[], ...found.rest }
+  }
+
+  async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
+    let sum = 0
+    for (const range of readable(caller, prefixRange(prefix)))
+      sum += (await readIndex(caller, { ...range, countOnly: true })).count
+    return sum
+  }
+
+  async function summary(caller: ConsoleCaller, prefix: Uint8Array) {
+    const tree = prefixRange(prefix)
+    return {
+      total: await count(caller, prefix),
+      isRestricted: !isAllowed(caller, 'read', tree),
+      mayWrite: isAllowed(caller, 'write', tree),
+      quotas: quotasOf(caller, keyString(prefix)),
+    }
+  }
+
+  function quotasOf({ user }: ConsoleCaller, folder: string): QuotaState[] {
+    return visibleLimits(replica.machine, user)
+      .quotas.map((usage) => {
+        const {
+          quota: { prefix, maxBytes, maxKeys, mode },
+          bytes,
+          keys,
+        } = usage
+        const isEnforced = mode === 'enforce'
+        return {
+          prefix: keyString(prefix),
+          bytes,
+          maxBytes,
+          keys,
+          maxKeys,
+          ratio: usageRatio(usage),
+          isEnforced,
+        }
+      })
+      .filter(({ prefix }) => prefix.startsWith(folder) || folder.startsWith(prefix))
+      .sort((a, b) => b.ratio - a.ratio)
+  }
+
+  /** Yields the readable keys under a prefix, starting at `start`, one batch per event loop turn. */
+  async function* batches(
+    caller: ConsoleCaller,
+    prefix: Uint8Array,
+    start: Uint8Array,
+  ): AsyncGenerator<KeyEntry[]> {
+    let from = start
+    for (const range of readable(caller, prefixRange(prefix))) {
+      if (Buffer.compare(from, range.from) < 0) from = range.from
+      while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
+        const query = { from, to: range.to, limit: SEARCH_BATCH_KEYS, keysOnly: true }
+        const { entries, more } = await store.range(caller, query)
+        const last = entries.at(-1)
+        if (last === undefined) break
+        yield entries
+        from = keyAfter(last.key)
+        await nextTurn(clock)
+        if (!more) break
+      }
+    }
+  }
+
+  /** Yields the readable keys and folders directly under a prefix, starting at `start`. */
+  async function* children(
+    caller: ConsoleCaller,
+    prefix: Uint8Array,
+    start: Uint8Array,
+  ): AsyncGenerator<KeyState | Folder> {
+    let from = start
+    for (const range of readable(caller, prefixRange(prefix))) {
+      if (Buffer.compare(from, range.from) < 0) from = range.from
+      while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
+        const [entry] = (await readIndex(caller, { from, to: range.to, limit: 1 })).entries
+        if (entry === undefined) break
+        const folder = await folderOf(caller, entry.key, prefix.length)
+        yield folder ?? stateOf(entry)
+        // A folder may continue in the next range, but is listed only once.
+        from = folder ? prefixEnd(Buffer.from(folder.key, 'latin1'))! : keyAfter(entry.key)
+      }
+    }
+  }
+
+  /**
+   * The outermost folder of a key after its first `skip` bytes. A colon ends a folder only if that groups more keys
+   * than the next slash would, so that a lone address or timestamp stays in one piece.
+   */
+  async function folderOf(caller: ConsoleCaller, key: Uint8Array, skip: number): Promise<Folder | undefined> {
+    const endingAt = async (at: number): Promise<Folder> => {
+      const prefix = key.subarray(0, at + 1)
+      return { key: keyString(prefix), count: await count(caller, prefix) }
+    }
+    const [slash, colon] = [key.indexOf(SLASH, skip), key.indexOf(COLON, skip)]
+    const bySlash = slash < 0 ? undefined : await endingAt(slash)
+    const byColon = colon < 0 || (bySlash && slash < colon) ? undefined : await endingAt(colon)
+    return byColon && byColon.count > (bySlash?.count ?? 1) ? byColon : bySlash
+  }
+
+  /** The changes to a key up to a revision. The oldest retained change may predate the compaction. */
+  function changes(caller: ConsoleCaller, key: Uint8Array, until: number, query: Partial<RangeQuery>) {
+    const maxModRevision = until && Math.max(until, replica.machine.compactedRevision)
+    return store.range(caller, { ...rangeOf(key), ...query, changes: true, maxModRevision })
+  }
+
+  return {
+    async listKeys(request, caller) {
+      const applied = replica.machine.applied.index
+      if (request.applied === applied) return { applied }
+      const prefix = parseBytes(request, 'prefix')
+      const rows: (KeyState | Folder)[] = []
+      for await (const row of children(caller, prefix, parseBytes(request, 'from')))
+        if (rows.push(row) > PAGE_ROWS) break
+      const page = { rows: rows.slice(0, PAGE_ROWS), next: rows[PAGE_ROWS]?.key }
+      return { applied, page: { ...page, ...(await summary(caller, prefix)) } }
+    },
+
+    async searchKeys(request, caller) {
+      const prefix = parseBytes(request, 'prefix')
+      const matches = matcher(parseKey(request, 'part'))
+      const found = { rows: [] as KeyState[], searched: 0, ...(await summary(caller, prefix)) }
+      let batchCount = 0
+      for await (const batch of batches(caller, prefix, parseBytes(request, 'from'))) {
+        const shouldStop = ++batchCount > MAX_SEARCH_BATCHES || caller.signal.aborted
+        for (const entry of batch) {
+          const isMatch = matches(entry.key)
+          if (shouldStop || (isMatch && found.rows.length === PAGE_ROWS))
+            return { ...found, next: keyString(entry.key) }
+          if (isMatch) found.rows.push(stateOf(entry))
+          found.searched++
+        }
+      }
+      return found
+    },
+
+    async measureKeys(request, caller) {
+      const applied = replica.machine.applied.index
+      if (request.applied === applied) return { applied }
+      const [prefix, resume] = [parseBytes(request, 'prefix'), parseResume(request)]
+      const query = { prefix, resume, separators: [], children: MAX_USAGE_ROWS, largest: 0 }
+      const report = await readUsage(router, query, caller)
+      if (report.cursor === undefined) return { applied, sizes: sizesOf(report) }
+      return { applied, resume: Buffer.from(usageReport.encode(report)).toString('base64') }
+    },
+
+    async readKey(request, caller) {
+      const range = rangeOf(parseKey(request, 'key'))
+      const minModRevision = parseRevision(request, 'seen') + 1
+      const { entries, count } = await store.range(caller, { ...range, minModRevision, total: true })
+      const entry = count === 0 ? undefined : (keyValueOf(entries[0]) ?? 'unchanged')
+      return { entry, mayWrite: isAllowed(caller, 'write', range) }
+    },
+
+    async keyHistory(request, caller) {
+      const query = { limit: PAGE_ROWS, keysOnly: true }
+      const { entries, more } = await changes(
+        caller,
+        parseKey(request, 'key'),
+        parseRevision(request, 'until'),
+        query,
+      )
+      return { changes: entries.map(stateOf), more, compactedRevision: replica.machine.compactedRevision }
+    },
+
+    async keyChange(request, caller) {
+      const key = parseKey(request, 'key')
+      const revision = parseRevision(request, 'revision', 1)
+      // Read separately, because two large values may not fit in one response.
+      const at = async (until: number) => (await changes(caller, key, until, { limit: 1 })).entries[0]
+      const after = await at(revision)
+      if (after?.modRevision !== revision)
+        throw new CompactedError(
+          `no change to this key found at revision ${revision}: it may have been compacted`,
+        )
+      const before = await at(revision - 1)
+      return {
+        after: keyValueOf(after),
+        before: before && before.modRevision < revision ? keyValueOf(before) : undefined,
+      }
+    },
+
+    async leaseTimes(request, caller) {
+      const leases = parseLeaseIds(request)
+      const { rest } = await store.read(caller, { leases: { leases, renew: false, keys: false } })
+      return Object.fromEntries(leases.map((id, at) => [String(id), rest?.leases?.[at]?.leftMs ?? 0]))
+    },
+  }
+}
+
+/** Matches text case-insensitively, and binary data exactly. */
+function matcher(part: Buffer): (key: Uint8Array) => boolean {
+  if (!isUtf8(part)) return (key) => Buffer.from(key).includes(part)
+  const text = part.toString().toLowerCase()
+  const utf8 = new TextDecoder('utf-8', { ignoreBOM: true })
+  return (key) => utf8.decode(key).toLowerCase().includes(text)
+}

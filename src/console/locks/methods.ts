@@ -1,0 +1,55 @@
+import { listLeases, listLocks } from '../../api/balsa/inspection.ts'
+import type { LeaseOwner } from '../../wire/leases.ts'
+import type { Contender } from '../../wire/locks.ts'
+import { keyString } from '../../wire/transaction.ts'
+import { parseBytes, parseLeaseIds } from '../keys/fields.ts'
+import type { ConsoleDeps, Methods } from '../method.ts'
+import type { ContenderRow, LocksApi, OwnerRow } from './types.ts'
+
+/** The number of locks, and of leases, on a page. */
+const PAGE_ROWS = 20
+
+const MAX_WAITERS = 20
+
+/** Returns the API method for the Locks and leases page. The leader filters both lists by the caller's permissions. */
+export function lockMethods({ router }: ConsoleDeps): Methods<keyof LocksApi> {
+  return {
+    async locks(request, caller) {
+      const prefix = parseBytes(request, 'prefix')
+      const after = parseBytes(request, 'afterLock')
+      const [afterLease = 0n] =
+        request.afterLease === '' ? [] : parseLeaseIds({ leases: [request.afterLease] })
+      const expiringKeys = request.expiringKeys === true
+      const [locks, leases] = await Promise.all([
+        listLocks(router, { prefix, after, limit: PAGE_ROWS, waiters: MAX_WAITERS }, caller),
+        listLeases(router, { after: afterLease, limit: PAGE_ROWS, expiringKeys }, caller),
+      ])
+      return {
+        locks: locks.locks.map(({ name, queue: [holder, ...queue], waiters }) => ({
+          name: keyString(name),
+          holder: contenderRow(holder!),
+          queue: queue.map(contenderRow),
+          waiters,
+        })),
+        moreLocks: locks.more,
+        leases: leases.leases.map(({ id, keys, owner, ...rest }) => ({
+          ...rest,
+          id: String(id),
+          keys: keys.map(keyString),
+          owner: owner && ownerRow(owner),
+        })),
+        moreLeases: leases.more,
+        granted: leases.granted,
+        expiringKeys: leases.expiringKeys,
+      }
+    },
+  }
+}
+
+function contenderRow({ lease, value, owner, ...rest }: Contender): ContenderRow {
+  return { ...rest, lease: String(lease), value: keyString(value), owner: owner && ownerRow(owner) }
+}
+
+function ownerRow({ sinceMs, ...rest }: LeaseOwner): OwnerRow {
+  return { ...rest, ageMs: Math.max(0, Date.now() - sinceMs) }
+}

@@ -1,0 +1,47 @@
+import { clientMethods } from './clients/methods.ts'
+import { clusterMethods } from './cluster/methods.ts'
+import { keyReadMethods } from './keys/read-methods.ts'
+import { keyWriteMethods } from './keys/write-methods.ts'
+import { lockMethods } from './locks/methods.ts'
+import type { ConsoleDeps, Methods } from './method.ts'
+import { raftMethods } from './raft/methods.ts'
+import { sessionMethods } from './session.ts'
+import type { CallClass } from '../requests/admission.ts'
+import type { Api } from './api.ts'
+
+export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
+  session: 'control',
+  login: 'read',
+  cluster: 'read',
+  transferLeader: 'control',
+  raft: 'read',
+  controlNode: 'control',
+  listKeys: 'read',
+  searchKeys: 'read',
+  measureKeys: 'read',
+  readKey: 'read',
+  keyHistory: 'read',
+  keyChange: 'read',
+  leaseTimes: 'read',
+  saveKey: 'write',
+  deleteKey: 'write',
+  countTree: 'read',
+  deleteTree: 'write',
+  copyTree: 'write',
+  clients: 'control',
+  killClient: 'control',
+  locks: 'read',
+})
+
+/** Returns all of the console's API methods. */
+export function consoleMethods(deps: ConsoleDeps): Methods {
+  return {
+    ...sessionMethods(deps),
+    ...clusterMethods(deps),
+    ...keyReadMethods(deps),
+    ...keyWriteMethods(deps),
+    ...clientMethods(deps),
+    ...lockMethods(deps),
+    ...raftMethods(deps),
+  }
+}

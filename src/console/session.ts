@@ -1,0 +1,45 @@
+import { InvalidArgumentError, PermissionDeniedError } from '../errors.ts'
+import { ANY_USER } from '../kv/access/permissions.ts'
+import { unauthenticated, nameOf } from '../kv/access/identity.ts'
+import { toError } from '../wire/error-detail.ts'
+import { tokenFor } from '../wire/token.ts'
+import type { ConsoleDeps, Methods } from './method.ts'
+
+/** How long a login lasts. */
+const LOGIN_MS = 12 * 3600_000
+
+/** Returns the methods that need no authentication: checking whether a login is required, and logging in. */
+export function sessionMethods({
+  config,
+  description,
+  replica,
+  callers,
+}: ConsoleDeps): Methods<'session' | 'login'> {
+  return {
+    session(_request, { user, isSecure }) {
+      const { accessControl } = replica
+      const node = { node: config.id, clusterName: description.clusterName, version: description.version }
+      if (!accessControl.enabled) return { ...node, access: 'open' }
+      const refusal = accessControl.refusalOf(user, ANY_USER)
+      if (refusal === undefined) return { ...node, access: 'logged-in', user: nameOf(user) }
+      return {
+        ...node,
+        access: isSecure ? 'logged-out' : 'insecure',
+        ...(user !== undefined && { refusal: refusal.message }),
+      }
+    },
+
+    async login({ user, password }, { isSecure }) {
+      if (!isSecure) throw new PermissionDeniedError('logging in requires TLS or a loopback address')
+      if (typeof user !== 'string' || typeof password !== 'string')
+        throw new InvalidArgumentError('"user" and "password" must be strings')
+      // Captured before the check, so that if the password changes in the meantime, the token is invalidated along
+      // with the old password.
+      const { accessControl } = replica
+      const name = await callers.userWith({ name: user, password })
+      const stored = name === user ? accessControl.user(user)?.password : undefined
+      if (stored === undefined) throw toError(unauthenticated(name), { write: false })
+      return { token: tokenFor(user, stored, Math.ceil((Date.now() + LOGIN_MS) / 1000) * 1000) }
+    },
+  }
+}
